@@ -23,11 +23,11 @@ pub(crate) fn is_of_datasets() -> bool {
 }
 
 /// Returns how a user of the program changes a setting of the library.
-fn option(setting: Setting) -> &'static str {
+pub(crate) fn option(setting: Setting) -> &'static str {
     match setting {
         Setting::CargoFeatures => "`cargo install --path cli --locked` builds the whole program",
         Setting::Brokers => "--brokers",
-        Setting::Topic if is_of_datasets() => "--dataset, formerly --topic",
+        Setting::Topic if is_of_datasets() => "--dataset",
         Setting::Topic => "--topic",
         Setting::Store => "--store",
         Setting::DeadLetterTopic => "--dead-letter-topic",
@@ -150,40 +150,72 @@ impl FailureCause {
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) cause: FailureCause,
+    /// The whole text with its options, as reports and logs have it.
     pub(crate) message: String,
+    /// The text as the library writes it.
+    detail: String,
+    /// Heading and items, if it is a list of mistakes that each have their own advice.
+    list: Option<Box<(String, Vec<String>)>>,
 }
 
 impl Failure {
+    fn new(cause: FailureCause, detail: String) -> Self {
+        Self {
+            cause,
+            message: with_options(&detail),
+            detail,
+            list: None,
+        }
+    }
+
+    /// Shows people these items below a heading, instead of the message.
+    pub(crate) fn listing(mut self, heading: String, items: &[String]) -> Self {
+        self.list = Some(Box::new((heading, items.to_vec())));
+        self
+    }
+
+    /// Adds further advice.
+    pub(crate) fn advising(self, advice: &str) -> Self {
+        let fault = Fault::malformed(self.detail).advising(advice);
+        Self::new(self.cause, fault.detail)
+    }
+
+    pub(crate) fn list(&self) -> Option<&(String, Vec<String>)> {
+        self.list.as_deref()
+    }
+
+    /// Returns the message without its options.
+    pub(crate) fn sentence(&self) -> &str {
+        Setting::split(&self.detail).0
+    }
+
+    pub(crate) fn settings(&self) -> Vec<Setting> {
+        Setting::split(&self.detail).1
+    }
+
     /// Creates a failure of the work itself.
     pub(crate) fn wrong(message: impl Into<String>) -> Self {
-        Self {
-            cause: FailureCause::Other,
-            message: message.into(),
-        }
+        Self::new(FailureCause::Other, message.into())
     }
 
     /// Creates the failure for the damage of a store, if it has any.
     pub(crate) fn of_damage(problems: &[String]) -> Option<Self> {
-        (!problems.is_empty()).then(|| Self {
-            cause: FailureCause::Damaged,
-            message: problems.join("\n"),
-        })
+        let failure = Self::new(FailureCause::Damaged, problems.join("\n"));
+        match problems.len() {
+            0 => None,
+            1 => Some(failure),
+            _ => Some(failure.listing("cannot use all of the store".to_owned(), problems)),
+        }
     }
 
     /// Creates the failure of work that a signal has stopped.
     pub(crate) fn interrupted(message: impl Into<String>) -> Self {
-        Self {
-            cause: FailureCause::Interrupted,
-            message: message.into(),
-        }
+        Self::new(FailureCause::Interrupted, message.into())
     }
 
     /// Creates a failure of the command line or of a setting.
     pub(crate) fn misuse(message: impl Into<String>) -> Self {
-        Self {
-            cause: FailureCause::Usage,
-            message: message.into(),
-        }
+        Self::new(FailureCause::Usage, message.into())
     }
 
     /// Creates the failure of an action that needs a Cargo feature which this program lacks.
@@ -212,10 +244,7 @@ impl Failure {
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        Self {
-            cause: FailureCause::of(&fault),
-            message: with_options(&fault.detail),
-        }
+        Self::new(FailureCause::of(&fault), fault.detail)
     }
 }
 

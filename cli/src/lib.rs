@@ -149,7 +149,7 @@ fn prepare_and_run(set_variable: Option<SetVariable<'_>>) -> ExitCode {
         parse_and_run(arguments(&names)?, names)
     });
     ended.unwrap_or_else(|failure| {
-        output::error(&failure.message);
+        output::refusal::print(&failure);
         output::failures::json_of(&failure);
         failure.exit_code()
     })
@@ -220,12 +220,13 @@ fn exit(error: &clap::Error) -> ! {
 }
 
 /// Explains a failure to find a dataset if `--store` has its address. A store can have such a path too.
-fn with_advice_for_address(mut failure: Failure) -> Failure {
+fn with_advice_for_address(failure: Failure) -> Failure {
     let store = settings_file::env::typed("--store").unwrap_or_default();
     let is_address = geoclaim::DatasetAddress::split(&store.to_string_lossy()).is_some();
     if failure.cause == FailureCause::NotFound && is_address && !invocation::has_address() {
-        failure.message +=
-            "; if --store has the address of a dataset, give it as the first argument instead";
+        return failure.advising(
+            "if --store has the URL of a dataset, give it as the first argument instead",
+        );
     }
     failure
 }

@@ -6,7 +6,7 @@
 use crate::message::blank_quoted;
 
 /// Follows an I/O error of SQLite, which can also mean that a quota is reached.
-pub(crate) const FAILING_DISK: &str = "; its disk is full or fails: make room, or check the disk";
+pub(crate) const FAILING_DISK: &str = "; its disk is full or fails; make room, or check the disk";
 
 /// Causes in the words of Linux, macOS, musl and SQLite.
 const CAUSES: [&str; 5] = [

@@ -63,7 +63,7 @@ pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
         ),
         None => {
             format!(
-                "cannot choose a dataset in {url}: a web server lists only those with pages, and this one lists none; check the address, or name one"
+                "cannot choose a dataset in {url}: a web server lists only those with pages, and this one lists none; check the URL, or name one"
             )
         }
     };

@@ -20,9 +20,9 @@ def described_commands(message):
 
 
 def options(message):
-    """Returns the alternatives at the end of a message, as in "(--id-property NAME or --id content)"."""
-    found = re.findall(r"\((--[^()]*)\)$", message, re.MULTILINE)
-    return [shlex.split(it.split(", formerly")[0]) for group in found for it in group.split(" or ")]
+    """Returns the options that the hints of an error offer: in brackets after one, or in a line each."""
+    found = re.findall(r"\((--[^()]*)\)$|^  (--\S+(?: \S+)?)(?:  |$)", message, re.MULTILINE)
+    return [shlex.split(it) for group in found for it in "".join(group).split(" or ")]
 
 
 def values(args, option):

@@ -74,7 +74,7 @@ def test_a_pull_warns_once_if_its_area_misses_the_dataset(dataset: Dataset, copy
 
 def test_a_wrong_address_is_named_as_a_cause(dataset: Dataset, file: GeoPackage, web: WebServer) -> None:
     run = dataset.program.run("pull", file, "--store", f"{web.url}/wrong", "--topic", dataset.place.topic, code=1)
-    run.says("the folder above releases/", "--store or --topic")
+    run.says("the folder above releases/", "\n  --store ", "\n  --topic ")
 
 
 def test_a_web_server_is_not_taken_for_another_kind_of_store(dataset: Dataset, file: GeoPackage, web: WebServer) -> None:

@@ -232,11 +232,11 @@ def test_a_pull_obeys_it_too(dataset, web, file):
 @pytest.mark.parametrize(
     ("answer", "code", "words"),
     [
-        (Answer(404), 1, "404 Not Found; check the address"),
+        (Answer(404), 1, "404 Not Found\nhint: check the URL"),
         (Answer(401), 2, "401 Unauthorized"),
         (Answer(202, b"{}"), 1, "still preparing"),
         (Answer(206, collection(5)), 2, "206 Partial Content"),
-        (Answer(500, headers={"Retry-After": "0"}), 1, "500 Internal Server Error; try again later"),
+        (Answer(500, headers={"Retry-After": "0"}), 1, "500 Internal Server Error\nhint: try again later"),
         (Answer(200, LOGIN_PAGE.replace(b"Sign in", f"Sign in {SECRET}".encode())), 2, 'a web page (HTML): "Sign in'),
         (Answer(200, b"\0\0\x27\x0a" + bytes(96)), 2, "the address of a ZIP archive"),
         (Answer(302, headers={"Location": "/again"}), 2, "redirects more than 10 times"),

@@ -119,6 +119,23 @@ impl FinishedRun {
         self.status.code().unwrap_or(-1)
     }
 
+    /// Returns the errors on standard error, each with the lines of its causes and hints.
+    pub fn errors(&self) -> Vec<String> {
+        let mut lines = self.stderr.lines().peekable();
+        let continues = |line: &&str| {
+            ["  ", "note: ", "hint: "]
+                .iter()
+                .any(|it| line.starts_with(it))
+        };
+        let mut errors = Vec::new();
+        while let Some(first) = lines.find(|line| line.starts_with("error")) {
+            let mut error = vec![first];
+            error.extend(std::iter::from_fn(|| lines.next_if(continues)));
+            errors.push(error.join("\n"));
+        }
+        errors
+    }
+
     /// Returns the last line of standard output as JSON.
     ///
     /// # Panics

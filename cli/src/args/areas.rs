@@ -33,7 +33,7 @@ fn read_chosen(
             .checked(needs_wgs84)
             .map_err(|error| wrong(&with_advice_for_text(&error.problem))),
         Some(_) if is_missing(aoi) => Err(wrong(
-            "no such file; give an existing file, a box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
+            "no such file; give an existing file, a bounding box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
         )),
         Some(file) => Ok(geoclaim::read_area_forms(file, filter, needs_wgs84)?),
     }
@@ -46,7 +46,7 @@ fn with_advice_for_text(problem: &str) -> String {
         .filter(|(_, advice)| advice.contains("-s_srs") || advice.contains("-a_srs"))
     {
         Some((cause, _)) => format!(
-            "{cause}; name the system that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
+            "{cause}; name the CRS that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
         ),
         None => problem.to_owned(),
     }

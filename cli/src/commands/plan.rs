@@ -24,7 +24,7 @@ use crate::{
         areas::AreaArgs,
         input::{InputArgs, print_notes},
     },
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output::{self, progress::ProgressLine, strong},
 };
 
@@ -85,7 +85,7 @@ fn plan_all(args: &PlanArgs, progress: &ProgressLine) -> Result<PlanOutput, Fail
             {
                 rejected += 1;
                 let place = at(&name, &place);
-                output::error(&format!("{place}: {}", with_options(&problem)));
+                output::refusal::print(&Failure::wrong(format!("{place}: {problem}")));
             }
             progress.message(&format!("{} features", planning.sizes.count() + rejected));
         }

@@ -17,7 +17,7 @@ use crate::{
         referrers::ReferrerArgs,
         time::{self, TimingArgs},
     },
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output::{self, progress::ProgressLine},
     signals,
 };
@@ -285,7 +285,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
             (0, _) => "no body was deleted".to_owned(),
             (bodies, _) => format!("{bodies} were deleted"),
         };
-        output::error(&format!("{deleted}: {}", with_options(refused)));
+        output::refusal::print(&Failure::wrong(format!("{deleted}: {refused}")));
     }
     Ok(status(report.refused.is_some()))
 }

@@ -86,7 +86,7 @@ impl LayerFailures {
             print_json(Some(&serde_json::json!({ "layer": layer })), &failure)?;
         }
         if let Some(earlier) = self.last.replace(failure) {
-            super::error(&earlier.message);
+            super::refusal::print(&earlier);
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ pub(crate) mod escape;
 pub(crate) mod failures;
 pub(crate) mod logging;
 pub(crate) mod progress;
+pub(crate) mod refusal;
 #[cfg(feature = "opentelemetry")]
 mod traces;
 #[cfg(not(feature = "opentelemetry"))]
@@ -36,12 +37,11 @@ fn styled(style: Style, word: &str) -> String {
     }
 }
 
-/// Prints an error.
+/// Prints an error after which the work continues, in one line. [`refusal`] prints the others.
 pub(crate) fn error(message: &str) {
     let red = AnsiColor::Red.on_default().bold();
-    let message = printable(message);
-    print("ERROR", &message, || {
-        format!("{}: {message}", styled(red, "error"))
+    print("ERROR", &printable(message), || {
+        format!("{}: {}", styled(red, "error"), one_line(message))
     });
 }
 

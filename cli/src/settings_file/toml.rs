@@ -160,7 +160,8 @@ impl SettingsFile {
     /// Returns the error with all mistakes of the file.
     pub(crate) fn failure(&self, mistakes: &[String]) -> Failure {
         let all = mistakes.join("\n  ");
-        Failure::misuse(format!("cannot use {}:\n  {all}", self.path.display()))
+        let heading = format!("cannot use {}", self.path.display());
+        Failure::misuse(format!("{heading}:\n  {all}")).listing(heading, mistakes)
     }
 
     /// Returns the settings that apply to a command. Those of its table come last, and replace the

@@ -45,7 +45,8 @@ pub(super) fn cause_of(error: &Error) -> String {
         _ => "",
     };
     let code = label(database_error.code());
-    format!("{}{more}{code}{advice}", database_error.message())
+    let words = crate::message::as_one_clause(database_error.message());
+    format!("{words}{more}{code}{advice}")
 }
 
 fn describe(error: &Error) -> Fault {

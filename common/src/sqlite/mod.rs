@@ -334,7 +334,7 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
 fn advice_for(error: &rusqlite::Error) -> &'static str {
     match error.sqlite_error_code() {
         _ if is_busy(error) => {
-            "; another program, such as QGIS, is changing the file: save or close it there"
+            "; another program, such as QGIS, is changing the file; save or close it there"
         }
         Some(ErrorCode::DiskFull) => "; make room on the disk of this file",
         // SQLite also reports this if its shared memory cannot grow, or a quota is reached.

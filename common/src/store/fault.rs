@@ -255,7 +255,9 @@ pub(super) fn server_words(page: &str) -> Option<String> {
     ] {
         words = words.replace(entity, character);
     }
-    Some(Setting::inert(redacted(&words)))
+    Some(Setting::inert(crate::message::as_one_clause(&redacted(
+        &words,
+    ))))
 }
 
 impl From<Error> for Fault {

@@ -130,7 +130,7 @@ impl WebStore {
         }
         let (kind, advice) = match status.as_u16() {
             200 | 206 => return Ok(answer),
-            404 | 410 => (FaultKind::Missing, "check the address"),
+            404 | 410 => (FaultKind::Missing, "check the URL"),
             416 => (FaultKind::Truncated, "the file is too short; restore it"),
             400 if url.scheme() == "http" => (
                 FaultKind::Unavailable,

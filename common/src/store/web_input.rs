@@ -313,7 +313,7 @@ impl WebInput {
             407 => {
                 "the proxy refuses the user or the password; correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
             }
-            _ => "check the address",
+            _ => "check the URL",
         };
         let kind = match status.as_u16() {
             404 | 410 => FaultKind::Missing,

@@ -42,6 +42,7 @@ pub(super) fn describe(body: &[u8]) -> Option<String> {
     let start = &body[..body.len().min(START_BYTES)];
     let document: Value = serde_json::from_slice(start).ok()?;
     let message = message_of(&document).filter(|_| document.get("geometry").is_none())?;
+    let message = geoclaim_common::message::as_one_clause(&message);
     Some(format!(
         "this is an error of a server, not GeoJSON: {message}; download the file again"
     ))

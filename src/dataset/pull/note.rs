@@ -150,7 +150,7 @@ impl CopyNote {
         }
         let cause = without_advice(fault.message());
         let detail = format!(
-            "{cause}; the address had a token, which a copy does not store; give the whole address again"
+            "{cause}; the URL had a token, which a copy does not store; give the whole URL again"
         );
         Fault::new(fault.kind, detail).about(Setting::Store)
     }

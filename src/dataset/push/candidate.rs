@@ -8,11 +8,12 @@ use super::{
     PushJob, Pushed, credentials,
     describe::SourceDescription,
     draft::{ColumnRequest, ReleaseDraft},
-    examine::{ExaminedTable, Predecessor},
+    examine::{ExaminedTable, Predecessor, StagedInput},
     exported::complete_description,
     guards::Guards,
     ids::check_successor,
     recall::recall,
+    refusals::{OF_INPUT, Refusals},
     renamed::Renamings,
     withhold,
 };
@@ -26,6 +27,25 @@ use crate::{
 
 /// Number of rows from which a table probably needs its index while it is read, to leave out the unchanged ones.
 const SIFTED_ROWS: u64 = 10_000;
+
+/// Returns the metadata of a table's source. An export gets what its format has lost from the release before.
+fn description_of(
+    staged: &StagedInput,
+    name: &str,
+    before: &Predecessor,
+    worker: &Worker,
+) -> Result<SourceDescription, Fault> {
+    let mut source = SourceDescription::of(&staged.facts, &staged.table.rules);
+    if let Some(earlier) = before.table(name)
+        && staged.facts.is_export()
+        // A GeoPackage has all descriptions.
+        && staged.facts.sources[0].spelling != Spelling::Layer
+        && before.release.as_ref().is_some_and(|latest| latest.rules.describes)
+    {
+        complete_description(&mut source.description, earlier, &before.files, worker)?;
+    }
+    Ok(source)
+}
 
 impl PushJob {
     /// Reads the input, compares it, and applies the guards.
@@ -85,9 +105,7 @@ impl PushJob {
             let mut names = Vec::new();
             if let Some(latest) = &before.release {
                 candidate.follow(latest);
-                candidate.refusal = withhold::check(&candidate, latest)
-                    .err()
-                    .or(candidate.refusal.take());
+                candidate.refusal = withhold::check(&candidate, latest).err();
                 names = candidate.outline(latest).withheld_in(latest);
             }
             candidate.refusal = candidate.refusal.take().or_else(|| job.refusal(&candidate));
@@ -119,6 +137,7 @@ impl PushJob {
             earlier.map(TableNeeds::of_comparison).unwrap_or_default()
         });
         let mut ahead = ReadAhead::of_possible(&before.files, needs.collect());
+        let mut unread = Refusals::default();
         for (at, input) in inputs.into_iter().enumerate() {
             let name = input.name.clone();
             let mut request = ColumnRequest::of(&input);
@@ -134,12 +153,19 @@ impl PushJob {
                 worker.wait(ahead.reach(at))?;
             }
             let read = self.read(input, &rules, before, notices, worker);
-            let (mut staged, ids) = match read.map_err(|it| in_table(&name, it)) {
+            let (mut staged, ids) = match read {
+                Ok(read) => read,
                 Err(fault) if is_unasked => {
+                    let fault = in_table(&name, fault);
                     renamings.skip(name, fault);
                     continue;
                 }
-                read => read?,
+                Err(fault) => {
+                    if unread.goes_on_after(&name, fault) {
+                        continue;
+                    }
+                    break;
+                }
             };
             if is_unasked && !renamings.admits(self, &staged, worker)? {
                 continue;
@@ -150,17 +176,8 @@ impl PushJob {
             if has_default_ids && !is_unasked {
                 key = key.and_then(|()| check_successor(&staged.table, &renamings.lost));
             }
-            let mut source = SourceDescription::of(&staged.facts, &staged.table.rules);
             are_exports &= staged.facts.is_export();
-            if let Some(earlier) = before.table(&name)
-                && staged.facts.is_export()
-                // A GeoPackage has all descriptions.
-                && staged.facts.sources[0].spelling != Spelling::Layer
-                && release.is_some_and(|latest| latest.rules.describes)
-            {
-                complete_description(&mut source.description, earlier, &before.files, worker)?;
-            }
-            sources.push(source);
+            sources.push(description_of(&staged, &name, before, worker)?);
             candidate.notes.append(&mut staged.notes);
             // A small table that has not changed needs no index.
             if before
@@ -170,11 +187,15 @@ impl PushJob {
                 worker.wait(ahead.reach(at))?;
             }
             let examined = self.judge(staged, rules.describes, before, worker);
-            let examined = examined.map_err(|it| in_table(&name, it))?;
+            let examined = match examined.map_err(|it| unread.goes_on_after(&name, it)) {
+                Ok(examined) => examined,
+                Err(true) => continue,
+                Err(false) => break,
+            };
             if let Err(fault) =
                 key.and_then(|()| ids.check_source(&examined.table, before.table(&name)))
             {
-                candidate.refusal.get_or_insert(in_table(&name, fault));
+                candidate.refused_ids.add(&name, fault);
             }
             let deleted = examined.table.counts.deleted;
             if is_piped && deleted > 0 {
@@ -182,6 +203,7 @@ impl PushJob {
             }
             candidate.tables.push(examined);
         }
+        unread.check(OF_INPUT)?;
         let names = renamings.finish(candidate.tables.is_empty())?;
         if !names.is_empty() {
             notices.give(Notice::OtherTables { names });
@@ -211,14 +233,25 @@ impl PushJob {
             }
             name => format!("the table {name:?} is missing"),
         });
-        let of_tables = candidate.tables.iter().flat_map(|it| it.objections.clone());
+        let mut refusals = candidate.refused_ids.clone();
+        // With the wrong ids, the counts of a table mean nothing.
+        let tables = candidate.tables.iter();
+        let tables = tables.filter(|it| !refusals.concern(&it.table.name));
+        let of_tables = tables.flat_map(|it| it.objections.clone());
         let objections = self
             .guards
             .of_schema(lost.collect())
             .into_iter()
             .chain(of_tables);
         let features = candidate.tables.iter().map(|it| it.table.tally.features);
-        Guards::refusal(objections.collect()).or_else(|| self.check_features(features.sum()).err())
+        let of_guards = Guards::refusal(objections.collect());
+        for fault in of_guards
+            .into_iter()
+            .chain(self.check_features(features.sum()).err())
+        {
+            refusals.add("", fault);
+        }
+        refusals.check(OF_INPUT).err()
     }
 
     pub(super) fn report(&self, candidate: &ReleaseDraft, before: Option<&Release>) -> Pushed {

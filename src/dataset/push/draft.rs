@@ -11,6 +11,7 @@ use super::{
     examine::ExaminedTable,
     ids::with_id_source,
     input::InputFacts,
+    refusals::Refusals,
     tables::InputTable,
 };
 use crate::{
@@ -29,6 +30,8 @@ pub(super) struct ReleaseDraft {
     pub(super) about: About,
     /// Why the guards refuse it.
     pub(super) refusal: Option<Fault>,
+    /// The tables whose ids are refused.
+    pub(super) refused_ids: Refusals,
     pub(super) notes: Vec<InputNote>,
     /// By the name of each table that the job has read. A rollback asks for nothing.
     pub(super) requests: BTreeMap<String, ColumnRequest>,

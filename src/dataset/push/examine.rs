@@ -389,7 +389,7 @@ impl PushJob {
         let sources: Result<Vec<_>, _> = sources.into_iter().map(boxed).collect();
         let sources = sources.map_err(|error| {
             let detail = format!(
-                "cannot read the box of the release before: {error}; give another box, or drop it"
+                "cannot read the bounding box of the release before: {error}; give another one, or drop it"
             );
             Fault::malformed(detail).about(Setting::NoBbox)
         })?;

@@ -208,7 +208,7 @@ impl ShapeFacts<'_> {
         if found.len() > 1 && !self.survey.systems.is_empty() {
             let names = Vec::from_iter(found.iter().map(ToString::to_string)).join(", ");
             return Err(Fault::malformed(format!(
-                "cannot push the input: a table has one reference system, but it has {names}; transform it with ogr2ogr -t_srs"
+                "cannot push the input: a table has one CRS, but it has {names}; transform it with ogr2ogr -t_srs"
             )));
         }
         // Another spelling of the same system is no change.

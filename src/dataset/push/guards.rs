@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    message::{FURTHER_CAUSE, NOTHING_SENT},
+};
 
+use super::refusals::{NAMED, OF_INPUT, of_table};
 use crate::{DeleteLimit, base::selection::listed, release::TableComparison};
 
-/// Number of columns that an error names.
-const NAMED: usize = 10;
+/// Number of objections that an error names, in all tables together.
+const ALL_NAMED: usize = 3 * NAMED;
 
 /// Why a release is refused.
 #[derive(Clone, Debug)]
@@ -34,10 +38,7 @@ impl Objection {
     }
 
     fn text(&self) -> String {
-        match &*self.table {
-            "" => self.cause.clone(),
-            table => format!("in the table {table:?}, {}", self.cause),
-        }
+        of_table(&self.table, &self.cause)
     }
 }
 
@@ -104,7 +105,6 @@ impl Guards {
             Objection::new(cause, Setting::IdRule)
         };
         let all = [
-            self.of_schema(breaks),
             has_other_ids.then_some(other_ids),
             deletions.map(|cause| Objection::new(cause, Setting::MaxDelete)),
             Self::of_changes(own.max_change.or(self.max_change), comparison)
@@ -114,7 +114,11 @@ impl Guards {
             table: table.to_owned(),
             ..objection
         };
-        all.into_iter().flatten().map(named).collect()
+        let of_schema = self.of_schema(breaks).into_iter();
+        of_schema
+            .chain(all.into_iter().flatten())
+            .map(named)
+            .collect()
     }
 
     /// Returns the error for some objections.
@@ -125,26 +129,27 @@ impl Guards {
             ""
         };
         let mut causes = Vec::from_iter(objections.iter().map(Objection::text));
-        let others = causes.split_off(causes.len().min(NAMED)).len();
+        let others = causes.split_off(causes.len().min(ALL_NAMED)).len();
         causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
         if causes.is_empty() {
             return None;
         }
         let detail = format!(
-            "cannot push the input: {}; nothing was sent; check the input, or allow this{hint}",
-            causes.join(", and ")
+            "{OF_INPUT}: {}; {NOTHING_SENT}; check the input, or allow this{hint}",
+            causes.join(FURTHER_CAUSE)
         );
         let settings = objections.iter().map(|objection| objection.setting);
         Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
     }
 
-    pub(super) fn of_schema(&self, mut breaks: Vec<String>) -> Option<Objection> {
-        if breaks.is_empty() || self.allows_schema_change {
-            return None;
+    pub(super) fn of_schema(&self, mut breaks: Vec<String>) -> Vec<Objection> {
+        if self.allows_schema_change {
+            return Vec::new();
         }
         let others = breaks.split_off(breaks.len().min(NAMED)).len();
         breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
-        Some(Objection::new(breaks.join(", "), Setting::SchemaChange))
+        let objection = |cause| Objection::new(cause, Setting::SchemaChange);
+        breaks.into_iter().map(objection).collect()
     }
 
     fn of_deletions(

@@ -42,6 +42,7 @@ mod preview;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod recall;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
+mod refusals;
 mod remembered_source;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod renamed;

@@ -271,7 +271,7 @@ impl PushJob {
             };
             if is_table_of_qgis(name) {
                 let detail = format!(
-                    "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; leave it out, and release the descriptions"
+                    "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; leave it out, and release the metadata"
                 );
                 return Err(Fault::configuration(detail).about(Setting::Describe));
             }

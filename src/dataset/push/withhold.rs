@@ -5,11 +5,11 @@
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 
-use super::draft::{ColumnRequest, ReleaseDraft};
-use crate::{
-    base::selection::in_table,
-    release::{InputRules, Release, ReleasedTable, has_name},
+use super::{
+    draft::{ColumnRequest, ReleaseDraft},
+    refusals::{OF_INPUT, Refusals},
 };
+use crate::release::{InputRules, Release, ReleasedTable, has_name};
 
 /// A table of a draft.
 struct Disclosure<'a> {
@@ -24,6 +24,7 @@ struct Disclosure<'a> {
 /// Returns the refusal of a draft that shows something withheld, or can do so under another name.
 pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault> {
     let outline = draft.outline(before);
+    let mut refusals = Refusals::default();
     for table in &outline.tables {
         let exposure = before.exposure(table, &outline);
         let Some(request) = draft.requests.get(&table.name) else {
@@ -65,10 +66,10 @@ pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault>
             .other_geometry(exposure.has_geometries)
             .or(refusal)
         {
-            return Err(in_table(&table.name, refusal));
+            refusals.add(&table.name, refusal);
         }
     }
-    Ok(())
+    refusals.check(OF_INPUT)
 }
 
 /// Refuses a rollback that cannot do without some withheld things.

@@ -325,7 +325,7 @@ fn a_feature_is_not_rejected_because_the_limit_of_the_output_is_unknown() {
         .be(row, "topic OUT: DescribeConfigs")
         .site
         .run(2, &line, "");
-    let error = stopped.stderr.lines().last().unwrap();
+    let error = stopped.errors().pop().unwrap();
     assert!(
         error.contains("grant DescribeConfigs for the topic guessed.out"),
         "{error}"

@@ -14,7 +14,8 @@ fn a_file_that_is_named_like_a_full_disk_is_only_missing() {
         "plots [53100].geojson",
     ] {
         let run = machine.run(&["publish", name, "--local", "data"], "");
-        assert!(run.stderr.contains("; check the path"), "{}", run.stderr);
+        let has_hint = run.stderr.contains("\nhint: check the path");
+        assert!(has_hint, "{}", run.stderr);
         assert_eq!(run.code(), 2, "{}", run.stderr);
     }
 }

@@ -70,7 +70,7 @@ fn an_error_of_a_server_is_named_with_its_message() {
         (
             2,
             "<!DOCTYPE html>\n<html><title>502 Bad Gateway</title></html>",
-            "(HTML): \"502 Bad Gateway\"; check the download",
+            "(HTML): \"502 Bad Gateway\"\nhint: check the download",
         ),
         (
             2,

@@ -133,7 +133,8 @@ fn a_crs_after_megabytes_of_features_applies_to_them() {
         &run,
         &[
             "4 features were read as EPSG:4326",
-            "they are in EPSG:4149; publish them again",
+            "they are in EPSG:4149",
+            "publish them again",
         ],
     );
     site.run(0, "publish - --crs EPSG:4149", &text);

@@ -68,7 +68,7 @@ fn a_wrong_command_line_is_status_2_and_says_what_to_do() {
                 "--inline-limit",
                 "1",
             ],
-            "a record with a claim check needs 2048; raise it (--inline-limit)",
+            "a record with a claim check needs 2048\nhint: raise it (--inline-limit)",
         ),
         (
             vec![

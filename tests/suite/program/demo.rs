@@ -110,8 +110,9 @@ fn a_directory_with_other_files_is_left_alone() {
     let run = binary::run_in(&["demo"], &[], b"", Some(folder.path()));
     assert_eq!(run.code(), 2);
     assert!(
-        run.stderr
-            .contains("it has other files, such as features.csv; name a new directory with --dir"),
+        run.stderr.contains(
+            "it has other files, such as features.csv\nhint: name a new directory with --dir"
+        ),
         "{}",
         run.stderr
     );

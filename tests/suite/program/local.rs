@@ -114,7 +114,7 @@ fn two_commands_make_a_regional_copy_and_say_what_is_missing_from_it() {
         refused.code() == 2
             && refused
                 .stderr
-                .contains("another program has made it; name a new file"),
+                .contains("another program has made it\nhint: name a new file"),
         "{}",
         refused.stderr
     );
@@ -284,7 +284,10 @@ fn input_that_cannot_be_read_leads_to_the_command_that_helps() {
         ("x.gpkg", "it is a GeoPackage"),
         ("x.shp", "it is a Shapefile"),
         ("x.fgb", "it is a FlatGeobuf file"),
-        ("x.kml", "it is a KML or other XML file; convert it first"),
+        (
+            "x.kml",
+            "it is a KML or other XML file\nhint: convert it first",
+        ),
         ("WFS:http://127.0.0.1:1/wfs", "&& geoclaim push layer.gpkg"),
         (
             "s3://bucket/x.geojson",

@@ -55,10 +55,6 @@ fn few_files_search_the_text_of_an_error() {
         // These two reword a message.
         "src/base/areas_file.rs",
         "src/base/selection/tables.rs",
-        // These three replace the advice of a message.
-        "src/dataset/push/changes/keys.rs",
-        "src/dataset/push/changes/mod.rs",
-        "src/dataset/push/second_reading.rs",
     ];
     let mut found = sources();
     found.retain(|(_, code)| searches_error_text(code));

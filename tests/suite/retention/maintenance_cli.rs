@@ -194,7 +194,10 @@ async fn unsafe_settings_and_unreadable_topics_stop_a_sweep_before_it_deletes() 
     slow.signal("INT");
     let slow = slow.wait();
     assert!(
-        slow.code() == 1 && slow.stderr.contains("the sweep was stopped; run it again"),
+        slow.code() == 1
+            && slow
+                .stderr
+                .contains("the sweep was stopped\nhint: run it again"),
         "{}",
         slow.stderr
     );

@@ -36,8 +36,8 @@ fn refuses(args: &[&[&str]], env: &[(&str, &str)], words: &[&str]) {
     let args = args.concat();
     let run = binary::run_in(&args, &env, b"", Some(folder.path()));
     let output = format!("{}{}", run.stdout, run.stderr);
-    let error = run.stderr.lines().find(|line| line.starts_with("error"));
-    let is_expected = |error: &str| words.iter().all(|word| error.contains(word));
+    let error = run.errors().into_iter().next();
+    let is_expected = |error: String| words.iter().all(|word| error.contains(word));
     assert!(
         run.code() > 0 && error.is_some_and(is_expected),
         "{args:?} {env:?} must fail with {words:?}: {output}"

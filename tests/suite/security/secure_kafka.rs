@@ -172,11 +172,7 @@ fn a_refused_connection_has_one_message_with_cause_and_remedy() {
     ] {
         let run = publish(kafka, brokers, topic, &properties);
         assert_eq!(run.code(), 2, "{cause}: {}", run.stderr);
-        let errors: Vec<_> = run
-            .stderr
-            .lines()
-            .filter(|line| line.starts_with("error"))
-            .collect();
+        let errors = run.errors();
         println!("{errors:?}");
         assert!(
             errors.len() == 1 && errors[0].contains(cause) && errors[0].contains(remedy),

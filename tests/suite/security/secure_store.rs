@@ -61,7 +61,8 @@ fn an_account_without_a_permission_is_told_which() {
     ] {
         let run = run(store, account, folder.path(), &["publish", "-"]);
         assert_eq!(run.code(), 2, "{account}: {}", run.stderr);
-        assert_eq!(run.stderr.trim().lines().count(), 1, "{}", run.stderr);
+        let others = run.stderr.lines().filter(|it| !it.starts_with("hint: "));
+        assert_eq!(others.count(), 1, "{}", run.stderr);
         assert!(run.stderr.contains(remedy), "{account}: {}", run.stderr);
     }
 }

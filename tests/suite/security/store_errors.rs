@@ -92,7 +92,7 @@ fn errors_of_the_server_keep_their_cause() {
         (
             (400, "ExpiredToken", "It is old."),
             1,
-            "(ExpiredToken: It is old.); renew",
+            "(ExpiredToken: It is old.)\nhint: renew",
         ),
         ((301, "PermanentRedirect", ""), 2, "set AWS_REGION"),
         (
@@ -102,7 +102,7 @@ fn errors_of_the_server_keep_their_cause() {
                 "expecting &apos;eu-west-1&apos;",
             ),
             2,
-            "expecting 'eu-west-1'); set AWS_REGION",
+            "expecting 'eu-west-1')\nhint: set AWS_REGION",
         ),
     ] {
         let run = refused(folder.path(), "publish -", move |_| Some(error));

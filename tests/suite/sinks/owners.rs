@@ -347,7 +347,7 @@ async fn the_command_creates_nothing_and_refuses_an_unknown_owner(database: Sink
         assert!(error(line).contains("typo"));
     }
     assert_eq!(layer.1.query(tables), before);
-    assert!(error("owners --remove d").contains("no such owner; give one of c@"));
+    assert!(error("owners --remove d").contains("no such owner\nhint: give one of c@"));
     layer.assert_has(&[(&release, WEST)]);
     let listed = layer.0.run(0, "owners", "").stdout;
     assert!(

@@ -61,12 +61,12 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         Some(_) => None,
     };
     if consumed.interrupted {
-        output::error(match args.replay.is_given() {
+        output::refusal::print(&Failure::interrupted(match args.replay.is_given() {
             true => {
                 "cannot finish the replay: interrupted; the sink can lack features until you repeat it"
             }
             false => "cannot read the topic to its end: interrupted; run the command again",
-        });
+        }));
     }
     let is_different = compared.as_ref().is_some_and(|result| !result.is_same());
     let is_bad =

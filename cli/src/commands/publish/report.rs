@@ -7,7 +7,7 @@ use geoclaim::{
     producer::{Problem, ProblemKind, PublishReport, read::SourceLocation},
 };
 
-use crate::{failure::with_options, output};
+use crate::{failure::Failure, output};
 
 /// Maximum number of problems that are printed. The log has the others.
 const MAX_PROBLEMS: u64 = 10;
@@ -55,18 +55,23 @@ fn printer(
 ) -> impl Fn(&Problem) + Send + Sync + 'static {
     let count = AtomicU64::new(0);
     move |problem| {
-        let text = with_options(&text(problem));
+        let failure = Failure::wrong(text(problem));
+        let text = &failure.message;
+        let is_of_source = problem.place == SourceLocation::default();
         let printed = match is_printed(problem.kind) {
-            // It concerns a whole source.
-            true if problem.place == SourceLocation::default() => 0,
+            true if is_of_source => 0,
             true => count.fetch_add(1, Ordering::Relaxed),
             false => MAX_PROBLEMS,
         };
         if printed >= MAX_PROBLEMS {
-            tracing::info!("{}", output::printable(&text));
+            tracing::info!("{}", output::printable(text));
             return;
         }
-        output::error(&text);
+        // One of many features has one line, unless its advice has a command.
+        match is_of_source && place_of_record(problem).is_none() || text.contains('\n') {
+            true => output::refusal::print(&failure),
+            false => output::error(text),
+        }
         if printed + 1 == MAX_PROBLEMS {
             output::note("more problems are only counted; -v prints them");
         }
@@ -86,9 +91,9 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
         None => format!("cannot publish {count} without an id"),
     };
     if id_property.is_some() && report.have_member_ids && report.published == 0 {
-        return output::error(&format!(
+        return output::refusal::print(&Failure::wrong(format!(
             "{missing}; they have the member \"id\", so leave out --id-property"
-        ));
+        )));
     }
     let instead = id_property.map_or("", |_| " instead of --id-property");
     let content = format!("--id content{instead}, if a changed feature may count as a new one");
@@ -109,7 +114,7 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
             )
         }
     };
-    output::error(&format!("{missing}; {remedy}"));
+    output::refusal::print(&Failure::wrong(format!("{missing}; {remedy}")));
     if report.published > 0 {
         output::note(&format!(
             "{} other features have an id and are published; with another id, they are in the topic twice, unless you also delete \

@@ -367,7 +367,7 @@ impl DatabaseRows {
         };
         match self.srid.filter(|srid| at == 0 && !self.rule.ignores_names && is_other(srid)) {
             Some(srid) => Err(Setting::Sql.after(format!(
-                "a table has one reference system, but its SRID is {own}, and that of other rows {srid}; select ST_Transform({}, {srid})",
+                "a table has one CRS, but its SRID is {own}, and that of other rows {srid}; select ST_Transform({}, {srid})",
                 self.query.geometry_column()
             ))),
             None => Ok(Some(wkb)),

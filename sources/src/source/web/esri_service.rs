@@ -210,7 +210,7 @@ impl<'a> EsriService<'a> {
             return self.passing(Setback::Failed, &cause);
         }
         let cause = format!(
-            "the answer is not that of an ArcGIS service ({words:.200}); check the address, or push a file that its portal exports"
+            "the answer is not that of an ArcGIS service ({words:.200}); check the URL, or push a file that its portal exports"
         );
         self.input.fault(FaultKind::Malformed, cause).into()
     }
@@ -233,7 +233,7 @@ impl<'a> EsriService<'a> {
             // ArcGIS Server has the code 500 for a service that does not exist, and for one that restarts.
             _ if *code == Some(404) || words.contains("not found") => {
                 if proof < AddressProof::Query {
-                    return lasting(FaultKind::Missing, "check the address").into();
+                    return lasting(FaultKind::Missing, "check the URL").into();
                 }
                 Setback::Outage
             }
@@ -244,8 +244,8 @@ impl<'a> EsriService<'a> {
             Some(_) if is_proven => Setback::Failed,
             Some(_) => {
                 let advice = match self.condition {
-                    Some(_) => "check the address, and the condition in its parameter where",
-                    None => "check the address",
+                    Some(_) => "check the URL, and the condition in its parameter where",
+                    None => "check the URL",
                 };
                 return WebFailure {
                     fault: lasting(FaultKind::Configuration, advice),

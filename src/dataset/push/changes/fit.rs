@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
     Fault, Setting,
+    message::as_one_clause,
     schema::SchemaColumn,
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
@@ -22,7 +23,10 @@ use geoclaim_table::{
 use super::{geometries::widen, keys::spelling_of, needs_whole_table, refusal};
 use crate::{
     base::worker::Worker,
-    dataset::push::examine::StagedInput,
+    dataset::push::{
+        examine::StagedInput,
+        refusals::{OF_CHANGES, Refusals},
+    },
     release::{ReleasedTable, RowProblem, StagedTable, has_name},
 };
 
@@ -107,16 +111,16 @@ fn check_columns(
             properties.into_iter().flatten().cloned().collect()
         }
     };
-    let (name, columns) = (&source.name, table.columns());
+    let (name, columns) = (as_one_clause(&source.name), table.columns());
     let missing = columns
         .iter()
         .filter(|it| it.kind != CellType::Null && !own.contains(&it.name));
     let missing = Vec::from_iter(missing.map(|it| &it.name));
+    let mut refusals = Refusals::default();
     if !missing.is_empty() {
-        return Err(refusal(
-            &format!("{name} lacks the columns {missing:?}"),
-            "an upsert is a whole row, so give it each column, also if that is null",
-        ));
+        let cause = format!("{name} lacks the columns {missing:?}");
+        let advice = "an upsert is a whole row, so give it each column, also if that is null";
+        refusals.add("", refusal(&cause, advice));
     }
     let carriers = match rule.columns() {
         [] => &source.key.columns[..],
@@ -125,12 +129,12 @@ fn check_columns(
     let is_unknown =
         |own: &&String| columns.iter().all(|it| it.name != **own) && !carriers.contains(own);
     let unknown = Vec::from_iter(own.iter().filter(is_unknown));
-    if unknown.is_empty() {
-        return Ok(());
+    if !unknown.is_empty() {
+        let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
+        let advice = "if they mark rows as deleted, first move these to the deleted ids; push the whole table to add the columns, or leave them out";
+        refusals.add("", refusal(&cause, advice).about(Setting::DropColumns));
     }
-    let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
-    let advice = "push the whole table to add them, or leave them out; if they mark rows as deleted, first move these to the deleted ids";
-    Err(refusal(&cause, advice).about(Setting::DropColumns))
+    refusals.check(OF_CHANGES)
 }
 
 /// Refuses a source whose coordinates would mean something else in the table.

@@ -2,6 +2,7 @@
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
+    message::without_advice,
     schema::ColumnType,
     values::{CellType, Spelling},
 };
@@ -42,9 +43,7 @@ pub(super) fn with_advice_for_ids(table: &ReleasedTable, fault: Fault) -> Fault 
     if fault.kind != FaultKind::Malformed || !fault.settings().contains(&Setting::IdRule) {
         return fault;
     }
-    let Some((cause, _)) = fault.message().split_once("; take the ids") else {
-        return fault;
-    };
+    let cause = without_advice(fault.message());
     let source = described(&table.id_source().unwrap_or(IdSource::Member));
     let detail = format!(
         "{cause}; the ids of the table come from {source}, so give the upserts a column with these, and name it"

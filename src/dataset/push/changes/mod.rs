@@ -10,7 +10,7 @@ mod geometries;
 mod keys;
 mod tables;
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Setting, message::without_advice};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
@@ -20,11 +20,12 @@ use super::{
     PushJob,
     draft::{ColumnRequest, ReleaseDraft},
     examine::{ComparedRows, ExaminedTable, Predecessor},
+    refusals::{OF_CHANGES, Refusals},
     tables::InputTable,
 };
 use crate::{
     Source,
-    base::{selection::in_table, worker::Worker},
+    base::worker::Worker,
     notice::NoticeList,
     release::{InputRules, Release, ReleasedTable},
 };
@@ -132,12 +133,14 @@ impl PushJob {
             ),
             (self.restored.is_some(), "roll back", Setting::Release),
         ];
-        if let Some((_, action, setting)) = conflicts.into_iter().find(|it| it.0) {
+        let mut refusals = Refusals::default();
+        for (_, action, setting) in conflicts.into_iter().filter(|it| it.0) {
             let detail = format!(
                 "cannot push the changes: they cannot {action}; push the whole table for that"
             );
-            return Err(Fault::configuration(detail).about(setting));
+            refusals.add("", Fault::configuration(detail).about(setting));
         }
+        refusals.check(OF_CHANGES)?;
         self.stages_all = true;
         let sources = self.sources.get_mut();
         *sources = sources.drain(..).map(Source::or_blank).collect();
@@ -149,7 +152,7 @@ impl PushJob {
         if self.changes.is_none() || fault.kind != FaultKind::Corrupt {
             return fault;
         }
-        let damage = fault.detail.split("; ").next().unwrap_or_default();
+        let damage = without_advice(fault.message());
         let detail = format!(
             "cannot push the changes: the latest release is damaged: {damage}; restore its files, or push the whole table and write all files anew"
         );
@@ -171,17 +174,22 @@ impl PushJob {
         };
         self.descriptions.apply_to(&mut draft.rules);
         if draft.rules != latest.rules {
-            return Err(needs_whole_table("they cannot change the descriptions"));
+            return Err(needs_whole_table("they cannot change the metadata"));
         }
         let (all, set) = self.changed_tables(latest, notices)?;
+        let mut refusals = Refusals::default();
         for (old, changes) in latest.tables.iter().zip(all) {
             let examined = self.change_table(old, changes, before, &mut draft, (notices, worker));
-            let examined = examined.map_err(|fault| in_table(&old.name, fault))?;
-            draft.tables.push(examined);
+            match examined.map_err(|fault| refusals.goes_on_after(&old.name, fault)) {
+                Ok(examined) => draft.tables.push(examined),
+                Err(true) => continue,
+                Err(false) => break,
+            }
             draft
                 .requests
                 .insert(old.name.clone(), ColumnRequest::default());
         }
+        refusals.check(OF_CHANGES)?;
         set.check_unchanged()?;
         Ok(draft)
     }

@@ -1,0 +1,259 @@
+//! Lays out an error for people: what has failed, a line for each cause, and then the hints.
+//!
+//! ```text
+//! error: cannot push the input
+//!   the column "owner" is missing
+//!   it lacks 6 of 10 features, and the limit is 50%
+//! note: nothing was sent
+//! hint: check the input, or allow this
+//!   --allow-schema-change  accepts other columns, types, tables or another CRS
+//!   --max-delete           sets how many features may be deleted
+//! ```
+
+use std::{
+    env,
+    io::{self, IsTerminal},
+};
+
+use anstyle::AnsiColor;
+use console::measure_text_width;
+use geoclaim::{
+    Setting,
+    common::message::{MessageHint, MessageParts, blank_values},
+};
+
+use super::{one_line, printable, styled};
+use crate::{
+    failure::{Failure, option},
+    invocation,
+};
+
+/// Prints a failure. A log in JSON gets its message in one piece.
+pub(crate) fn print(failure: &Failure) {
+    let columns = io::stderr()
+        .is_terminal()
+        .then(|| console::Term::stderr().size().1.into());
+    super::print("ERROR", &printable(&failure.message), || {
+        Layout::new(given_values(), columns).of(failure)
+    });
+}
+
+/// Returns the values that the user has given, and the parts of the paths among them.
+fn given_values() -> Vec<String> {
+    let variables = env::vars_os().filter(|it| it.0.to_string_lossy().starts_with("GEOCLAIM_"));
+    let mut values = Vec::new();
+    for word in invocation::arguments().chain(variables.map(|it| it.1)) {
+        let word = word.to_string_lossy();
+        let option = word.strip_prefix("--").and_then(|it| it.split_once('='));
+        let value = option.map_or(&*word, |it| it.1);
+        values.extend(value.split(['/', '\\']).chain([value]).map(str::to_owned));
+    }
+    // Mere punctuation would also hide that of the message.
+    values
+        .retain(|it| it.contains([' ', '\n', '"', '(', ')']) && it.contains(char::is_alphanumeric));
+    values
+}
+
+/// Returns what an option does, for an error that offers several.
+fn purpose(option: &str) -> &'static str {
+    match option {
+        "--id-property NAME" => "takes the ids from a column",
+        "--id content" => "derives the ids from the content of the features",
+        "--id-columns" => "names the columns that identify a row",
+        "--table-id TABLE=RULE" => "chooses the ids of one table",
+        "--max-delete" => "sets how many features may be deleted",
+        "--max-change" => "sets how many features may change",
+        "--allow-schema-change" => "accepts other columns, types, tables or another CRS",
+        "--expect-features" => "sets how many features the release must have",
+        "--columns" => "names the columns to keep",
+        "--drop-columns" => "names the columns to leave out",
+        "--all-columns" => "takes all columns",
+        "--geometry-columns" => "names the columns with the geometry",
+        "--tables" => "names the tables to take",
+        "--add-tables" => "names further tables to take",
+        "--all-tables" => "takes all tables",
+        "--input-layer" => "names the layer or table to read",
+        "--layer" => "names the layer of the copy",
+        "--replace" => "replaces what the layer has",
+        "--store" => "names the store",
+        "--dataset" => "names the dataset",
+        "--topic" => "names the topic or dataset",
+        "--also-topic" => "adds a topic to the sweep",
+        "--forget-topic" => "forgets a topic that was deleted",
+        "--generation" => "names the generation of the copies",
+        "--existing overwrite" => "replaces a copy that exists",
+        "--transactional-id" => "sets the transactional id of a sink",
+        "--from-transactional-id" => "sets the transactional id of a publisher",
+        "--crs" => "names the CRS of the input",
+        "--ignore-crs" => "ignores the CRS that the input declares",
+        "--max-body" => "sets the maximum size of a feature",
+        "--resend" => "writes all features again",
+        _ => "",
+    }
+}
+
+/// The lines of an error.
+struct Layout {
+    /// Texts of the user, in which nothing is a boundary.
+    values: Vec<String>,
+    /// Width of the terminal. Without one, no line is broken.
+    columns: Option<usize>,
+    lines: Vec<String>,
+}
+
+impl Layout {
+    fn new(values: Vec<String>, columns: Option<usize>) -> Self {
+        let lines = Vec::new();
+        Self {
+            values,
+            columns,
+            lines,
+        }
+    }
+
+    fn of(mut self, failure: &Failure) -> String {
+        let mut hints = Vec::new();
+        if let Some((heading, items)) = failure.list() {
+            self.labelled("error", heading);
+            for item in items {
+                let parts = MessageParts::of(item, &self.values);
+                self.cause(parts.statement);
+                hints.extend(parts.hints);
+            }
+        } else {
+            let parts = MessageParts::of(failure.sentence(), &self.values);
+            self.statement(&parts);
+            hints = parts.hints;
+        }
+        self.hints(hints, &failure.settings());
+        self.lines.join("\n")
+    }
+
+    fn statement(&mut self, parts: &MessageParts<'_>) {
+        if parts.causes.len() == 1 || parts.action.is_empty() {
+            return self.labelled("error", parts.statement);
+        }
+        self.labelled("error", parts.action);
+        parts.causes.iter().for_each(|cause| self.cause(cause));
+        if let Some(outcome) = parts.outcome {
+            self.labelled("note", outcome);
+        }
+    }
+
+    /// Adds each hint once. A single option follows its advice, and several have a line each.
+    fn hints(&mut self, all: Vec<MessageHint<'_>>, settings: &[Setting]) {
+        let mut options: Vec<&str> = settings
+            .iter()
+            .flat_map(|it| option(*it).split(" or "))
+            .collect();
+        options.dedup();
+        let mut hints = Vec::new();
+        for hint in all {
+            if !hints.contains(&hint) {
+                hints.push(hint);
+            }
+        }
+        // Options must not look like a part of a command, or of a hint that they are not for.
+        let has_no_place = hints.last().is_none_or(|it| it.command.is_some())
+            || hints.len() > 1 && options.len() > 1;
+        if !options.is_empty() && has_no_place {
+            let text = match options.len() {
+                1 => "check this option",
+                _ => "these options can help",
+            };
+            hints.push(MessageHint {
+                text,
+                command: None,
+            });
+        }
+        for (at, hint) in hints.iter().enumerate() {
+            match options[..] {
+                [only] if at + 1 == hints.len() => {
+                    self.labelled("hint", &format!("{} ({only})", hint.text));
+                }
+                _ => self.labelled("hint", hint.text),
+            }
+            let command = hint.command.map(|it| format!("  {}", one_line(it)));
+            self.lines.extend(command);
+        }
+        if options.len() > 1 {
+            let width = options.iter().map(|it| it.len()).max().unwrap_or_default();
+            for option in options {
+                let start = format!("  {option:width$}  ");
+                self.add(&start, start.len(), purpose(option));
+            }
+        }
+    }
+
+    fn labelled(&mut self, label: &str, text: &str) {
+        let colour = match label {
+            "error" => AnsiColor::Red,
+            _ => AnsiColor::Cyan,
+        };
+        let start = format!("{}: ", styled(colour.on_default().bold(), label));
+        self.add(&start, label.len() + 2, text);
+    }
+
+    fn cause(&mut self, text: &str) {
+        self.add("  ", 4, text);
+    }
+
+    /// Adds a text after `start`. On a terminal, it continues in lines with this indent.
+    fn add(&mut self, start: &str, indent: usize, text: &str) {
+        let mut line = start.to_owned();
+        let mut at = 0;
+        // A path with spaces is one word.
+        for blanked in blank_values(text, &self.values).split_inclusive(' ') {
+            let word = one_line(&text[at..at + blanked.len()]);
+            let is_full =
+                |columns| measure_text_width(&line) + measure_text_width(word.trim_end()) > columns;
+            if at > 0 && self.columns.is_some_and(is_full) {
+                self.lines.push(line.trim_end().to_owned());
+                line = " ".repeat(indent);
+            }
+            line += &word;
+            at += blanked.len();
+        }
+        self.lines.push(line.trim_end().to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim::Fault;
+
+    use super::*;
+
+    fn lines(fault: Fault, columns: Option<usize>) -> Vec<String> {
+        let text = Layout::new(vec!["my file.csv".to_owned()], columns).of(&fault.into());
+        let text = console::strip_ansi_codes(&text);
+        text.lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_setting_without_advice_gets_a_hint() {
+        let fault = Fault::configuration("cannot open a: denied").about(Setting::Store);
+        assert_eq!(
+            lines(fault, None),
+            [
+                "error: cannot open a: denied",
+                "hint: check this option (--store)"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_path_and_a_command_are_not_broken() {
+        let detail = "cannot read my file.csv: it is XML; convert it:\n  a command that is long";
+        assert_eq!(
+            lines(Fault::malformed(detail), Some(22)),
+            [
+                "error: cannot read",
+                "       my file.csv: it",
+                "       is XML",
+                "hint: convert it:",
+                "  a command that is long"
+            ]
+        );
+    }
+}
