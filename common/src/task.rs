@@ -1,4 +1,8 @@
-//! Work that blocks, in async code.
+//! Work beside async code: on a thread that may block, or in a task of its own.
+
+use futures_util::future::BoxFuture;
+use tokio::task::{JoinError, JoinSet};
+use tracing::{Instrument as _, instrument::WithSubscriber as _};
 
 use crate::Fault;
 
@@ -8,4 +12,59 @@ pub async fn blocking<T: Send + 'static>(
 ) -> Result<T, Fault> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Fault::unavailable(error.to_string()))?
+}
+
+/// Starts work in a task, so that it goes on while the caller waits for something else. Dropping
+/// the result ends the work. The result is an error after a panic, or if the runtime shuts down.
+pub fn spawned<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, Result<T, JoinError>> {
+    let mut task = JoinSet::new();
+    task.spawn(work.in_current_span().with_current_subscriber());
+    Box::pin(async move {
+        let done = task.join_next().await;
+        done.unwrap_or_else(|| unreachable!("the set has one task"))
+    })
+}
+
+/// Does the same, and passes a panic on to the caller.
+pub fn in_task<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<'static, T> {
+    let task = spawned(work);
+    Box::pin(async move {
+        match task.await {
+            Ok(done) => done,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime shuts down, and drops this future, too.
+            Err(_) => std::future::pending().await,
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn work_runs_without_being_polled_and_ends_when_dropped() {
+        let (started, has_started) = oneshot::channel();
+        let (alive, has_ended) = oneshot::channel::<()>();
+        let task = spawned(async move {
+            let _alive = alive;
+            started.send(()).unwrap();
+            std::future::pending::<()>().await;
+        });
+        has_started.await.unwrap();
+        drop(task);
+        assert!(has_ended.await.is_err());
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "in the task")]
+    async fn a_panic_reaches_the_caller() {
+        in_task(async { panic!("in the task") }).await
+    }
 }

@@ -21,10 +21,13 @@
 //! the length of the body, which is also the window. A patch has no digest of its own. A reader
 //! verifies the length and the SHA-256 of the result, as for any body.
 
+mod pause;
+
 use object_store::path::Path;
 
 pub use crate::envelope::patch_check::{BASE_BYTES, BASE_SHA256, BYTES, PatchCheck};
 use crate::{Digest, store::layout::BODIES};
+pub use pause::PatchPause;
 
 /// Ending of the key of a patch.
 const ENDING: &str = ".patch";

@@ -6,11 +6,8 @@
 use std::{future::ready, sync::Arc};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use geoclaim_common::{Fault, patch::PatchCheck};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    task::JoinSet,
-};
+use geoclaim_common::{Fault, patch::PatchCheck, task::spawned};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::record::{EngineContext, RecordResult, SlowWork};
 use crate::sink::Sink as _;
@@ -58,19 +55,11 @@ impl PartitionSlots {
 fn in_task(
     work: impl Future<Output = Result<RecordResult, Fault>> + Send + 'static,
 ) -> BoxFuture<'static, Result<RecordResult, Fault>> {
-    let mut task = JoinSet::new();
-    task.spawn(work);
-    Box::pin(async move {
-        match task.join_next().await {
-            Some(Ok(done)) => done,
-            Some(Err(error)) => Err(Fault::unavailable(format!(
-                "cannot fetch the body: its task failed: {error}"
-            ))),
-            None => Err(Fault::unavailable(
-                "cannot fetch the body: its task did not start",
-            )),
-        }
-    })
+    let failed = |error| {
+        let detail = format!("cannot fetch the body: its task failed: {error}");
+        Err(Fault::unavailable(detail))
+    };
+    Box::pin(spawned(work).map(move |done| done.unwrap_or_else(failed)))
 }
 
 impl EngineContext {

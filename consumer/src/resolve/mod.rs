@@ -8,7 +8,6 @@ mod admit;
 mod body;
 mod cache;
 mod patch;
-mod patch_pause;
 mod running;
 
 use std::{
@@ -25,6 +24,7 @@ use geoclaim_common::{
     fault::{FaultAction, RetrySettings, RetryState, action_after},
     fetch::{BodyDestination, ChunkReader, ReducedBody, fetch},
     limits,
+    patch::PatchPause,
     store::{Store, check_access, exists, mark_damaged, refuses_only},
     stream::Assignment,
     telemetry::{self, metrics},
@@ -37,7 +37,6 @@ pub use admit::{BodyBudgets, BodyReservation};
 pub use body::{BodyBytes, ClippedBody, FetchedBody, PartialBody};
 pub use cache::BodyCache;
 pub(crate) use patch::{AdmittedFetch, OfferedPatch};
-use patch_pause::PatchPause;
 use running::RunningFetches;
 
 type SharedFetch = OnceCell<Arc<FetchedBody>>;

@@ -10,13 +10,11 @@ use geoclaim_common::{
     Body, Envelope, Fault, FaultKind, Setting,
     clock::Stopwatch,
     limits,
+    task::spawned,
     telemetry::{metrics, trace},
 };
 use geoclaim_sources::read::SourceLocation;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     DRAIN, EventOrder, GateDecision, Publisher,
@@ -288,9 +286,7 @@ impl<'a> PublishRun<'a> {
         };
         self.deliveries.push(if is_stored {
             // A task goes on while the run waits for the writer or the store.
-            let mut task = JoinSet::new();
-            task.spawn(delivery);
-            Box::pin(async move { task.join_next().await?.ok() })
+            Box::pin(spawned(delivery).map(Result::ok))
         } else {
             Box::pin(delivery.map(Some))
         });

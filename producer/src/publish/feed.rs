@@ -14,7 +14,9 @@ use futures_util::{
     future::Either,
     stream::{self, BoxStream},
 };
-use geoclaim_common::{Envelope, Fault, Setting, budget::Reservation, telemetry::trace};
+use geoclaim_common::{
+    Envelope, Fault, Setting, budget::Reservation, task::in_task, telemetry::trace,
+};
 use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_sources::{
     EventMetadata,
@@ -30,7 +32,6 @@ use super::{
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent},
     measure::off_thread,
-    patch::stage::in_task,
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
     room::{BodyRoom, BodyShare},
 };

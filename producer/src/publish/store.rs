@@ -10,6 +10,7 @@ use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
     Body, Fault, FaultKind,
     clock::Stopwatch,
+    task::in_task,
     telemetry::{metrics, trace},
 };
 use geoclaim_sources::read::{ReadProblem, SourceLocation};
@@ -19,7 +20,6 @@ use super::{
     Problem, ProblemKind, Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     measure::MeasuredItem,
-    patch::stage::in_task,
     report::add,
 };
 use crate::put::{PutOutcome, PutReceipt, Putter};

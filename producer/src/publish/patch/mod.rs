@@ -18,21 +18,19 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use geoclaim_common::{
     Body, Budget, ClaimCheck, Envelope, Fault, Spool,
-    clock::Stopwatch,
     envelope::{Content, EnvelopeForm},
     fetch::{BodyDestination, fetch},
     limits,
-    patch::PatchCheck,
+    patch::{PatchCheck, PatchPause},
     store::Store,
-    task::blocking,
+    task::{blocking, spawned},
 };
 use object_store::ObjectStoreExt as _;
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::JoinSet,
+    task::JoinError,
 };
-use tracing::{Instrument as _, instrument::WithSubscriber as _};
 
 use super::{PublishSettings, prepare::record_of};
 use last::LastBodies;
@@ -45,12 +43,6 @@ const LEAST_WAIT: Duration = Duration::from_secs(15);
 const BYTES_PER_SECOND: u64 = 256 << 10;
 
 const LONGEST_WAIT: Duration = Duration::from_secs(90);
-
-/// Number of patches in a row that may run out of time. Then none is tried for [`PAUSE`], so that a
-/// store that hangs does not delay each event.
-const MAX_TIMEOUTS: u32 = 2;
-
-const PAUSE: Duration = Duration::from_secs(60);
 
 /// Memory of the encoder besides its table of matches, in bytes.
 const ENCODER_BYTES: u64 = 1 << 20;
@@ -84,7 +76,7 @@ type MadePatch = Result<(PatchCheck, Bytes), NoPatch>;
 pub(super) struct PatchDraft {
     /// Last own body of the feature when the draft was begun.
     last: Option<ClaimCheck>,
-    work: BoxFuture<'static, Option<MadePatch>>,
+    work: BoxFuture<'static, Result<MadePatch, JoinError>>,
     _turn: OwnedSemaphorePermit,
 }
 
@@ -101,8 +93,8 @@ pub(super) struct Patcher {
     last: Mutex<LastBodies>,
     /// Allows one draft at a time. Further events in flight overlap each other without one.
     draft_turn: Arc<Semaphore>,
-    /// Number of timeouts since the last stored patch, and the time since the last of them.
-    timeouts: Mutex<(u32, Stopwatch)>,
+    /// Keeps a store that hangs from delaying each event.
+    pause: PatchPause,
     pub(super) counters: PatchCounters,
 }
 
@@ -121,7 +113,7 @@ impl Patcher {
             bases,
             last: Mutex::default(),
             draft_turn: Arc::new(Semaphore::new(1)),
-            timeouts: Mutex::new((0, Stopwatch::start())),
+            pause: PatchPause::default(),
             counters: PatchCounters::default(),
         }
     }
@@ -153,14 +145,14 @@ impl Patcher {
             let claim = body.claim();
             let storing = async {
                 let (patch, bytes) = match drafted {
-                    Some(work) => work.await.ok_or(NoPatch::Needless)?,
+                    Some(work) => work.await.map_err(|_| NoPatch::Needless)?,
                     None => Arc::clone(&patcher).make(event.clone(), body, last).await,
                 }?;
                 // An existing patch may be damaged, or about to expire.
                 let key = patch.key(&claim.digest);
                 let put = patcher.store.put(&key, bytes.into()).await;
                 put.map_err(Fault::from)?;
-                patcher.timeouts.lock().0 = 0;
+                patcher.pause.note_success();
                 Ok(patch)
             };
             let transfer = Duration::from_secs(claim.stored_length() / BYTES_PER_SECOND);
@@ -169,7 +161,10 @@ impl Patcher {
                 biased;
                 _ = is_stopping.wait_for(|it| *it).map(drop) => Err(NoPatch::Needless),
                 stored = storing => stored,
-                () = tokio::time::sleep(longest) => Err(patcher.timed_out()),
+                () = tokio::time::sleep(longest) => {
+                    patcher.pause.note_timeout(longest);
+                    Err(too_slow())
+                }
             };
             match stored {
                 Ok(patch) => return Some(patch),
@@ -179,7 +174,7 @@ impl Patcher {
             }
             None
         };
-        spawned(work).map(Option::flatten).boxed()
+        spawned(work).map(Result::unwrap_or_default).boxed()
     }
 
     /// Counts the patch of an envelope that is about to be sent, or removes it if the record is too
@@ -226,7 +221,7 @@ impl Patcher {
         body: Body,
         last: Option<ClaimCheck>,
     ) -> MadePatch {
-        if self.is_paused() {
+        if self.pause.is_on() {
             return Err(too_slow());
         }
         let base = match (last, &self.bases) {
@@ -253,9 +248,10 @@ impl Patcher {
         // bounds the bases in files.
         let encoder = base.length / 4 + limit + ENCODER_BYTES;
         let with_base = encoder.saturating_add(base.length);
-        let (destination, cost) = match with_base > budget || self.spool.takes(base.length) {
-            true => (BodyDestination::File(&self.spool), encoder),
-            false => (BodyDestination::Memory, with_base),
+        let (destination, cost) = if with_base > budget || self.spool.takes(base.length) {
+            (BodyDestination::File(&self.spool), encoder)
+        } else {
+            (BodyDestination::Memory, with_base)
         };
         let share = self.memory.take(cost).await;
         let base = fetch(&self.store, base, destination).await?;
@@ -270,31 +266,10 @@ impl Patcher {
         patch.length = bytes.len() as u64;
         Ok((patch, bytes.into()))
     }
-
-    fn is_paused(&self) -> bool {
-        let timeouts = self.timeouts.lock();
-        timeouts.0 >= MAX_TIMEOUTS && timeouts.1.elapsed() < PAUSE
-    }
-
-    fn timed_out(&self) -> NoPatch {
-        let mut timeouts = self.timeouts.lock();
-        *timeouts = (timeouts.0.saturating_add(1), Stopwatch::start());
-        too_slow()
-    }
 }
 
 fn too_slow() -> NoPatch {
     NoPatch::Failed(Fault::unavailable(
         "the store or the topic does not answer in time",
     ))
-}
-
-/// Starts work that goes on while the run waits for something else. Dropping the result ends it.
-/// The result is `None` after a panic.
-fn spawned<T: Send + 'static>(
-    work: impl Future<Output = T> + Send + 'static,
-) -> BoxFuture<'static, Option<T>> {
-    let mut task = JoinSet::new();
-    task.spawn(work.in_current_span().with_current_subscriber());
-    Box::pin(async move { task.join_next().await?.ok() })
 }

@@ -2,9 +2,8 @@
 
 use std::{future::ready, sync::Arc};
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture};
-use tokio::{sync::watch, task::JoinSet};
-use tracing::{Instrument as _, instrument::WithSubscriber as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use tokio::sync::watch;
 
 use super::Patcher;
 use crate::publish::{
@@ -36,22 +35,6 @@ pub(in crate::publish) fn with_patches<S: Stream<Item = ReleasedEvent>>(
         EventOrder::Feature => FeatureLanes::new(begun, concurrency).right_stream(),
     };
     patched.right_stream()
-}
-
-/// Runs an upload in a task, so that it goes on while earlier events wait for their patches.
-pub(in crate::publish) fn in_task<T: Send + 'static>(
-    work: impl Future<Output = T> + Send + 'static,
-) -> BoxFuture<'static, T> {
-    let mut task = JoinSet::new();
-    task.spawn(work.in_current_span().with_current_subscriber());
-    Box::pin(async move {
-        match task.join_next().await {
-            Some(Ok(done)) => done,
-            Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime shuts down, and drops this future, too.
-            _ => std::future::pending().await,
-        }
-    })
 }
 
 fn begin(

@@ -1,18 +1,19 @@
-//! Leaves out patches for a while if their downloads keep timing out.
+//! Leaves out patches for a while if their transfers keep timing out.
 //!
 //! The edits of a feature wait for each other, so a backlog would otherwise wait for each timeout.
 
 use std::time::Duration;
 
-use geoclaim_common::clock::Stopwatch;
 use parking_lot::Mutex;
 
-/// Time for which no patch is requested.
+use crate::clock::Stopwatch;
+
+/// Time for which no patch is made or requested.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Timeouts since the last download that has succeeded.
+/// Timeouts since the last transfer that has succeeded.
 #[derive(Debug, Default)]
-pub(super) struct PatchPause(Mutex<PatchTimeouts>);
+pub struct PatchPause(Mutex<PatchTimeouts>);
 
 #[derive(Debug, Default)]
 struct PatchTimeouts {
@@ -21,18 +22,20 @@ struct PatchTimeouts {
 }
 
 impl PatchPause {
-    pub(super) fn is_on(&self) -> bool {
+    /// Returns whether patches are left out now.
+    pub fn is_on(&self) -> bool {
         let since_pause = &self.0.lock().since_pause;
         since_pause.as_ref().is_some_and(|it| it.elapsed() < PAUSE)
     }
 
-    pub(super) fn note_success(&self) {
+    /// Notes a transfer that has succeeded.
+    pub fn note_success(&self) {
         *self.0.lock() = PatchTimeouts::default();
     }
 
-    /// Notes a download that has timed out after `waited`. Concurrent ones count as one, because a
+    /// Notes a transfer that has timed out after `waited`. Concurrent ones count as one, because a
     /// short outage of the store must not turn a backlog into whole bodies.
-    pub(super) fn note_timeout(&self, waited: Duration) {
+    pub fn note_timeout(&self, waited: Duration) {
         let mut timeouts = self.0.lock();
         match &timeouts.since_first {
             None => timeouts.since_first = Some(Stopwatch::start()),
@@ -49,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_download_that_began_after_a_timeout_starts_the_pause() {
+    fn only_a_transfer_that_began_after_a_timeout_starts_the_pause() {
         let pause = PatchPause::default();
         pause.note_timeout(Duration::ZERO);
         pause.note_timeout(Duration::MAX);
