@@ -191,3 +191,10 @@ def test_a_patch_that_is_missing_forbidden_or_hanging_gets_one_request(program):
             has_ended.set()
     assert len(asked) == len(set(asked)) == 4
     coasts.assert_copied()
+
+
+def test_inspect_names_the_patch_and_its_base(coasts, program):
+    base = coasts.edit("a")
+    first, second = program.run("inspect", *coasts.place).printed.splitlines()
+    assert "patch" not in first
+    assert f"  patch of {coasts.patch_of(coasts.features['a'], base).stat().st_size} B from {digest_of(base)}" in second

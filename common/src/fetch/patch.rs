@@ -31,12 +31,13 @@ const LEAST_RATE: u64 = 16 << 10;
 /// - [`FaultKind::Lengthened`] if the object is longer. Its bytes are not read.
 /// - [`FaultKind::Unavailable`] if the transfer makes no progress, or is too slow.
 pub async fn fetch_patch(store: &Store, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
-    let check = |length: u64| match length <= max_bytes {
-        true => Ok(()),
-        false => Err(Fault::new(
-            FaultKind::Lengthened,
-            format!("cannot fetch {key}: it is longer than the declared {max_bytes} bytes"),
-        )),
+    let check = |length: u64| {
+        if length <= max_bytes {
+            return Ok(());
+        }
+        let detail =
+            format!("cannot fetch {key}: it is longer than the declared {max_bytes} bytes");
+        Err(Fault::new(FaultKind::Lengthened, detail))
     };
     let pace = DownloadPace::default();
     let receive = async {
@@ -68,7 +69,7 @@ pub async fn fetch_patch(store: &Store, key: &Path, max_bytes: u64) -> Result<By
 ///
 /// # Errors
 /// - [`FaultKind::Corrupt`] if the patch is not exactly one valid frame for a body of this length.
-/// - The errors of [`Body::verify`].
+/// - The kinds of [`Body::verify`].
 /// - [`FaultKind::Unavailable`] if memory or disk space is lacking.
 pub fn apply_patch(
     patch: &[u8],
@@ -85,7 +86,7 @@ pub fn apply_patch(
         .decompress(&mut result, patch)
         .map_err(undecodable)?;
     let Some(spool) = spool else {
-        return Body::verify(result.into(), claim);
+        return verified(result.into(), claim);
     };
     let moved = spool.begin().and_then(|mut file| {
         file.write(&result)?;
@@ -93,7 +94,20 @@ pub fn apply_patch(
     });
     drop(result);
     let bytes = moved.map_err(|error| Fault::unavailable(error.to_string()))?;
-    Body::verify(bytes, claim)
+    verified(bytes, claim)
+}
+
+/// Verifies the result of a patch. Its fault must not suggest that the stored body is damaged.
+fn verified(result: Bytes, claim: ClaimCheck) -> Result<Body, Fault> {
+    let length = result.len();
+    Body::verify(result, claim).map_err(|fault| {
+        let why = if fault.kind == FaultKind::Corrupt {
+            "its result has another SHA-256 than the body".to_owned()
+        } else {
+            format!("it gives {length} bytes, but the body has {}", claim.length)
+        };
+        Fault::new(fault.kind, invalid(&why).detail)
+    })
 }
 
 /// Checks that a patch is a single frame, whose header names `length` or no length.
@@ -189,7 +203,7 @@ mod tests {
             (patch.repeat(2), "more bytes follow"),
             (zstd::bulk::compress(&zeros, 1).unwrap(), "1048576 bytes"),
             (frame_of(&zeros, &base), "too small"),
-            (frame_of(&base, &base), "it has 20000 bytes"),
+            (frame_of(&base, &base), "it gives 20000 bytes"),
             (frame_of(&zeros[..20_001], &base), "SHA-256"),
         ];
         for (patch, cause) in cases {

@@ -172,7 +172,10 @@ fn print_patches(patches: &PatchCounts) {
         ));
     }
     let unused = [
-        (&patches.without_base, "without a base in the cache"),
+        (
+            &patches.without_base,
+            "without their base (no --cache, or not in it)",
+        ),
         (&patches.failed, "failed (the log has the reasons)"),
     ];
     print_list("unused patches:", &unused);

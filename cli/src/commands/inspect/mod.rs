@@ -6,7 +6,10 @@ use std::{ops::ControlFlow, process::ExitCode, time::Duration};
 
 use clap::Args;
 use geoclaim::{
-    common::{ClaimCheck, Envelope, Fault, envelope::Content, store::Bucket, stream::StoredRecord},
+    common::{
+        ClaimCheck, Envelope, Fault, envelope::Content, patch::PatchCheck, store::Bucket,
+        stream::StoredRecord,
+    },
     consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver},
     sink::{DEFAULT_LAYER, SinkUrl},
 };
@@ -242,7 +245,15 @@ fn described(envelope: &Envelope, record: &StoredRecord) -> String {
         ),
         Content::Deleted => "deleted".to_owned(),
         Content::Claim(claim) => {
-            format!("stored {} as {}", output::bytes(claim.length), claim.digest)
+            let patch = PatchCheck::of(envelope).map_or_else(String::new, |patch| {
+                let length = output::bytes(patch.length);
+                format!("  patch of {length} from {}", patch.base_digest)
+            });
+            format!(
+                "stored {} as {}{patch}",
+                output::bytes(claim.length),
+                claim.digest
+            )
         }
     };
     format!(
