@@ -14,6 +14,7 @@ from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
 
+import pyarrow.parquet
 import pytest
 import shapely
 
@@ -189,6 +190,12 @@ def test_withheld_values_are_not_shown(dataset, file):
         for options in [[], ["--all"], ["--report=json", "--output=a.csv"], ["--report=json", "--all", "--output=a.html"]]:
             texts.append(dataset.program.run("diff", *sides, *options).answers("p1").printed)
         texts += [Path(name).read_text("utf-8") for name in ["a.csv", "a.html"]]
+    for sides in [[file], [0, 2, *place], place]:
+        dataset.program.run("diff", *sides, "--output=a.geojson")
+        dataset.program.run("diff", *sides, "--output=a.parquet")
+        texts += [Path("a.geojson").read_text("utf-8"), str(pyarrow.parquet.read_table("a.parquet").to_pylist())]
+        assert all("size" in it and "p1" in it for it in texts[-2:])
+    assert "4711" in texts[-1] and "4711" in texts[-2]
     assert not [it for it in texts if "SECRET" in it]
     diff(dataset).answers("withheld, and not shown: name")
 
@@ -201,7 +208,7 @@ def test_withheld_ids_and_tables_have_only_counts(program):
     register.push("--tables=parcels", "--id-property=parcels.nr", "--drop-columns=parcels.owner", *ANY_CHANGE)
     for options in [[], ["--all"], [0, 1], ["--report=json"], ["--report=json", "--all"]]:
         assert "PRIVATE" not in register.run("diff", *options).answers("withheld").printed
-    for table, name in [("parcels", "a.csv"), ("roads", "a.html")]:
+    for table, name in [("parcels", "a.csv"), ("roads", "a.html"), ("parcels", "a.geojson"), ("roads", "a.parquet")]:
         register.run("diff", "--tables", table, "--output", name, code=2).says("withholds")
         assert not Path(name).exists()
 

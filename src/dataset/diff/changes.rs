@@ -385,7 +385,7 @@ pub(super) fn between<'s>(
     let first = diff.changes().take(FIRST_CHANGES);
     diff.first_changes = Some(first.collect::<Result<_, _>>()?);
     if detail == DiffDetail::Counts {
-        diff.table.clear(worker.spool())?;
+        diff.table.clear()?;
     }
     Ok(diff)
 }

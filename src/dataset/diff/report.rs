@@ -64,8 +64,8 @@ pub struct TableDiff {
     /// has one. With several tables, each has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name_column: Option<String>,
-    /// Columns that the dataset withholds by now. The [changes](Self::changes) and CSV lack their
-    /// values, but [`Self::table`] has them. With several tables, each has its own.
+    /// Columns that the dataset withholds by now. The [changes](Self::changes) and the
+    /// [files](Self::export) lack their values, but [`Self::table`] has them. With several tables, each has its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub withheld_columns: Vec<String>,
     /// Whether the dataset withholds the whole table by now, or the column that its ids came from.
@@ -262,12 +262,14 @@ impl TableDiff {
     }
 
     /// Writes the [features](Self::table) to a file, in the [format of its extension](ExportFormat::of_path), or
-    /// with the extension `.csv` [as CSV](Self::write_csv). Blocks.
+    /// with the extension `.csv` [as CSV](Self::write_csv). The file lacks the
+    /// [withheld columns](Self::withheld_columns). Blocks.
     ///
     /// # Errors
-    /// Returns an error if the format is unknown, or the file cannot be written.
+    /// Returns an error if the format is unknown, if the dataset withholds the features or their
+    /// geometries by now, or if the file cannot be written.
     pub fn export(&self, path: impl AsRef<Path>) -> Result<(), Fault> {
-        self.check_one_table()?;
+        self.check_shown()?;
         let path = path.as_ref();
         if path
             .extension()
@@ -277,8 +279,21 @@ impl TableDiff {
             self.write_csv(&mut file)?;
             return persist(file, path);
         }
-        let (format, mut file) = (ExportFormat::of_path(path)?, draft_of(path)?);
-        self.table.write(format, &mut file)?;
+        let format = ExportFormat::of_path(path)?;
+        let diff = self.of_first_table();
+        if diff.withheld_geometries.contains(&true) {
+            return Err(Fault::configuration(
+                "cannot write the geometries: they come from columns that the dataset withholds by now; write a .csv file, or export each release",
+            ));
+        }
+        let mut file = draft_of(path)?;
+        match &diff.withheld_columns[..] {
+            [] => self.table.write(format, &mut file)?,
+            names => self
+                .table
+                .without_columns(names)?
+                .write(format, &mut file)?,
+        }
         persist(file, path)
     }
 }

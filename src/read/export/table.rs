@@ -46,6 +46,7 @@ pub(crate) struct TableSorter {
     form: PropertyForm,
     columns: Arc<[Column]>,
     collected: Mutex<(RowSort, ColumnSurvey)>,
+    spool: Spool,
 }
 
 impl TableSorter {
@@ -66,6 +67,7 @@ impl TableSorter {
             form,
             columns,
             collected,
+            spool: spool.clone(),
         }
     }
 
@@ -87,6 +89,7 @@ impl TableSorter {
         Ok(ExportTable {
             rows: collected.0.finish()?,
             schema: std::mem::take(&mut collected.1).finish(self.form, &self.columns),
+            spool: self.spool.clone(),
         })
     }
 }
@@ -165,6 +168,7 @@ impl TableBuilder {
 pub struct ExportTable {
     pub(super) rows: SortedBatches,
     pub(super) schema: TableSchema,
+    spool: Spool,
 }
 
 // Rows that stay in memory are arrays of Arrow, which lack these traits. They never change.
@@ -227,9 +231,32 @@ impl ExportTable {
     }
 
     /// Removes all features.
-    pub(crate) fn clear(&mut self, spool: &Spool) -> Result<(), Fault> {
-        self.rows = RowSort::new(by_number, spool).finish()?;
+    pub(crate) fn clear(&mut self) -> Result<(), Fault> {
+        self.rows = RowSort::new(by_number, &self.spool).finish()?;
         Ok(())
+    }
+
+    /// Returns a table in the order of the ids that lacks some columns.
+    pub(crate) fn without_columns(&self, names: &[String]) -> Result<Self, Fault> {
+        let is_kept = |column: &Column| !names.contains(&column.name);
+        let mut sort = RowSort::new(by_number, &self.spool);
+        for rows in self.batches() {
+            let mut rows = rows?;
+            let all = rows.columns.iter().cloned().zip(rows.cells);
+            let (columns, cells): (Vec<_>, _) = all.filter(|(it, _)| is_kept(it)).unzip();
+            rows.columns = columns.into();
+            rows.cells = cells;
+            sort.push(rows)?;
+        }
+        let mut table = self.clone();
+        table.rows = sort.finish()?;
+        table.schema.columns = self
+            .columns()
+            .iter()
+            .filter(|it| is_kept(it))
+            .cloned()
+            .collect();
+        Ok(table)
     }
 
     /// Returns the columns of the properties, with their types in Parquet.

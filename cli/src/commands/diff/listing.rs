@@ -47,14 +47,11 @@ fn count(diff: &TableDiff) -> u64 {
 
 /// Says how many features are not listed because the dataset withholds them. Returns that number.
 fn print_withheld(diff: &TableDiff) -> u64 {
-    let withheld = match diff.is_withheld {
-        true => count(diff),
-        false => diff
-            .tables
-            .iter()
-            .filter(|it| it.is_withheld)
-            .map(count)
-            .sum(),
+    let withheld = if diff.is_withheld {
+        count(diff)
+    } else {
+        let tables = diff.tables.iter().filter(|it| it.is_withheld);
+        tables.map(count).sum()
     };
     if withheld > 0 {
         let features = output::counted(withheld, "feature", "features");
