@@ -61,6 +61,7 @@ impl GroupChange<'_> {
     }
 
     /// Returns the related layers. `before` has the status of each layer with a change.
+    #[cfg(any(feature = "gpkg", feature = "postgis"))]
     pub(crate) fn peers(
         &self,
         before: &[Option<TableStatus>],
