@@ -209,9 +209,6 @@ pub use {
     stream::publish::SourceTopic,
 };
 
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-#[doc(hidden)]
-pub use base::address::DatasetAddress;
 #[doc(hidden)]
 pub use base::areas_file::read_area_forms;
 pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
@@ -236,6 +233,9 @@ pub use geoclaim_producer::{
 };
 pub use geoclaim_table::description::About;
 pub use notice::{CopyGap, Notice, Shortfall};
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+#[doc(hidden)]
+pub use {base::address::DatasetAddress, dataset::push::destination::PushArguments};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

@@ -177,6 +177,10 @@ fn parse_and_run(args: Vec<OsString>, names: clap::Command) -> Result<ExitCode, 
     );
     let _traces = output::logging::subscribe(&cli.log)?;
     let misspelled = settings_file::names::misspelled(&names);
+    cli.log.check(invocation::arguments())?;
+    if cli.log.is_quiet() && !cli.command.is_for_people() {
+        output::quiet::begin();
+    }
     drop(names);
     misspelled
         .iter()
@@ -282,6 +286,9 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     let ended = runtime.block_on(cli.command.run(&cli.log));
     // A thread may still wait for standard input. Do not wait for that thread.
     runtime.shutdown_timeout(Duration::from_millis(200));
+    if !matches!(ended, Ok(status) if status == ExitCode::SUCCESS) {
+        output::quiet::release();
+    }
     ended.and_then(|status| output::answer::check().map(|()| status))
 }
 

@@ -22,6 +22,12 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 
+fn is_web(text: &str) -> bool {
+    text.split_once("://").is_some_and(|(scheme, _)| {
+        scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
+    })
+}
+
 /// The two parts of an address.
 #[doc(hidden)]
 #[derive(Clone, PartialEq, Eq)]
@@ -35,13 +41,10 @@ pub struct DatasetAddress {
 impl DatasetAddress {
     /// Splits a text that has the form of an address. It does not check the name.
     pub fn split(text: &str) -> Option<Self> {
-        let is_web = text.split_once("://").is_some_and(|(scheme, _)| {
-            scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
-        });
         // A browser adds the place within the page.
         let text = text
             .split_once('#')
-            .filter(|_| is_web)
+            .filter(|_| is_web(text))
             .map_or(text, |it| it.0);
         let (path, query) = text.split_at(without_token(text).len());
         // Windows has a second separator. Both have one byte, so the store keeps its own spelling.
@@ -61,6 +64,20 @@ impl DatasetAddress {
             store: format!("{store}{query}"),
             name: percent_decode_str(name).decode_utf8_lossy().into_owned(),
         })
+    }
+
+    /// Checks that the dataset is not on a web server.
+    ///
+    /// # Errors
+    /// Returns an error that says which URL to give instead.
+    pub fn check_writable(&self) -> Result<(), Fault> {
+        if !is_web(&self.store) {
+            return Ok(());
+        }
+        let name = &self.name;
+        Err(Fault::configuration(format!(
+            "cannot write to the dataset {name}: an http(s) URL is read-only; give the directory or the bucket that the server offers, such as DIR/{RELEASES}/{name}/ or s3://BUCKET/{RELEASES}/{name}/"
+        )))
     }
 }
 

@@ -151,6 +151,11 @@ impl DatasetCheck {
         };
         check_notes(files, &latest, sizes.as_ref(), &mut report).await?;
         let lineage = files.lineage(&latest, sizes.as_ref(), true).await?;
+        tracing::info!(
+            latest = latest.number,
+            releases = lineage.releases.len(),
+            "found the kept releases"
+        );
         let own = files.clone();
         let releases = lineage.releases.clone();
         let inventory = Worker::run(&self.progress, move |worker| {
@@ -179,6 +184,11 @@ impl DatasetCheck {
             }
         }
         report.is_sound = report.damaged.is_empty();
+        tracing::info!(
+            files = report.files,
+            damaged = report.damaged.len(),
+            "checked the files"
+        );
         Ok(DatasetFindings {
             report,
             lineage,

@@ -136,6 +136,11 @@ impl ReleaseSweep {
 
     async fn sweep(&self, store: &Store, names: Vec<String>) -> Result<SweptReleases, Fault> {
         let bodies = Arc::new(stored_files(store).await?);
+        tracing::info!(
+            datasets = names.len(),
+            body_files = bodies.len(),
+            "listed the store"
+        );
         let mut context = SweepContext::new(&self.connection, &self.progress);
         context.bodies = Some(Arc::clone(&bodies));
         let mut swept = SweptReleases::default();
@@ -171,7 +176,14 @@ impl ReleaseSweep {
                 Ok(kept) => {
                     needed.extend(kept.inventory.bodies.values().map(|it| it.0));
                     if is_own && !kept.kept.is_empty() {
-                        swept.datasets.push(kept.summary(name));
+                        let summary = kept.summary(name);
+                        tracing::info!(
+                            dataset = summary.topic,
+                            kept = summary.releases_kept,
+                            old = summary.releases_deleted,
+                            "chose the releases to keep"
+                        );
+                        swept.datasets.push(summary);
                     }
                 }
                 Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
@@ -203,6 +215,12 @@ impl ReleaseSweep {
         for cause in of_others {
             context.notices.give(Notice::StoreDamage { cause });
         }
+        let step = if self.deletes {
+            "deleted the unused files"
+        } else {
+            "found the unused files"
+        };
+        tracing::info!(files = deleted.files, bytes = deleted.bytes, "{step}");
         swept.files_deleted = deleted.files;
         swept.bytes_deleted = deleted.bytes;
         Ok(swept)

@@ -213,6 +213,11 @@ impl OpenSweep {
         let shutdown = shutdown.shared();
         let ended = match prepared {
             Ok(names) => {
+                tracing::info!(
+                    snapshots = status.now().snapshots_written,
+                    datasets = names.len(),
+                    "wrote the due snapshots"
+                );
                 let has_begun = std::sync::atomic::AtomicBool::new(false);
                 let work = async {
                     has_begun.store(true, Relaxed);
@@ -238,6 +243,14 @@ impl OpenSweep {
         };
         let mut swept = status.now();
         swept.report.refused = refused;
+        tracing::info!(
+            listed = swept.report.listed,
+            references = swept.report.references,
+            candidates = swept.report.candidates,
+            deleted = swept.report.deleted,
+            bytes_deleted = swept.report.bytes_deleted,
+            "swept the bodies"
+        );
         Ok(swept)
     }
 

@@ -1,11 +1,14 @@
 //! Notices: what a job wants a person to know, although it continues.
 //!
 //! This file lists them. `text` words them, `meaning` creates and classifies them, `gap` has the
-//! reasons why a copy lacks events, and `list` delivers the notices of a job.
+//! reasons why a copy lacks events, `list` delivers the notices of a job, and `repeated` leaves out
+//! those that an earlier run has given.
 
 mod gap;
 mod list;
 mod meaning;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod repeated;
 mod text;
 
 use std::time::Duration;
@@ -16,6 +19,8 @@ use crate::base::owner::SinkOwner;
 pub(crate) use gap::COMPLETING;
 pub use gap::{CopyGap, Shortfall};
 pub(crate) use list::{NoticeHandler, NoticeList, log};
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) use repeated::InputSameness;
 
 /// Something that a job wants a person to know, although the job continues.
 ///

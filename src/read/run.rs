@@ -151,6 +151,12 @@ impl OpenedRead {
                 }
             }
         };
+        tracing::info!(
+            features = report.features,
+            part_bytes = progress.bytes_read().saturating_sub(read_before),
+            body_bytes = report.bytes_fetched,
+            "read the features"
+        );
         Ok(ReadReport {
             snapshot_time: facts.snapshot_time,
             release: facts.release,
@@ -213,6 +219,13 @@ impl ReadJob {
         self.settings.validate()?;
         let mut facts = ReadReport::default();
         let found = self.open(&mut facts).await.map_err(awaiting_mirror)?;
+        match facts.release {
+            Some(release) => tracing::info!(release, "found the release"),
+            None => tracing::info!(
+                snapshot = facts.snapshot_time,
+                "found the state of the topic"
+            ),
+        }
         self.tables_in(found, crs, facts, started)
     }
 

@@ -113,7 +113,7 @@ impl ReleaseFiles {
     }
 
     /// Returns whether the content of a file shows that geoclaim has made the folder.
-    async fn has_proof(&self) -> Result<bool, Fault> {
+    pub(crate) async fn has_proof(&self) -> Result<bool, Fault> {
         let pointer = self.note(&self.pointer_key()).await?.unwrap_or_default();
         let pointer = serde_json::from_slice::<ReleasePointer>(&pointer);
         if pointer.is_ok_and(|it| it.sha256.parse::<Digest>().is_ok()) || self.is_reserved().await?

@@ -291,6 +291,11 @@ impl Release {
 }
 
 impl ReleasedTable {
+    /// Returns its name as a field of the log, which leaves out `None`.
+    pub(crate) fn logged_name(&self) -> Option<&str> {
+        Some(&*self.name).filter(|name| !name.is_empty())
+    }
+
     /// Creates a table without features and files.
     pub(crate) fn new(schema: TableShape, rules: InputRules) -> Self {
         Self {

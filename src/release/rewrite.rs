@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
+use geoclaim_geometry::wkb;
 use geoclaim_producer::PublishSettings;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
@@ -217,6 +218,34 @@ impl Rewrite {
             }
             None => own_claim == Some(claim),
         }
+    }
+}
+
+impl StagedTable {
+    /// Returns whether a row without a geometry is new, or has had one before.
+    pub(crate) fn newly_lacks_geometry(&self, comparison: &TableComparison) -> Result<bool, Fault> {
+        let mut earlier = BatchCursor::new(comparison.earlier.all())?;
+        for batch in self.batches.iter() {
+            let known = take_until(&mut earlier, batch.numbers.end)?;
+            let numbered = batch.numbers.clone().enumerate();
+            let mut changed = numbered
+                .filter(|it| comparison.changed.has(it.1))
+                .peekable();
+            if changed.peek().is_none() {
+                continue;
+            }
+            let rows = self.read(batch)?;
+            let had_none = |number: u64| {
+                let found = known.binary_search_by_key(&number, |it| it.number);
+                found.is_ok_and(|at| known[at].bbox.is_none())
+            };
+            if changed.any(|(row, number)| {
+                rows.geometry(row).is_none_or(wkb::is_empty) && !had_none(number)
+            }) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

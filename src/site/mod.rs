@@ -141,6 +141,11 @@ impl DatasetSite {
             );
             self.notices.give(Notice::SiteBehind { cause });
         }
+        tracing::info!(
+            has_page,
+            downloads = summary.downloads.len(),
+            "updated the pages and downloads"
+        );
         Ok(Some(summary).filter(|_| offers))
     }
 

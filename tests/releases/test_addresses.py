@@ -62,7 +62,7 @@ def test_the_address_wins_over_the_settings(dataset, file):
 
 @pytest.mark.parametrize("option", ["--store=other", "--dataset=other", "--topic=other", "--local=store"])
 def test_an_option_must_not_contradict_the_address(dataset, file, option):
-    dataset.program.run("pull", ADDRESS, file, option, code=2).says("cannot use both the address of a dataset and --")
+    dataset.program.run("pull", ADDRESS, file, option, code=2).says("cannot use both the URL of a dataset and --")
     assert not file.path.exists()
     dataset.program.pull(ADDRESS, file, "--store=store/", "--dataset", TOPIC)
 

@@ -10,7 +10,7 @@ use clap::Args;
 #[cfg(feature = "kafka")]
 use geoclaim::kafka::{KafkaProperties, KafkaSettings};
 use geoclaim::{
-    Connection, Fault,
+    Connection, DatasetAddress, Fault,
     topics::{LocalDirectory, TopicPlace},
 };
 
@@ -91,6 +91,14 @@ impl ConnectionArgs {
     /// Uses a directory for the topic and the store, like --local.
     pub(crate) fn use_directory(&mut self, directory: PathBuf) {
         (self.local, self.store) = (Some(directory), None);
+    }
+
+    /// Uses the dataset at an address, instead of the place that the settings name.
+    pub(crate) fn use_dataset(&mut self, address: DatasetAddress, keeps_brokers: bool) {
+        self.local = None;
+        self.store = Some(address.store);
+        self.topic = Some(address.name);
+        self.brokers.take_if(|_| !keeps_brokers);
     }
 
     /// Returns the environment variables with which another command connects in the same way;

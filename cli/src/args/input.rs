@@ -1,12 +1,12 @@
 //! Options for reading features, shared by `publish`, `plan`, `extent` and `schema`.
 
-use std::{io::IsTerminal as _, path::PathBuf};
+use std::path::PathBuf;
 
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
     DecimalMark, FileOptions,
-    common::{Fault, limits},
+    common::{Fault, limits, store::InputBucket},
     geometry::{
         Bbox,
         extent::{LongEdges, MeasureOptions},
@@ -176,9 +176,16 @@ impl InputArgs {
         })
     }
 
+    /// Returns where the inputs in a bucket are.
+    pub(crate) fn bucket(&self) -> InputBucket {
+        let mut bucket = InputBucket::default();
+        bucket.region.clone_from(&self.input_region);
+        bucket.endpoint.clone_from(&self.input_endpoint);
+        bucket
+    }
+
     fn add_access(&self, options: &mut FileOptions) -> Result<(), Failure> {
-        options.bucket.region.clone_from(&self.input_region);
-        options.bucket.endpoint.clone_from(&self.input_endpoint);
+        options.bucket = self.bucket();
         options.download_directory = Some(self.spool.spool()?.directory);
         options.download_bytes = self.max_download.map(|size| size.as_u64());
         options.encoding.clone_from(&self.input_encoding);
@@ -212,11 +219,11 @@ impl InputArgs {
             .when(self.crs == Some(BodyCrs::Wgs84), Source::in_wgs84)
     }
 
-    /// Returns the size of the sources if a terminal shows progress, because finding it takes time. Of
+    /// Returns the size of the sources if progress is shown, because finding it takes time. Of
     /// the features within a box, it is unknown.
     pub(crate) fn size(&self, sources: &[Source], within: Option<Bbox>) -> Option<InputSize> {
         let names = sources.iter().map(Source::name);
-        let is_wanted = std::io::stderr().is_terminal() && within.is_none();
+        let is_wanted = crate::output::progress::is_wanted() && within.is_none();
         is_wanted.then(|| InputSize::of_files(names, self.input_layer.as_deref()))?
     }
 

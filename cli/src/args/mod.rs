@@ -77,6 +77,12 @@ impl ReportArgs {
             crate::output::answer::begin();
         }
     }
+
+    /// Does the same for a check that a scheduler runs. With `--quiet`, only a failure prints it.
+    pub(crate) fn verdict_on_stdout(&self) {
+        self.answer_on_stdout();
+        crate::output::answer::as_verdict();
+    }
 }
 
 #[derive(Clone, Debug, Args)]

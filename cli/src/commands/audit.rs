@@ -92,7 +92,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     let is_wrong = findings.iter().any(|finding| finding.status != Status::Ok);
     if args.report.is_json() {
         output::json(&AuditOutput { findings })?;
-    } else {
+    } else if is_wrong || !output::quiet::is_on() {
         print(&findings)?;
     }
     Ok(status(is_wrong))

@@ -35,7 +35,7 @@ const COMMANDS: [Brief; 26] = [
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
     ("push", "Make a table the next release of a dataset", &[
-        "files", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "id_property",
+        "files", "store: Directory or bucket of the dataset", "topic: Name, or URL: STORE/releases/NAME/", "id_property",
         "all_tables: Take all tables of the input", "describe: Include metadata and QGIS styles",
         "message: Text that describes the release", "max_delete: Refuse more deletions [default: 50%]", "max_change: Refuse more changes",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
@@ -57,7 +57,7 @@ const COMMANDS: [Brief; 26] = [
         "tables: Look only in these tables", "columns: Show only changes of these columns", "report",
     ]),
     ("rollback", "Make an earlier release the latest again", &[
-        "release: Number or date of that release", "store: Directory or bucket of the dataset", "topic: Name of the dataset", "local", "brokers",
+        "release: Number or date of that release", "store: Directory or bucket of the dataset", "topic: Name, or URL: STORE/releases/NAME/", "local", "brokers",
         "message: Text that describes the release",
     ]),
     ("publish", "Send the features of files, or only what has changed", &[

@@ -5,7 +5,7 @@ pub(super) const DEMO: &str = "Examples:
   geoclaim demo countries.geojson --aoi=5,45,11,48";
 
 pub(super) const PUSH: &str = "Examples:
-  geoclaim push countries.geojson --store store --dataset countries -m March
+  geoclaim push countries.geojson store/releases/countries/ -m March
   geoclaim push town.gpkg --all-tables --describe --store store --dataset town
   geoclaim push https://example.org/trees.zip --store store --dataset trees
   geoclaim push postgres://me@db/gis --tables roads --store store --dataset gis";
@@ -36,7 +36,7 @@ pub(super) const LOG: &str = "Examples:
   geoclaim log ISL --store store --dataset countries --report json";
 
 pub(super) const ROLLBACK: &str = "Examples:
-  geoclaim rollback 6 --store store --dataset countries
+  geoclaim rollback store/releases/countries/ 6
   geoclaim rollback 2026-03-01 --store store --dataset countries";
 
 pub(super) const PUBLISH: &str = "Examples:

@@ -46,7 +46,8 @@ pub(crate) enum Command {
     #[command(after_help = examples::DEMO)]
     Demo(demo::DemoArgs),
     /// Make one or more tables the next release of a dataset, atomically
-    #[command(after_help = examples::PUSH, mut_args(push::of_dataset))]
+    #[command(after_help = examples::PUSH, mut_args(push::of_dataset), mut_args(address::described_for_push))]
+    #[command(override_usage = "geoclaim push [OPTIONS] [FILE]... [URL]")]
     Push(push::PushArgs),
     /// Create or update a copy of a dataset in a GeoPackage or in PostGIS, within your areas
     #[command(after_help = examples::PULL, mut_args(for_datasets), mut_args(address::described))]
@@ -65,7 +66,8 @@ pub(crate) enum Command {
     #[command(override_usage = "geoclaim log [OPTIONS] [URL] <ID>")]
     Log(log::FeatureLogArgs),
     /// Make a new release with the features and the schema of an earlier one
-    #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset))]
+    #[command(after_help = examples::ROLLBACK, mut_args(push::of_dataset), mut_args(address::described))]
+    #[command(override_usage = "geoclaim rollback [OPTIONS] [URL] <N|DATE>")]
     Rollback(push::RollbackArgs),
     /// Publish features: store large bodies, and send an envelope for each feature
     #[command(after_help = examples::PUBLISH)]
@@ -108,6 +110,10 @@ pub(crate) enum Command {
     #[command(after_help = examples::SWEEP, mut_arg("topic", |topic| topic.visible_alias("dataset")), mut_arg("spool", |spool| {
         spool.help("Directory for temporary files, which need 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
     }))]
+    #[command(
+        override_usage = "geoclaim sweep [OPTIONS] [URL]",
+        mut_args(address::described)
+    )]
     Sweep(sweep::SweepArgs),
     /// List dead letters, and with --send, send their records again
     #[command(after_help = examples::REDRIVE, mut_args(without_local))]
@@ -171,6 +177,14 @@ impl Command {
                 | Self::Diff(_)
                 | Self::Log(_)
                 | Self::Rollback(_)
+        )
+    }
+
+    /// Returns whether a person reads the command's lines as its result, so that `--quiet` keeps them.
+    pub(crate) fn is_for_people(&self) -> bool {
+        matches!(
+            self,
+            Self::Demo(_) | Self::Inspect(_) | Self::Load(_) | Self::Watch(_)
         )
     }
 

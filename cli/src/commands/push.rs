@@ -12,7 +12,7 @@ use geoclaim::{
 use super::publish::{form, parse_box, print_problems};
 use crate::{
     args::{
-        ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs,
+        ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs, address,
         changes::ChangeArgs,
         input::InputArgs,
         settings::DatasetSettingArgs,
@@ -175,7 +175,9 @@ fn with_kafka_apart(option: Arg) -> Arg {
     }
 }
 
-pub(crate) async fn run(args: PushArgs) -> Result<ExitCode, Failure> {
+pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
+    let has_deletions = !args.changes.deleted.is_empty();
+    address::of_push(&mut args.input, &mut args.connection, has_deletions).await?;
     let (input, release) = (&args.input, &args.release);
     if release.dry_run {
         args.report.answer_on_stdout();

@@ -11,7 +11,9 @@ use serde_json::json;
 use crate::{
     args::{ConnectionArgs, Given as _, ReportArgs},
     failure::Failure,
+    invocation,
     output::{self, one_line},
+    settings_file::env::is_typed,
 };
 
 #[derive(Debug, Args)]
@@ -57,7 +59,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
             layers.iter().for_each(print_layer);
             consumed.iter().for_each(print_consumed);
         }
-    } else if args.connection.given_topic().is_some() {
+    } else if args.connection.given_topic().is_some() && !names_whole_store() {
         let dataset = args.connection.connect_to_dataset()?.status().await?;
         match is_json {
             true => output::json(&dataset)?,
@@ -79,6 +81,11 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         failure.map_or(Ok(()), Err)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns whether the user has typed the URL of a store. A dataset of the settings does not apply then.
+fn names_whole_store() -> bool {
+    invocation::has_address() && !is_typed("--dataset") && !is_typed("--topic")
 }
 
 fn print_store(store: &StoreStatus) {
@@ -251,8 +258,13 @@ fn print_layer(layer: &LayerStatus) {
         None => String::new(),
     };
     let pinned = if layer.is_pinned { ", pinned" } else { "" };
+    let time = layer
+        .time
+        .as_ref()
+        .map(|it| format!(" of {}", one_line(it)));
+    let time = time.unwrap_or_default();
     output::line(&format!(
-        "{}: release {}{standing}{pinned}",
+        "{}: release {}{time}{standing}{pinned}",
         output::strong(one_line(&layer.layer)),
         layer.release
     ));

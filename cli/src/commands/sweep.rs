@@ -137,7 +137,7 @@ impl Args for KafkaOnly {
 
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     if !args.delete {
-        args.report.answer_on_stdout();
+        args.report.verdict_on_stdout();
     }
     let has_no_brokers = args.connection.is_empty() || args.connection.local().is_some();
     match args.connection.optional_store().filter(|_| has_no_brokers) {

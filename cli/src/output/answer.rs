@@ -12,12 +12,24 @@ use crate::failure::Failure;
 
 static IS_ANSWERING: AtomicBool = AtomicBool::new(false);
 
+/// Whether the exit status tells the answer too, so that `--quiet` holds it back.
+static IS_VERDICT: AtomicBool = AtomicBool::new(false);
+
 /// The first write that has failed. No further line is written then.
 static FAILURE: Mutex<Option<io::Error>> = Mutex::new(None);
 
 /// Makes each further [line](super::line) a part of the answer.
 pub(crate) fn begin() {
     IS_ANSWERING.store(true, Relaxed);
+}
+
+/// Declares that a command which succeeds has nothing to tell in its answer that needs action.
+pub(crate) fn as_verdict() {
+    IS_VERDICT.store(true, Relaxed);
+}
+
+pub(super) fn is_verdict() -> bool {
+    IS_VERDICT.load(Relaxed)
 }
 
 pub(super) fn has_begun() -> bool {

@@ -1,6 +1,7 @@
-//! Shows the progress that the library logs for a download: as a line on a terminal, and else as occasional notes.
+//! Shows the progress that the library logs for a download: as a line on a terminal, as JSON, or as
+//! occasional notes.
 
-use std::{fmt, io::IsTerminal as _, time::Duration};
+use std::{fmt, time::Duration};
 
 use geoclaim::common::clock::Stopwatch;
 use parking_lot::Mutex;
@@ -10,7 +11,10 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-use super::progress;
+use super::{
+    progress::{self, ProgressForm},
+    quiet,
+};
 
 /// Time before the first note of a download.
 const FIRST_NOTE: Duration = Duration::from_secs(5);
@@ -28,7 +32,7 @@ impl DownloadDisplay {
     /// `is_text` says whether the log is text, beside which a terminal can have a line.
     pub(super) fn new(is_text: bool) -> Self {
         Self {
-            has_line: is_text && std::io::stderr().is_terminal(),
+            has_line: is_text && progress::form() == ProgressForm::Line,
             next_note: Mutex::new(None),
         }
     }
@@ -50,11 +54,20 @@ impl NextNote {
 struct DownloadReport {
     message: String,
     has_ended: bool,
+    bytes: u64,
+    expected_bytes: Option<u64>,
 }
 
 impl Visit for DownloadReport {
     fn record_bool(&mut self, _: &Field, has_ended: bool) {
         self.has_ended = has_ended;
+    }
+
+    fn record_u64(&mut self, field: &Field, bytes: u64) {
+        match field.name() {
+            "bytes" => self.bytes = bytes,
+            _ => self.expected_bytes = Some(bytes),
+        }
     }
 
     fn record_debug(&mut self, _: &Field, message: &dyn fmt::Debug) {
@@ -72,7 +85,9 @@ impl<S: Subscriber> Layer<S> for DownloadDisplay {
             progress::show_download(None);
         } else if self.has_line {
             progress::show_download(Some(report.message));
-        } else {
+        } else if progress::form() == ProgressForm::Json {
+            progress::report("bytes downloaded", report.bytes, report.expected_bytes);
+        } else if !quiet::is_on() {
             let next = next.get_or_insert_with(|| NextNote::after(FIRST_NOTE));
             if next.since.elapsed() >= next.after {
                 *next = NextNote::after(NOTES);

@@ -1,6 +1,6 @@
 //! Log events of the libraries, written to standard error as text or JSON.
 
-use std::{io::IsTerminal, sync::OnceLock};
+use std::{ffi::OsString, io::IsTerminal, sync::OnceLock};
 
 use clap::{Args, ValueEnum};
 use geoclaim::common::{
@@ -16,7 +16,11 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use super::{download::DownloadDisplay, traces};
+use super::{
+    download::DownloadDisplay,
+    progress::{self, ProgressForm},
+    traces,
+};
 use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -40,9 +44,20 @@ pub(crate) struct LogArgs {
         help_heading = "Logging"
     )]
     pub(crate) log_format: LogFormat,
-    /// Log more: -v for progress, -vv for details. GEOCLAIM_LOG takes a filter
+    /// Log more: -v for the steps of the command, -vv for details. GEOCLAIM_LOG takes a filter
     #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = "Logging")]
     verbose: u8,
+    /// On success, print only answers, requested data, and warnings that need action; no progress,
+    /// summary or notes. -v overrules the variable and the settings file
+    #[arg(
+        short,
+        long,
+        global = true,
+        env = "GEOCLAIM_QUIET",
+        value_parser = clap::builder::FalseyValueParser::new(),
+        help_heading = "Logging"
+    )]
+    quiet: bool,
 }
 
 impl LogArgs {
@@ -51,11 +66,49 @@ impl LogArgs {
         self.verbose > 0
     }
 
+    /// Returns whether `--quiet` applies.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.quiet && !self.is_verbose()
+    }
+
+    fn progress_form(&self) -> ProgressForm {
+        let is_terminal = std::io::stderr().is_terminal();
+        if self.is_quiet() {
+            ProgressForm::Hidden
+        } else if !is_terminal && self.log_format == LogFormat::Json {
+            ProgressForm::Json
+        } else if is_terminal && !self.is_verbose() {
+            ProgressForm::Line
+        } else {
+            // The lines of the log would tear that of the progress.
+            ProgressForm::Hidden
+        }
+    }
+
+    /// Refuses `--quiet` and `-v` on one command line.
+    pub(crate) fn check(&self, typed: impl Iterator<Item = OsString>) -> Result<(), Failure> {
+        let is_quiet = |word: OsString| {
+            let word = word.to_string_lossy();
+            // Letters can share a dash, as in -vq.
+            let letters = word.strip_prefix('-').unwrap_or_default();
+            word == "--quiet" || letters.trim_start_matches('v').starts_with('q')
+        };
+        if self.quiet && self.is_verbose() && typed.take_while(|it| it != "--").any(is_quiet) {
+            return Err(Failure::misuse(
+                "cannot use both --quiet and --verbose: they contradict each other; leave out one of them",
+            ));
+        }
+        Ok(())
+    }
+
     /// Returns the log filter for the given number of `-v`.
     pub(crate) fn level(&self) -> &'static str {
         match self.verbose {
+            // A web source that is asked again either answers, or ends the command with an error.
+            0 if self.quiet => "warn,geoclaim_common::store::patience=error",
             0 => "warn",
-            1 => "geoclaim=info,info",
+            // A line for each event is a detail.
+            1 => "geoclaim=info,info,geoclaim_common::telemetry::events=warn",
             _ => "debug",
         }
     }
@@ -71,8 +124,12 @@ pub(super) fn is_json() -> bool {
 
 /// Returns a line of the log in JSON, with the members that log events of the libraries have.
 pub(super) fn json_line(level: &str, message: &str) -> String {
+    json_event(level, &json!({ "message": message }))
+}
+
+/// Does the same for an event with further fields.
+pub(super) fn json_event(level: &str, fields: &serde_json::Value) -> String {
     let timestamp = SystemClock.now().to_rfc3339_with_millis();
-    let fields = json!({ "message": message });
     json!({ "timestamp": timestamp, "level": level, "fields": fields, "target": "geoclaim" })
         .to_string()
 }
@@ -96,6 +153,7 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     let filter = filter.and(is_logged.with_max_level_hint(LevelFilter::TRACE));
     let has_colour = shows_colour();
     let _ = FORMAT.set(args.log_format);
+    progress::choose_form(args.progress_form());
     let lines = fmt::layer().with_writer(std::io::stderr);
     let lines = match args.log_format {
         LogFormat::Text => lines.with_ansi(has_colour).with_target(false).boxed(),
@@ -112,7 +170,7 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
         None => log.try_init(),
     };
     if let Err(error) = subscribed {
-        super::note(&format!("cannot write a log: {error}"));
+        super::warning(&format!("cannot write a log: {error}"));
     }
     Ok(export)
 }

@@ -4,8 +4,10 @@ pub(crate) mod answer;
 mod download;
 pub(crate) mod escape;
 pub(crate) mod failures;
+mod json_progress;
 pub(crate) mod logging;
 pub(crate) mod progress;
+pub(crate) mod quiet;
 pub(crate) mod refusal;
 #[cfg(feature = "opentelemetry")]
 mod traces;
@@ -45,8 +47,14 @@ pub(crate) fn error(message: &str) {
     });
 }
 
-/// Prints a note.
+/// Prints a routine note.
 pub(crate) fn note(message: &str) {
+    let message = message.to_owned();
+    quiet::unless_quiet(move || important_note(&message));
+}
+
+/// Prints a note, also with `--quiet`.
+fn important_note(message: &str) {
     let cyan = AnsiColor::Cyan.on_default().bold();
     print("INFO", message, || {
         format!("{}: {message}", styled(cyan, "geoclaim"))
@@ -55,6 +63,15 @@ pub(crate) fn note(message: &str) {
 
 /// Prints a notice of the library.
 pub(crate) fn notice(notice: &Notice) {
+    if quiet::is_routine(notice) {
+        let notice = notice.clone();
+        quiet::unless_quiet(move || print_notice(&notice));
+    } else {
+        print_notice(notice);
+    }
+}
+
+fn print_notice(notice: &Notice) {
     let text = with_options(&notice.to_string());
     match notice {
         Notice::AreasKept { .. } => error(&text),
@@ -80,7 +97,7 @@ pub(crate) fn notice(notice: &Notice) {
         | Notice::OtherLayers { .. }
         | Notice::OtherOwners { .. }
         | Notice::MissingPages { .. } => warning(&printable(&text)),
-        _ => note(&printable(&text)),
+        _ => important_note(&printable(&text)),
     }
 }
 
@@ -100,10 +117,13 @@ pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
 
 /// Prints a line of a report: to standard error, unless the report is the [`answer`].
 pub(crate) fn line(message: &str) {
-    if answer::has_begun() {
-        answer::print(message)
+    let message = message.to_owned();
+    if !answer::has_begun() {
+        quiet::unless_quiet(move || print("INFO", &message, || message.clone()));
+    } else if answer::is_verdict() {
+        quiet::unless_quiet(move || answer::print(&message));
     } else {
-        print("INFO", message, || message.to_owned())
+        answer::print(&message);
     }
 }
 
@@ -113,6 +133,10 @@ fn print(level: &str, message: &str, text: impl Fn() -> String) {
         true => logging::json_line(level, message),
         false => fitted(&text()),
     };
+    write_line(&line);
+}
+
+fn write_line(line: &str) {
     // The work continues if standard error is closed.
     progress::above(|| drop(writeln!(io::stderr(), "{line}")));
 }
@@ -208,7 +232,7 @@ impl StandardOutput {
             match unless_closed(write()) {
                 Err(error) if self.is_patient && error.kind() == io::ErrorKind::StorageFull => {
                     if !std::mem::replace(&mut is_told, true) {
-                        note("the disk is full; the output continues when there is room");
+                        important_note("the disk is full; the output continues when there is room");
                     }
                     std::thread::sleep(FULL_DISK_PAUSE);
                 }

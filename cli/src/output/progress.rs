@@ -1,11 +1,45 @@
-//! Progress on a terminal. In a pipe, nothing is shown.
+//! Progress on a terminal. A pipe gets it only [as JSON](super::json_progress).
 
-use std::{io::IsTerminal, sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use bytesize::ByteSize;
 use geoclaim::{StateProgress, producer::source::InputSize};
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use parking_lot::{Mutex, MutexGuard};
+
+use super::json_progress;
+
+/// How progress is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProgressForm {
+    Hidden,
+    Line,
+    Json,
+}
+
+static FORM: OnceLock<ProgressForm> = OnceLock::new();
+
+pub(super) fn choose_form(form: ProgressForm) {
+    let _ = FORM.set(form);
+}
+
+pub(super) fn form() -> ProgressForm {
+    FORM.get().copied().unwrap_or(ProgressForm::Hidden)
+}
+
+/// Returns whether progress is shown, so that it pays to find its total.
+pub(crate) fn is_wanted() -> bool {
+    form() != ProgressForm::Hidden
+}
+
+/// Reports the count of a step, if progress is shown as JSON.
+pub(super) fn report(step: &'static str, done: u64, total: Option<u64>) {
+    if form() == ProgressForm::Json {
+        json_progress::report(step, done, total);
+    }
+}
 
 /// The line on the terminal, if there is one.
 static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
@@ -71,7 +105,7 @@ impl ProgressLine {
     /// Creates a line for a command that reads an input.
     pub(crate) fn of_input(input: Option<InputSize>) -> Self {
         let bar = ProgressBar::new_spinner().with_style(style(SPINNER));
-        if !std::io::stderr().is_terminal() {
+        if form() != ProgressForm::Line {
             bar.set_draw_target(indicatif::ProgressDrawTarget::hidden());
         }
         Self {
@@ -116,12 +150,10 @@ impl ProgressLine {
     /// Shows how much of the input is read. `rest` ends the line.
     pub(crate) fn show_input(&self, features: u64, bytes: u64, rest: &str) {
         match self.input {
-            Some(InputSize::Bytes(total)) => self.show_share(
-                "read",
-                [bytes, total],
-                |it| ByteSize(it).display().si().to_string(),
-                rest,
-            ),
+            Some(InputSize::Bytes(total)) => {
+                report("bytes read", bytes, Some(total));
+                self.show_share("read", [bytes, total], super::bytes, rest)
+            }
             Some(InputSize::Rows(total)) => {
                 self.show_count("features read", features, Some(total), rest)
             }
@@ -137,6 +169,7 @@ impl ProgressLine {
         total: Option<u64>,
         rest: &str,
     ) {
+        report(step, count, total);
         match total {
             Some(total) => self.show_share(step, [count, total], |it| it.to_string(), rest),
             None => self.message(&format!("{step}: {count}{rest}")),

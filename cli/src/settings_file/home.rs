@@ -51,7 +51,7 @@ pub(crate) fn expand_arguments(
 }
 
 /// Returns the value of the option or variable `name`, with the home directory spelled out.
-pub(super) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
+pub(crate) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
     expanded_in(geoclaim::common::platform::home_folder(), name, value)
 }
 

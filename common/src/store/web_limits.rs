@@ -62,7 +62,13 @@ impl WebInput {
             meter.last_report = Stopwatch::start();
             meter.has_reported = true;
             let progress = meter.progress();
-            tracing::info!(target: DOWNLOAD_PROGRESS, "downloaded {progress} from {}", self.shown());
+            tracing::info!(
+                target: DOWNLOAD_PROGRESS,
+                bytes = meter.bytes,
+                expected_bytes = meter.expected_bytes.filter(|_| meter.rows.is_none()),
+                "downloaded {progress} from {}",
+                self.shown()
+            );
         }
         Ok(())
     }

@@ -106,6 +106,9 @@ pub struct InputNote {
     pub count: u64,
     /// Details of the first case, such as the name of a column; empty for some kinds.
     pub detail: String,
+    /// Name of its table, in a push.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<String>,
 }
 
 impl fmt::Display for InputNote {
@@ -119,6 +122,9 @@ impl fmt::Display for InputNote {
             1 => detail.clone(),
             _ => format!("{detail} (and {} more)", count - 1),
         };
+        if let Some(table) = &self.table {
+            write!(f, "in the table {table:?}: ")?;
+        }
         f.write_str(&match self.kind {
             NoteKind::NotFinite => format!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null"),
             NoteKind::MissingOrdinate => format!("{features} with a height or a measure that is null or NaN; it is left out"),
@@ -211,6 +217,7 @@ impl InputNotes {
             kind,
             count: 0,
             detail: detail.to_string(),
+            table: None,
         };
         self.0.lock().notes.entry(kind).or_insert_with(first).count += 1;
     }

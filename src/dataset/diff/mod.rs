@@ -132,6 +132,11 @@ impl DiffJob {
         let (files, latest, reading, traffic) = self.read.open_dataset().await?;
         let new = files.chosen(latest.clone(), self.to).await?;
         let old = self.from.find(&files, latest.clone(), &new).await?;
+        tracing::info!(
+            from = old.as_ref().map_or(0, |it| it.number),
+            to = new.number,
+            "found the releases"
+        );
         let mut names = new.names();
         names.extend(
             old.iter()
@@ -260,6 +265,13 @@ pub(crate) async fn compare_table(
         (None, None) => return Ok(None),
     };
     let mut diff = Box::pin(compare(detail, old_side, new_side, reading)).await?;
+    tracing::info!(
+        table = now.or(before).and_then(ReleasedTable::logged_name),
+        added = diff.added,
+        changed = diff.changed,
+        deleted = diff.deleted,
+        "compared the table"
+    );
     diff.from = old.map(|it| it.number);
     diff.schema_changes.extend(news.map(str::to_owned));
     Ok(Some(diff))

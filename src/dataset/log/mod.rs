@@ -156,6 +156,7 @@ impl KeptHistory {
     ) -> Result<FeatureLog, Fault> {
         let oldest = self.releases[0].number;
         let latest = &self.releases[self.releases.len() - 1];
+        tracing::info!(oldest, latest = latest.number, "found the kept releases");
         worker.begin("releases read");
         worker.count_to((choices.len() * self.releases.len()) as u64);
         let trail = FeatureTrail {
@@ -178,6 +179,11 @@ impl KeptHistory {
             }
             versions.append(&mut list.versions);
         }
+        tracing::info!(
+            versions = versions.len(),
+            bytes = worker.progress.bytes_read(),
+            "searched the releases"
+        );
         if versions.is_empty() {
             return Err(no_feature(&id, oldest, latest.number, has_withheld_ids));
         }

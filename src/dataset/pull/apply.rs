@@ -78,7 +78,15 @@ impl PullJob {
             };
             let mut all = Vec::new();
             for (change, differences) in staged.iter().zip(outcome.differences) {
+                change.log(&differences);
                 all.push(change.outcome(differences, &on_notice));
+            }
+            if scope != RowScope::Check {
+                tracing::info!(
+                    release = group.note.number,
+                    layers = staged.len(),
+                    "committed the copy"
+                );
             }
             for cause in outcome.remarks {
                 on_notice(&Notice::ForeignKeyChanged { cause });
@@ -101,6 +109,12 @@ impl PullJob {
         wanted: RowScope,
     ) -> Result<StagedChange, Fault> {
         let (way, scope) = plan.way(wanted);
+        tracing::info!(
+            layer = plan.layer,
+            release = plan.note.number,
+            plan = way.in_words(),
+            "planned the layer"
+        );
         let mut staged = match (self.stage(plan, way.clone(), wanted).await, way) {
             // A sweep deletes the sets before the base, which the region does not need.
             (Err(fault), Way::Changes(sets))
@@ -112,6 +126,12 @@ impl PullJob {
             (staged, _) => staged?,
         };
         staged.scope = scope;
+        tracing::info!(
+            layer = plan.layer,
+            rows = staged.rows.rows,
+            body_bytes = staged.body_bytes,
+            "downloaded the rows"
+        );
         if plan.needs_description(scope) {
             staged.description = Some(plan.files.description(&plan.table).await?);
         }
@@ -245,6 +265,35 @@ impl StagedChange {
             missing: self.rows.rows,
             ..TableDifferences::default()
         }))
+    }
+
+    fn log(&self, differences: &TableDifferences) {
+        let layer = &self.plan.layer;
+        let TableDifferences {
+            equal,
+            missing,
+            different,
+            extra,
+            ..
+        } = differences;
+        if self.scope == RowScope::Check {
+            tracing::info!(
+                layer,
+                equal,
+                missing,
+                different,
+                extra,
+                "compared the layer"
+            );
+        } else {
+            tracing::info!(
+                layer,
+                added = missing,
+                changed = different,
+                deleted = extra,
+                "applied the changes"
+            );
+        }
     }
 
     fn outcome(

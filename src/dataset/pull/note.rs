@@ -38,6 +38,9 @@ pub(super) struct CopyNote {
     /// Number and digest of its release.
     pub(super) number: u64,
     pub(super) release: String,
+    /// Date of that release, in RFC 3339. Earlier versions have not noted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) time: Option<String>,
     /// Rule for the ids of that release. Earlier versions have not noted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id_rule: Option<String>,

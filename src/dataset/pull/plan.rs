@@ -25,6 +25,17 @@ pub(super) enum Way {
     All,
 }
 
+impl Way {
+    /// Returns what a pull does on this way, for the log.
+    pub(super) fn in_words(&self) -> &'static str {
+        match self {
+            Self::Changes(_) => "read the change sets",
+            Self::Digests => "compare the digests of the rows",
+            Self::All => "read all selected rows",
+        }
+    }
+}
+
 /// A layer with the release and the selection that it should have.
 pub(super) struct PullPlan {
     pub(super) place: TablePlace,

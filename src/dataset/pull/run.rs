@@ -113,6 +113,11 @@ impl PullJob {
                 }
                 outcome.pulled.bytes_downloaded = traffic.iter().map(|it| it.bytes()).sum();
                 outcome.pulled.requests = traffic.iter().map(|it| it.requests()).sum();
+                tracing::info!(
+                    bytes = outcome.pulled.bytes_downloaded,
+                    requests = outcome.pulled.requests,
+                    "downloaded in all"
+                );
                 outcome.pulled.seconds = started.elapsed().as_secs_f64();
                 return Ok(outcome);
             }
@@ -146,6 +151,12 @@ impl PullJob {
         let offered = files.pointer().await;
         let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
         let offered = offered.map_err(|fault| note.advise(&url, fault))?;
+        tracing::info!(
+            dataset = topic,
+            release = offered.number,
+            release_of_copy = leading(&held).map(|it| it.number),
+            "found the latest release"
+        );
         // The source that the layer has does not have this dataset.
         if note.dataset != offered.dataset && self.store.is_some() {
             note.set_store(&url);
@@ -189,6 +200,7 @@ impl PullJob {
             note.release.clone_from(&release.digest);
         }
         if scope == RowScope::Changes && self.is_current(&note, held) {
+            tracing::info!(release = note.number, "the copy is current");
             let layers = held.iter().map(|it| match (&it.note.layers, &self.layer) {
                 (None, Some(named)) => LayerOutcome::unchanged(named, &it.note),
                 _ => LayerOutcome::unchanged(&it.status.layer, &it.note),

@@ -29,6 +29,8 @@ pub struct LayerStatus {
     pub like_source: bool,
     /// Number of the release that it has.
     pub release: u64,
+    /// Date of that release, in RFC 3339; `None` if an earlier version of geoclaim has pulled it.
+    pub time: Option<String>,
     /// Whether it stays at that release.
     pub is_pinned: bool,
     /// Number of the latest release; `None` if the source cannot say.
@@ -95,6 +97,7 @@ impl PullJob {
                 store: note.store,
                 topic: note.topic,
                 release: note.number,
+                time: note.time,
                 is_pinned: note.is_pinned,
                 filter: note.choice.filter,
                 columns: note.choice.columns,

@@ -206,6 +206,7 @@ impl PullJob {
                 fault
             }
         })?;
+        shared.time = Some(release.date().to_rfc3339());
         shared.layers = self.pattern(held, release.has_names());
         shared.layer_count = if shared.layers.is_some() {
             choices.len()

@@ -12,6 +12,7 @@ use super::{
     exported::complete_description,
     guards::Guards,
     ids::check_successor,
+    notes::sameness,
     recall::recall,
     refusals::{OF_INPUT, Refusals},
     renamed::Renamings,
@@ -56,6 +57,13 @@ impl PushJob {
         notices: &NoticeList,
     ) -> Result<ReleaseDraft, Fault> {
         self.check_parent(before)?;
+        let dataset = self.connection.topic_name();
+        match before {
+            Some(latest) => {
+                tracing::info!(dataset, release = latest.number, "found the latest release")
+            }
+            None => tracing::info!(dataset, "found no release"),
+        }
         self.download_addresses().await?;
         self.keep_sources();
         let place = self.connection.place();
@@ -83,12 +91,24 @@ impl PushJob {
         let notices = notices.clone();
         Worker::run(&self.progress, move |worker| {
             let mut candidate = match (job.restored, &before.release) {
-                (Some(number), _) => job.restore_all(number, &mut before, &notices, worker)?,
+                (Some(number), _) => {
+                    tracing::info!(release = number, "reading the release to restore");
+                    job.restore_all(number, &mut before, &notices, worker)?
+                }
                 (None, Some(latest)) if job.changes.is_some() => job
                     .read_changes(latest, &before, &notices, worker)
                     .map_err(|fault| job.with_advice_for_damage(fault))?,
                 (None, _) => job.read_all(&before, &notices, worker)?,
             };
+            for ExaminedTable { table, .. } in &candidate.tables {
+                tracing::info!(
+                    table = table.logged_name(),
+                    added = table.counts.added,
+                    changed = table.counts.changed,
+                    deleted = table.counts.deleted,
+                    "compared with the latest release"
+                );
+            }
             let texts = (&mut candidate.about, &candidate.rules);
             credentials::remove_stored(&mut candidate.tables, texts, &before, &notices, worker)?;
             let mut names = before
@@ -178,7 +198,7 @@ impl PushJob {
             }
             are_exports &= staged.facts.is_export();
             sources.push(description_of(&staged, &name, before, worker)?);
-            candidate.notes.append(&mut staged.notes);
+            let notes = std::mem::take(&mut staged.notes);
             // A small table that has not changed needs no index.
             if before
                 .table(&name)
@@ -187,6 +207,9 @@ impl PushJob {
                 worker.wait(ahead.reach(at))?;
             }
             let examined = self.judge(staged, rules.describes, before, worker);
+            let same = sameness(examined.as_ref().ok(), before.table(&name), &notes)?;
+            self.tell_notes(&name, &notes, same, notices);
+            candidate.notes.extend(notes);
             let examined = match examined.map_err(|it| unread.goes_on_after(&name, it)) {
                 Ok(examined) => examined,
                 Err(true) => continue,
@@ -213,7 +236,7 @@ impl PushJob {
             rules.schema = release.and_then(|latest| latest.rules.schema.clone());
         }
         candidate.rules = rules;
-        candidate.describe(&sources, notices)?;
+        candidate.describe(&sources, release, notices)?;
         let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
         if !candidate.rules.describes && !offered.is_empty() {
             let kinds = offered.into_iter().map(str::to_owned).collect();

@@ -87,17 +87,32 @@ impl ReleaseDraft {
     pub(super) fn describe(
         &mut self,
         sources: &[SourceDescription],
+        before: Option<&Release>,
         notices: &NoticeList,
     ) -> Result<(), Fault> {
         let mut descriptions = Vec::new();
         for (examined, source) in self.tables.iter_mut().zip(sources) {
             let (description, losses) =
                 describe::of_table((source, &examined.table), sources, &self.rules);
+            examined.description = examined.table.describe(&description)?;
+            // The push that has made the table as it is has told of the same losses.
+            let is_unchanged = before.is_some_and(|latest| {
+                let earlier = latest.table(&examined.table.name);
+                latest.rules.is_like(&self.rules)
+                    && examined.table.counts.sum() == 0
+                    && earlier.is_some_and(|it| {
+                        it.description == examined.table.description
+                            && it.describes(&examined.table, self.rules.describes)
+                    })
+            });
             for cause in losses {
                 let table = examined.table.name.clone();
-                notices.give(Notice::DescriptionLeftOut { table, cause });
+                if is_unchanged {
+                    tracing::info!(table, cause, "as before, not released");
+                } else {
+                    notices.give(Notice::DescriptionLeftOut { table, cause });
+                }
             }
-            examined.description = examined.table.describe(&description)?;
             descriptions.push(description);
         }
         self.about = describe::of_dataset(&descriptions);

@@ -26,9 +26,9 @@ use super::{
     tables::InputTable,
 };
 use crate::{
-    Notice, Source,
+    Source,
     base::worker::Worker,
-    notice::NoticeList,
+    notice::{InputSameness, NoticeList},
     release::{
         Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
         RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
@@ -281,10 +281,9 @@ impl PushJob {
             .input(basis, earlier, before, worker)
             .read(&reader, sources, so_far);
         let mut notes = reader.input_notes();
-        notes
-            .iter()
-            .for_each(|note| notices.give(Notice::Input(note.clone())));
-        let (rows, facts) = read?;
+        // The notes can explain the failure. Otherwise, the caller knows which ones are new.
+        let (rows, facts) = read
+            .inspect_err(|_| self.tell_notes(&name, &notes, InputSameness::default(), notices))?;
         let is_export = facts.is_export() && earlier.is_some();
         if !is_export {
             facts.record_in(&mut rules);
@@ -299,9 +298,9 @@ impl PushJob {
         };
         let of_types = InputNotes::default();
         let mut table = ReleasedTable::new(shape.shape(&of_types)?, rules);
-        for note in of_types.all() {
-            notices.give(Notice::Input(note.clone()));
-            notes.push(note);
+        notes.extend(of_types.all());
+        for note in &mut notes {
+            note.table = Some(name.clone()).filter(|it| !it.is_empty());
         }
         table.name = name;
         if has_topic {
@@ -311,6 +310,8 @@ impl PushJob {
             .staged(&table, worker)
             .and_then(|rows| rows.conformed(&facts.sources, &table, &self.settings, worker))
             .map_err(|it| self.told(it))?;
+        let features = rows.tally.features;
+        tracing::info!(table = table.logged_name(), features, "read the input");
         let staged = StagedInput {
             table,
             rows,

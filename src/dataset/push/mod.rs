@@ -21,6 +21,8 @@ mod credentials;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod describe;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
+pub(crate) mod destination;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod draft;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod examine;
@@ -36,6 +38,7 @@ mod ids;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
 mod long_integers;
+mod notes;
 mod opening;
 #[cfg(feature = "parquet")]
 mod preview;

@@ -172,7 +172,7 @@ fn describe_anew(
             left_out,
         });
     }
-    draft.describe(&sources, notices)
+    draft.describe(&sources, None, notices)
 }
 
 /// Says what the rollback does not restore, and which tables get their former ids.

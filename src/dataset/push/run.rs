@@ -261,6 +261,10 @@ impl PushJob {
         }
         self.check_date(before.as_ref())?;
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
+            tracing::info!(
+                release = pushed.release,
+                "the server reports no change of the input"
+            );
             self.check_parent(before.as_ref())?;
             self.check_features(pushed.features)?;
             return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
@@ -290,6 +294,7 @@ impl PushJob {
         candidate.refusal.clone().map_or(Ok(()), Err)?;
         let mut pushed = self.report(&candidate, before.as_ref());
         if !pushed.is_new {
+            tracing::info!(release = pushed.release, "found no changes");
             return Ok(pushed);
         }
         let introduction = before.is_none().then(|| self.introduction(&candidate));
@@ -318,7 +323,13 @@ impl PushJob {
             move |worker: &Worker| job.write(candidate, (&own, before), &shared, has_topic, worker);
         let ((), written) =
             tokio::try_join!(storage.bar_old_sweeps(), Worker::run(&self.progress, write))?;
+        tracing::info!(bytes = written.bytes, "wrote the parts and bodies");
         let release = files.commit(written.release).await?;
+        tracing::info!(
+            release = release.number,
+            features = pushed.features,
+            "published the release"
+        );
         #[cfg(feature = "gpkg")]
         drop(bodies);
         if is_upgrade {
@@ -338,6 +349,10 @@ impl PushJob {
                 release.number
             );
             pushed.sent = announced.map_err(|fault| fault.advising(&advice))?;
+            tracing::info!(
+                envelopes = pushed.sent,
+                "announced the release in the topic"
+            );
         }
         pushed.bytes_stored = written.bytes;
         Ok(pushed)

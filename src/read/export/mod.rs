@@ -301,6 +301,8 @@ pub(crate) fn draft_of(path: &Path) -> Result<tempfile::NamedTempFile, Fault> {
 pub(crate) fn persist(file: tempfile::NamedTempFile, path: &Path) -> Result<(), Fault> {
     let replace = || {
         file.as_file().sync_all()?;
+        let bytes = file.as_file().metadata().ok().map(|it| it.len());
+        tracing::info!(?path, bytes, "wrote the file");
         let (_, draft) = file.keep()?;
         platform::replace(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))
     };

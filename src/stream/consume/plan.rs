@@ -154,6 +154,21 @@ pub(super) struct NextStep {
 }
 
 impl Step {
+    /// Returns its line in the log.
+    pub(super) fn in_words(self) -> &'static str {
+        match self {
+            Self::Wait => "waiting for the load of another consumer",
+            Self::Load(_) => "loading the state of the topic into the copy",
+            Self::Compare(_) => "comparing the copy with the state of the topic",
+            Self::PassMissed => "passing on the missed changes",
+            Self::Rewind => "moving to the start of the topic",
+            Self::Renew => "updating the output topic from the state",
+            Self::Follow => "applying the events of the topic",
+            Self::Restart => "finding the position of the sink",
+            Self::Done => "done",
+        }
+    }
+
     fn with(self, standing: Standing) -> NextStep {
         NextStep {
             step: self,

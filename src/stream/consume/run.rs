@@ -83,6 +83,16 @@ impl SinkJob {
         status.copy.gauges.withdraw();
         let closed = sink.close().await;
         ended.and(closed)?;
+        let report = status.now().report;
+        tracing::info!(
+            events = report.consumed,
+            applied = report.applied,
+            outside = report.discarded,
+            dead_letters = report.dead_lettered,
+            bodies = report.fetched,
+            body_bytes = report.bytes_fetched,
+            "closed the sink"
+        );
         #[cfg(feature = "gpkg")]
         let log = match url.filter(|_| has_end) {
             Some(url) => url.remaining_log().await,
@@ -133,6 +143,7 @@ impl SinkJob {
     async fn take_steps(&mut self, control: &RunControl) -> Result<(), Fault> {
         let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
         while step != Step::Done {
+            tracing::info!("{}", step.in_words());
             step = match step {
                 Step::Follow => {
                     let started = Stopwatch::start();

@@ -99,6 +99,13 @@ impl VerifyJob {
         let verified = verified.await;
         let closed = context.sink.close().await;
         let verified = verified?;
+        tracing::info!(
+            equal = verified.equal,
+            missing = verified.missing,
+            different = verified.different,
+            extra = verified.extra,
+            "compared the copy with the state of the topic"
+        );
         closed.map(|()| Verified {
             snapshot_bytes: context.progress.bytes_read(),
             seconds: started.elapsed().as_secs_f64(),

@@ -25,8 +25,12 @@ use super::{
     ChangeCounts, SourceList, bases::BaseFinder, changes::ChangeGate, deletions::Deletions,
 };
 use crate::{
-    Notice, StateProgress, base::ProblemHandler, base::turn::Turn, maintenance::Upkeep,
-    notice::NoticeList, state::CurrentState,
+    Notice, StateProgress,
+    base::ProblemHandler,
+    base::turn::Turn,
+    maintenance::Upkeep,
+    notice::{InputSameness, NoticeList},
+    state::CurrentState,
 };
 
 /// Opened input of a job.
@@ -223,6 +227,11 @@ impl OpenPublish {
             opened = parts.open_gate() => opened?,
             () = shutdown.clone() => return Ok(self.status.interrupted()),
         };
+        tracing::info!(
+            topic = parts.deletions.connection.topic_name(),
+            run = status.run,
+            "reading the input"
+        );
         let upkeep = parts.upkeep();
         let publishing = async {
             #[cfg(feature = "gpkg")]
@@ -262,9 +271,29 @@ impl OpenPublish {
             never = regular => match never {},
         };
         drop(finding);
-        let notes = status.input_notes.all().into_iter();
-        notes.for_each(|note| status.notices.give(Notice::Input(note)));
+        let counts = parts.gate.as_ref().and_then(|gate| gate.counts());
+        let is_same = report.as_ref().is_ok_and(|it| it.rejected == 0)
+            && counts.is_some_and(|it| it.unchanged > 0 && it.added + it.changed + it.hidden == 0);
+        let same = InputSameness {
+            schema: is_same,
+            features: is_same,
+            missing_geometries: is_same,
+        };
+        status.notices.give_input(status.input_notes.all(), same);
         let report = report?;
+        tracing::info!(
+            features = report.read,
+            bytes = report.bytes_read,
+            unchanged = counts.map(|it| it.unchanged),
+            rejected = report.rejected,
+            "read the input"
+        );
+        tracing::info!(
+            events = report.published,
+            bodies_stored = report.bodies_written,
+            bytes_stored = report.bytes_stored,
+            "published the events"
+        );
         let report = status.report.get_or_init(|| report);
         let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
         let gate = parts.gate.as_deref();
@@ -278,6 +307,10 @@ impl OpenPublish {
             .deletions
             .publish(report, missing_pages, gate, count)
             .await;
+        let deletions = status.deleted.load(Ordering::Relaxed);
+        if deletions > 0 {
+            tracing::info!(events = deletions, "published the deletions");
+        }
         let upkeep = upkeep.filter(|_| deleted.is_ok() && !report.interrupted);
         let whole = gate.filter(|_| parts.takes_turn);
         if let Some(gate) = gate.filter(|_| whole.is_none()) {

@@ -9,7 +9,7 @@ mod status;
 pub(super) mod verify;
 mod verify_store;
 
-use std::{io::IsTerminal as _, process::ExitCode};
+use std::process::ExitCode;
 
 use geoclaim::{Connection, ConsumeJob, Consumed, Notice, OpenConsume, sink::SinkUrl};
 
@@ -45,8 +45,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     health.started(job_status.clone());
     let progress = ProgressLine::of_work();
     let backlog = Backlog::default();
-    let shows_backlog =
-        args.until_end && !args.replay.is_given() && std::io::stderr().is_terminal();
+    let shows_backlog = args.until_end && !args.replay.is_given() && output::progress::is_wanted();
     let (mut consumed, failure) = tokio::select! {
         end = consume(job, &progress, &backlog, signals::shutdown()) => end,
         never = status::print_regularly(args.status, &job_status) => match never {},

@@ -36,7 +36,7 @@ impl Backlog {
 /// Prints a line after each `period`. The line has the number of events that the group has not read
 /// yet.
 pub(super) async fn print_regularly(period: Duration, status: &ConsumeStatus) -> Infallible {
-    if period.is_zero() {
+    if period.is_zero() || output::quiet::is_on() {
         return std::future::pending().await;
     }
     let mut before = status.now().report;

@@ -84,7 +84,7 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
         no_copy,
         mut consume,
     } = args;
-    consume.report.answer_on_stdout();
+    consume.report.verdict_on_stdout();
     if copy.is_none() && verify_store::is_meant(&consume, no_copy || give_up_damaged) {
         return verify_store::run(&consume, repair, give_up_damaged).await;
     }

@@ -220,6 +220,8 @@ impl PushJob {
         input.general_id_rule = None;
         let read = self.read(input, &draft.rules, before, notices, worker);
         let (mut upserts, ids) = read.map_err(|fault| keys::with_advice_for_ids(old, fault))?;
+        // Upserts are new data, so their notes repeat no earlier ones.
+        self.tell_notes(&old.name, &upserts.notes, Default::default(), notices);
         ids.check_key(&upserts.table, &upserts.facts, notices)?;
         keys::check_sources(old, &rule, &upserts)?;
         let allows_other_kinds = self.guards.allows_schema_change;
