@@ -15,7 +15,7 @@ const SHARED: [&str; 19] = [
     "topic: Name of the topic",
     "store: Store of large features, such as s3://BUCKET",
     "sink: FILE.gpkg, postgres://…, kafka:TOPIC, stdout:",
-    "layer: Layer or table in the sink",
+    "layer: Layer of the GeoPackage, or table of PostGIS",
     "group: Consumer group; one for each copy",
     "clip: Clip the features to the areas",
     "id_property: Property that identifies a feature",
@@ -70,7 +70,7 @@ const COMMANDS: [Brief; 26] = [
         "until_end: Stop at the end of the topic",
     ]),
     ("verify", "Check that a copy is complete and current", &[
-        "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or URL: STORE/releases/NAME/", "store",
+        "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or URL: STORE/releases/NAME/", "store: Directory, bucket or https://…",
         "repair: Repair what differs",
     ]),
     ("export", "Write the features of a region to a file", &[

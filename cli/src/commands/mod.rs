@@ -54,7 +54,7 @@ pub(crate) enum Command {
     #[command(override_usage = "geoclaim pull [OPTIONS] [URL] <COPY>")]
     Pull(pull::PullArgs),
     /// Describe the datasets of a store, one dataset with its releases, or the layers of a copy
-    #[command(after_help = examples::STATUS, mut_args(push::naming_dataset), mut_args(address::described))]
+    #[command(after_help = examples::STATUS, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
     #[command(override_usage = "geoclaim status [OPTIONS] [URL | COPY]")]
     Status(status::StatusArgs),
     /// Show what has changed between two releases, or what the next pull will change in a copy
@@ -77,7 +77,7 @@ pub(crate) enum Command {
     Consume(consume::ConsumeArgs),
     /// Check that a copy is complete and current, or that a dataset's files are intact, and with
     /// --repair, repair them
-    #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect), mut_args(address::described))]
+    #[command(after_help = examples::VERIFY, mut_args(consume::verify::without_effect), mut_args(diff::naming_sources), mut_args(address::described))]
     #[command(override_usage = "geoclaim verify [OPTIONS] [URL] [COPY]")]
     Verify(consume::verify::VerifyArgs),
     /// Write the features of a dataset or a stream to a GeoPackage, GeoParquet or GeoJSON file
