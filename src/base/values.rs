@@ -4,7 +4,7 @@
 use geoclaim_common::values::{
     Cell, CellType, Column, JsonWriter, Spelling, is_double, not_finite,
 };
-use geoclaim_table::Rows;
+use geoclaim_table::{Rows, cell_bytes};
 use serde::{Serialize, Serializer, ser::Error as _};
 use serde_json::value::RawValue;
 
@@ -55,11 +55,7 @@ impl FieldValue {
 
     /// Returns the value of a row in the column with an index.
     pub(crate) fn at(rows: &Rows, column: usize, row: usize) -> Self {
-        Self::of(&match rows.columns[column].kind {
-            // Such a time keeps the spelling of its source.
-            CellType::TimeText(_) => Cell::at(&rows.cells[column], &CellType::Text, row),
-            _ => rows.cell(column, row),
-        })
+        Self::of(&spelled_cell(rows, column, row))
     }
 
     fn of(cell: &Cell<'_>) -> Self {
@@ -90,6 +86,41 @@ impl FieldValue {
             Cell::Json(_) => Self::Json(json.clone()),
             scalar => Self::of(&scalar),
         }
+    }
+}
+
+/// Returns a cell. A time that is kept as text has the spelling of its source.
+fn spelled_cell(rows: &Rows, column: usize, row: usize) -> Cell<'_> {
+    match rows.columns[column].kind {
+        CellType::TimeText(_) => Cell::at(&rows.cells[column], &CellType::Text, row),
+        _ => rows.cell(column, row),
+    }
+}
+
+/// Some rows, and the indices of a column and a row. `None` stands for null.
+pub(crate) type CellPlace<'a> = Option<(&'a Rows, usize, usize)>;
+
+/// Compares the values of two releases, whose columns can have different types.
+#[derive(Default)]
+pub(crate) struct ValueComparer([Vec<u8>; 2]);
+
+impl ValueComparer {
+    /// A time also equals the text that spells it, because inference can make a column either.
+    pub(crate) fn differ(&mut self, places: [CellPlace<'_>; 2]) -> bool {
+        self.differ_as(places, Rows::cell) && self.differ_as(places, spelled_cell)
+    }
+
+    fn differ_as(
+        &mut self,
+        places: [CellPlace<'_>; 2],
+        read: fn(&Rows, usize, usize) -> Cell<'_>,
+    ) -> bool {
+        for (place, bytes) in places.into_iter().zip(&mut self.0) {
+            let cell = place.map_or(Cell::Null, |(rows, column, row)| read(rows, column, row));
+            bytes.clear();
+            cell_bytes(&cell, bytes);
+        }
+        self.0[0] != self.0[1]
     }
 }
 

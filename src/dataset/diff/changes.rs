@@ -16,7 +16,6 @@ use geoclaim_geometry::{
 };
 use geoclaim_table::{
     ColumnBuilder, Destination, RowHead, Rows, SortedBatches, TableShape, arrow_array::BinaryArray,
-    cell_bytes,
 };
 
 use super::{
@@ -27,7 +26,10 @@ use super::{
 };
 use crate::{
     RowOrder,
-    base::{values::name_column, worker::Worker},
+    base::{
+        values::{CellPlace, ValueComparer, name_column},
+        worker::Worker,
+    },
     parts::first_of,
     read::{PropertyForm, export::TableSorter},
     release::{ReleasedTable, as_format_1, free_name, straight_rows},
@@ -77,15 +79,10 @@ impl SideWalk<'_> {
         self.place.as_ref().map(|(rows, _, row)| rows.id(*row))
     }
 
-    /// Writes the bytes that stand for the value of this row in one of the `values`.
-    fn write_value(&self, column: usize, to: &mut Vec<u8>) {
-        let cell = self
-            .place
-            .as_ref()
-            .zip(self.places[column])
-            .map(|((_, rows, row), at)| rows.cell(at, *row));
-        to.clear();
-        cell_bytes(&cell.unwrap_or(Cell::Null), to);
+    /// Returns where this row has its value for one of the `values`.
+    fn value(&self, column: usize) -> CellPlace<'_> {
+        let (_, rows, row) = self.place.as_ref()?;
+        Some((rows, self.places[column]?, *row))
     }
 
     fn geometry(&self) -> Option<&[u8]> {
@@ -240,13 +237,11 @@ fn columns_of(old: Option<&ReadSide>, new: &ReadSide) -> Arc<[Column]> {
 
 /// Returns the names of the columns with other values, sorted, and whether the geometry differs.
 fn differing(old: &SideWalk<'_>, new: &SideWalk<'_>) -> (Vec<String>, bool) {
-    let mut before = Vec::new();
-    let mut after = Vec::new();
+    let mut comparer = ValueComparer::default();
     let mut names = Vec::new();
     for (at, column) in new.values.iter().enumerate() {
-        old.write_value(at, &mut before);
-        new.write_value(at, &mut after);
-        names.extend((before != after).then(|| column.name.clone()));
+        let differs = comparer.differ([old.value(at), new.value(at)]);
+        names.extend(differs.then(|| column.name.clone()));
     }
     names.sort_unstable();
     let is_same = old.has_same_geometry()

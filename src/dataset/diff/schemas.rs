@@ -64,6 +64,12 @@ pub(super) fn lossless_type(one: &CellType, other: &CellType) -> CellType {
     let differs = one != other && *one != CellType::Null && *other != CellType::Null;
     // A date differs from its midnight, and a missing member from one that is null.
     let needs_json = |kind: &CellType| kind.is_nested() || *kind == CellType::Date;
+    // As text, a time keeps its spelling.
+    if let (CellType::TimeText(_), CellType::Text) | (CellType::Text, CellType::TimeText(_)) =
+        (one, other)
+    {
+        return CellType::Text;
+    }
     match common_type(one, other) {
         _ if differs && (needs_json(one) || needs_json(other)) => CellType::Json,
         CellType::Decimal { .. } if differs => CellType::Numeric,

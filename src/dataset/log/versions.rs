@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::{self, ArcEdges};
-use geoclaim_table::{Rows, cell_bytes};
+use geoclaim_table::Rows;
 use serde::Serialize;
 
 use crate::{
-    base::values::{FieldValue, ValueChange, name_column},
+    base::values::{FieldValue, ValueChange, ValueComparer, name_column},
     release::{GeometryClaim, Release, TrailPoint, as_format_1},
 };
 
@@ -166,18 +165,18 @@ fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> 
             None => it.row.clone(),
         })
     });
-    let bytes_of = |row: Option<&Rows>, column: &str| {
-        let cell = row.and_then(|it| Some(it.cell(place_of(it, column)?, 0)));
-        let mut bytes = Vec::new();
-        cell_bytes(&cell.unwrap_or(Cell::Null), &mut bytes);
-        bytes
-    };
     let value_of = |side: Option<&TrailPoint<'_>>, column: &str| {
         let value =
             side.and_then(|it| Some(FieldValue::at(&it.row, place_of(&it.row, column)?, 0)));
         value.unwrap_or(FieldValue::Null)
     };
-    names.retain(|it| bytes_of(compared[0].as_ref(), it) != bytes_of(compared[1].as_ref(), it));
+    let mut comparer = ValueComparer::default();
+    names.retain(|column| {
+        comparer.differ(compared.each_ref().map(|side| {
+            let row = side.as_ref()?;
+            Some((row, place_of(row, column)?, 0))
+        }))
+    });
     let change = |column: String| ValueChange {
         old: value_of(old, &column),
         new: value_of(new, &column),
