@@ -3,6 +3,7 @@
 //! [`FeatureTrail`] finds its row in each kept release, and `versions.rs` compares these rows.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+mod names;
 mod versions;
 
 use std::cmp::Reverse;
@@ -56,7 +57,8 @@ impl ReadJob {
     ///
     /// The [tables](Self::tables) and [columns](Self::columns) of this job apply; areas and filters are an error.
     /// As in a diff, what the latest release withholds is left out.
-    /// The job fails with [`FaultKind::Missing`] if no kept release has the feature.
+    /// The job fails with [`FaultKind::Missing`] if no kept release has the feature. It then searches
+    /// the names in a small dataset, so that the error can suggest ids.
     pub fn log(self, id: impl Into<String>) -> LogJob {
         LogJob {
             read: self,
@@ -167,6 +169,7 @@ impl KeptHistory {
         let mut versions = Vec::new();
         let mut withheld_columns = Vec::new();
         let mut has_withheld_ids = false;
+        let tables = Vec::from_iter(choices.iter().map(|it| it.0.clone()));
         for (name, choice) in choices {
             let mut list = VersionList::new(&name, choice.columns, oldest, latest);
             trail
@@ -185,7 +188,8 @@ impl KeptHistory {
             "searched the releases"
         );
         if versions.is_empty() {
-            return Err(no_feature(&id, oldest, latest.number, has_withheld_ids));
+            let advice = names::advice(files, latest, &tables, &id, worker);
+            return Err(no_feature(&id, oldest, latest.number, has_withheld_ids).advising(&advice));
         }
         versions.sort_by_key(|it| Reverse(it.release));
         Ok(FeatureLog {
@@ -205,10 +209,10 @@ fn no_feature(id: &str, oldest: u64, latest: u64, has_withheld_ids: bool) -> Fau
         _ if has_withheld_ids => {
             "no kept release has it, unless the dataset withholds its table or its id".to_owned()
         }
-        1 => "no release has it".to_owned(),
+        1 => "no release has this id".to_owned(),
         _ if oldest == latest => format!("release {latest} lacks it, and no earlier one is kept"),
         _ => format!("releases {oldest} to {latest} lack it, and no earlier one is kept"),
     };
-    let detail = format!("cannot find the feature {id:?}: {cause}; give its id as diff shows it");
+    let detail = format!("cannot find the feature {id:?}: {cause}");
     Fault::new(FaultKind::Missing, detail)
 }

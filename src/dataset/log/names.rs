@@ -1,0 +1,121 @@
+//! Advises a user who has given the name of a feature instead of its id.
+
+use geoclaim_common::Fault;
+
+use crate::{
+    base::{
+        values::{FieldValue, name_column},
+        worker::Worker,
+    },
+    release::{Release, ReleaseFiles, ReleasedTable},
+};
+
+/// Most features that are downloaded only for the advice.
+const SEARCHED_FEATURES: u64 = 50_000;
+
+/// Most features that the advice lists.
+const LISTED: usize = 5;
+
+/// Most characters of a name in the advice.
+const NAME_CHARS: usize = 60;
+
+/// A feature whose name contains the text.
+struct Namesake {
+    is_exact: bool,
+    description: String,
+}
+
+/// Returns how to find the id of a feature with this text in its name, in some tables of a release.
+pub(super) fn advice(
+    files: &ReleaseFiles,
+    latest: &Release,
+    tables: &[String],
+    text: &str,
+    worker: &Worker,
+) -> String {
+    let named = Vec::from_iter(tables.iter().filter_map(|name| {
+        let table = latest.table(name)?;
+        let columns = table.columns();
+        Some((table, columns[name_column(&columns)?].name.clone()))
+    }));
+    let features = named.iter().map(|it| it.0.tally.features).sum::<u64>();
+    let mut found = Vec::new();
+    if features <= SEARCHED_FEATURES && !text.trim().is_empty() {
+        worker.begin("names searched");
+        for (table, column) in &named {
+            // The missing feature is the error, also if the search fails.
+            found.extend(namesakes(files, table, column, text, worker).unwrap_or_default());
+        }
+    }
+    if found.is_empty() {
+        return search_command(named.first(), text);
+    }
+    found.sort_by_key(|it| !it.is_exact);
+    let listed = Vec::from_iter(found.iter().take(LISTED).map(|it| &*it.description));
+    let ids = format!(
+        "give the id of a feature with such a name in the latest release: {}",
+        listed.join(", ")
+    );
+    match found.len() - listed.len() {
+        0 => ids,
+        more => format!(
+            "{ids}, and {more} more; {}",
+            search_command(named.first(), text)
+        ),
+    }
+}
+
+fn namesakes(
+    files: &ReleaseFiles,
+    table: &ReleasedTable,
+    column: &str,
+    text: &str,
+    worker: &Worker,
+) -> Result<Vec<Namesake>, Fault> {
+    let text = text.trim().to_lowercase();
+    let place = match &*table.name {
+        "" => String::new(),
+        name => format!(" in {name:?}"),
+    };
+    let mut found = Vec::new();
+    for batch in files.region(table, None, worker)? {
+        let rows = batch?()?;
+        let Some(at) = rows.columns.iter().position(|it| it.name == column) else {
+            continue;
+        };
+        for row in 0..rows.len() {
+            let value = FieldValue::at(&rows, at, row);
+            let name = value.text().unwrap_or_default();
+            let lower = name.to_lowercase();
+            if lower.contains(&text) {
+                let shown = format!("{name:.NAME_CHARS$}");
+                found.push(Namesake {
+                    is_exact: lower == text,
+                    description: format!("{:?} ({shown:?}{place})", rows.id(row)),
+                });
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns advice with a command. That has no character of the data that a shell would interpret.
+fn search_command(named: Option<&(&ReleasedTable, String)>, text: &str) -> String {
+    const EARLIER: &str = "in the latest release or in an earlier one";
+    let is_word = |it: char| it.is_alphanumeric() || it == '_';
+    let is_plain = |name: &str| name.chars().all(is_word);
+    let Some((table, column)) = named.filter(|it| is_plain(&it.0.name) && is_plain(&it.1)) else {
+        return format!(
+            "look up its id in the column feature_id, {EARLIER}:\n  geoclaim diff DATASET-URL 0 latest --output features.csv"
+        );
+    };
+    let tables = match &*table.name {
+        "" => String::new(),
+        name => format!(" --tables {name}"),
+    };
+    // In a pattern, an underscore is any character.
+    let pattern = text.trim().replace(|it| !is_word(it) && it != ' ', "_");
+    format!(
+        "look up its id by its name, {EARLIER}:\n  geoclaim diff DATASET-URL 0 latest --all{tables} --where \"{column} ILIKE '%{pattern}%'\""
+    )
+}
