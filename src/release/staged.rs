@@ -252,7 +252,7 @@ impl StagedTable {
     }
 
     /// Returns a batch whose large geometries stay on the shelf.
-    pub(super) fn read_light(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
+    pub(crate) fn read_light(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
         self.file.read(&batch.stored)
     }
 }

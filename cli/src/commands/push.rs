@@ -9,7 +9,7 @@ use geoclaim::{
     geometry::{Bbox, extent::MeasureOptions},
 };
 
-use super::publish::{form, parse_box, print_problems};
+use super::publish::{PushProblems, form, parse_box};
 use crate::{
     args::{
         ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs, address,
@@ -225,6 +225,7 @@ pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
         .applied_to(args.tables.applied_to(connection.push(sources)));
     let job = args.remembered.applied_to(job);
     let job = release.limited(args.changes.applied_to(job, input)?);
+    let problems = PushProblems::default();
     let job = input
         .given_id_rules()
         .fold(job, PushJob::id_rule)
@@ -241,16 +242,20 @@ pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
             args.create_topic.then_some(args.partitions),
             PushJob::create_topic,
         )
-        .on_problem(print_problems());
+        .on_problem(problems.handler());
     #[cfg(feature = "parquet")]
     if release.dry_run {
-        return preview(job, &line, &args).await;
+        let ended = preview(job, &line, &args).await;
+        problems.finish(ended.as_ref().err());
+        return ended;
     }
     #[cfg(not(feature = "parquet"))]
     if release.output.is_some() {
         return Err(Failure::without_feature("write the changes", "parquet"));
     }
-    finish(job, &line, &args.report, release.dry_run).await
+    let ended = finish(job, &line, &args.report, release.dry_run).await;
+    problems.finish(ended.as_ref().err());
+    ended
 }
 
 #[derive(Debug, Args)]

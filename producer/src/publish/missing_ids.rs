@@ -15,24 +15,26 @@ use serde_json::value::RawValue;
 
 use super::PublishSettings;
 
-/// Maximum number of features whose properties are compared.
-const MAX_FEATURES: u64 = 10_000;
+/// Maximum number of values that are remembered. The least likely properties are given up first.
+const MAX_VALUES: u64 = 2_000_000;
 
 /// Maximum number of suggestions.
 const MAX_SUGGESTIONS: usize = 3;
 
-/// Words in the name of a property that identifies something, the best first. An export has its
-/// ids in `feature_id`.
-const WORDS: [&str; 8] = [
-    "feature_id",
-    "uuid",
-    "id",
-    "code",
-    "key",
-    "iso",
-    "ref",
-    "name",
-];
+/// Names of ids, the best first. An export has its ids in `feature_id`.
+const IDS: [&str; 7] = ["feature_id", "uuid", "guid", "globalid", "uid", "id", "key"];
+
+/// Names of row numbers, which a new export can change.
+const ROW_NUMBERS: [&str; 5] = ["objectid", "object_id", "ogc_fid", "fid", "oid"];
+
+/// Endings of an id whose name does not show its words.
+const ID_ENDINGS: [&str; 5] = ["uuid", "guid", "globalid", "uniqueid", "objectid"];
+
+/// Words that end like `PARCELID`, but are no ids.
+const NO_IDS: &str = "valid grid centroid paid void solid liquid fluid acid humid hybrid rapid";
+
+/// Other words in the name of a property that can identify something, the best first.
+const WORDS: [&str; 4] = ["code", "iso", "ref", "name"];
 
 /// Features without an id, and the values of their properties.
 #[derive(Debug, Default)]
@@ -102,8 +104,12 @@ impl MissingIds {
 impl Seen {
     fn add(&mut self, properties: &BTreeMap<String, &RawValue>) {
         self.features += 1;
-        if self.features > MAX_FEATURES {
+        if self.features > MAX_VALUES {
             return;
+        }
+        while self.features * self.unique.len() as u64 > MAX_VALUES {
+            let worst = self.unique.keys().max_by_key(|name| rank(name)).cloned();
+            self.unique.retain(|name, _| Some(name) != worst.as_ref());
         }
         let hashes = properties.iter().filter_map(|(name, value)| {
             let text = scalar_text(value.get().as_bytes()).filter(|text| !text.is_empty())?;
@@ -127,15 +133,44 @@ impl Seen {
 }
 
 /// Returns how well a name fits a property that identifies something. Lower is better.
-fn rank(name: &str) -> usize {
-    let name = name.to_lowercase();
-    let is_exact = WORDS.iter().position(|word| name == *word);
-    let has_word = WORDS
-        .iter()
-        .position(|word| name.ends_with(word) || name.starts_with(word));
-    is_exact
-        .or(has_word.map(|at| at + WORDS.len()))
-        .unwrap_or(2 * WORDS.len())
+fn rank(name: &str) -> (usize, usize) {
+    let lower = name.to_lowercase();
+    let words = words_of(name);
+    let is_last = |word: &&str| words.last().is_some_and(|it| it == word);
+    let is_first = |word: &&str| words.first().is_some_and(|it| it == word);
+    let row_number = ROW_NUMBERS.iter().position(|it| lower == *it);
+    let as_part = IDS.iter().position(|it| is_last(it) || is_first(it));
+    let as_ending = ID_ENDINGS.iter().position(|it| lower.ends_with(it));
+    let tiers = [
+        IDS.iter().position(|it| lower == *it),
+        as_part.or(as_ending).filter(|_| row_number.is_none()),
+        row_number,
+        (lower.ends_with("id") && !NO_IDS.split(' ').any(|it| lower.ends_with(it))).then_some(0),
+        WORDS.iter().position(|it| lower == *it),
+        WORDS
+            .iter()
+            .position(|it| lower.ends_with(it) || lower.starts_with(it)),
+    ];
+    let best = (0..).zip(tiers).find_map(|(tier, at)| Some((tier, at?)));
+    best.unwrap_or((tiers.len(), 0))
+}
+
+/// Splits a name such as `incident_id` or `UniqueId` into words in lower case.
+fn words_of(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    let mut follows_lower = false;
+    for letter in name.chars() {
+        if follows_lower && letter.is_uppercase() {
+            spaced.push(' ');
+        }
+        follows_lower = letter.is_lowercase() || letter.is_numeric();
+        spaced.push(letter);
+    }
+    let words = spaced.split(|it: char| !it.is_alphanumeric());
+    words
+        .filter(|it| !it.is_empty())
+        .map(str::to_lowercase)
+        .collect()
 }
 
 #[cfg(test)]

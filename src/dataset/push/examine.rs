@@ -164,7 +164,7 @@ impl PushJob {
             if before.is_of_earlier_version() && table.schema.system.is_edited_from(&shape.system) {
                 shape.system = table.schema.system.clone();
             }
-            breaks(&shape, &table.schema, &facts.excused(it))
+            breaks(&shape, &table.schema, &facts.excused(it), &facts.misfits)
         });
         Ok(ExaminedTable {
             objections: self.guards.objections(
@@ -312,13 +312,14 @@ impl PushJob {
             .map_err(|it| self.told(it))?;
         let features = rows.tally.features;
         tracing::info!(table = table.logged_name(), features, "read the input");
-        let staged = StagedInput {
+        let mut staged = StagedInput {
             table,
             rows,
             facts,
             notes,
             has_chosen_ids: ids.is_requested,
         };
+        self.explain_types(&mut staged, earlier, worker)?;
         Ok((staged, ids))
     }
 

@@ -15,6 +15,7 @@ use geoclaim_table::{RowFile, StoredRows};
 
 use super::{
     accept::{AcceptedBatch, AcceptedRows, BatchAcceptor},
+    misfits::Misfits,
     shape::expected_table,
     survey::RowSurvey,
 };
@@ -52,6 +53,7 @@ pub(super) struct InputFacts {
     pub(super) gone_columns: Vec<String>,
     /// The properties of each source that is GeoJSON, by its name.
     pub(super) properties: BTreeMap<String, BTreeSet<String>>,
+    pub(super) misfits: Misfits,
 }
 
 impl InputFacts {
@@ -278,13 +280,15 @@ impl InputRows {
 }
 
 fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Fault {
-    let detail = match (first.kind, reader.id_properties().first()) {
-        (ProblemKind::NoId, Some(name)) if faulty == 1 => Setting::IdRule.after(format!(
-            "cannot push {}: it has no id; take the ids from a property, such as {name:?}",
+    let names = Vec::from_iter(reader.id_properties().iter().map(|it| format!("{it:?}")));
+    let names = (!names.is_empty()).then(|| names.join(" or "));
+    let detail = match (first.kind, names) {
+        (ProblemKind::NoId, Some(names)) if faulty == 1 => Setting::IdRule.after(format!(
+            "cannot push {}: it has no id; take the ids from a property, such as {names}",
             first.at()
         )),
-        (ProblemKind::NoId, Some(name)) => Setting::IdRule.after(format!(
-            "cannot push {faulty} of {all} features: they have no id, such as {}; take the ids from a property, such as {name:?}",
+        (ProblemKind::NoId, Some(names)) => Setting::IdRule.after(format!(
+            "cannot push {faulty} of {all} features: they have no id, such as {}; take the ids from a property, such as {names}",
             first.at()
         )),
         // A source that cannot be opened has no place.

@@ -38,6 +38,8 @@ mod ids;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod input;
 mod long_integers;
+#[warn(clippy::too_many_lines, clippy::match_bool)]
+mod misfits;
 mod notes;
 mod opening;
 #[cfg(feature = "parquet")]

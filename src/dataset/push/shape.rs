@@ -20,6 +20,7 @@ use geoclaim_table::{TableKey, TableShape, keeps};
 use super::{
     column_types::{ColumnFacts, InputColumns, differ_in_case},
     exported::continue_shape,
+    misfits::Misfits,
     survey::RowSurvey,
 };
 use crate::release::{InputRules, ReleasedTable};
@@ -206,7 +207,12 @@ impl ShapeFacts<'_> {
 }
 
 /// Describes what a shape loses of the one before. The columns that are `excused` may have any type.
-pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) -> Vec<String> {
+pub(super) fn breaks(
+    before: &TableShape,
+    now: &TableShape,
+    excused: &[String],
+    misfits: &Misfits,
+) -> Vec<String> {
     let mut found = Vec::new();
     for old @ SchemaColumn { name, .. } in &before.columns {
         let is_respelled =
@@ -217,11 +223,7 @@ pub(super) fn breaks(before: &TableShape, now: &TableShape, excused: &[String]) 
             Some(now)
                 if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>
             {
-                found.push(format!(
-                    "the column {name:?} was {}, and is {}",
-                    old.type_name(),
-                    now.type_name()
-                ))
+                found.push(misfits.describe(old, now))
             }
             Some(_) => {}
         }

@@ -31,7 +31,7 @@ use crate::{
 };
 
 use from_topic::FromTopicArgs;
-pub(crate) use report::{print_missing_ids, print_problems};
+pub(crate) use report::{PushProblems, print_missing_ids, print_problems};
 
 #[derive(Debug, Args)]
 pub(crate) struct PublishArgs {

@@ -1,9 +1,12 @@
 //! Problems and report of `geoclaim publish`, for people.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{
+    Arc, Mutex, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
 
 use geoclaim::{
-    PatchReport, Published,
+    PatchReport, Published, Setting,
     producer::{Problem, ProblemKind, PublishReport, read::SourceLocation},
 };
 
@@ -19,6 +22,42 @@ const FEATURES: [&str; 2] = ["feature", "features"];
 /// to [`print_missing_ids`].
 pub(crate) fn print_problems() -> impl Fn(&Problem) + Send + Sync + 'static {
     printer(|kind| kind != ProblemKind::NoId, Problem::to_string)
+}
+
+/// Prints the problems of a push. The first one waits, because the error repeats it if it is the only one.
+#[derive(Clone, Default)]
+pub(crate) struct PushProblems(Arc<Mutex<Option<Problem>>>);
+
+impl PushProblems {
+    fn replace(&self, problem: Option<Problem>) -> Option<Problem> {
+        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut waiting, problem)
+    }
+
+    /// Returns the function for the job.
+    pub(crate) fn handler(&self) -> impl Fn(&Problem) + Send + Sync + use<> {
+        let (first, print, count) = (self.clone(), print_problems(), AtomicU64::new(0));
+        move |problem| {
+            if problem.kind == ProblemKind::NoId {
+                return print(problem);
+            }
+            if count.fetch_add(1, Ordering::Relaxed) == 0 {
+                first.replace(Some(problem.clone()));
+            } else {
+                first.replace(None).iter().for_each(&print);
+                print(problem);
+            }
+        }
+    }
+
+    /// Prints the problem that still waits, unless the failure of the push has it.
+    pub(crate) fn finish(&self, failure: Option<&Failure>) {
+        let is_repeated = |problem: &Problem| {
+            failure.is_some_and(|it| it.message.contains(Setting::split(&problem.problem).0))
+        };
+        let waiting = self.replace(None).filter(|it| !is_repeated(it));
+        waiting.iter().for_each(print_problems());
+    }
 }
 
 /// Returns a function that prints all features of a topic that are not published.
