@@ -128,9 +128,12 @@ def test_each_week_reports_its_changes_once(program):
         portal.features[0]["attributes"]["name"] = "The old oak"
         portal.features[1:3] = [tree(26)]
         assert "1 added, 1 changed, 2 deleted" in shell(program, week).splitlines()
-        [map_of_week] = Path().glob("changes-*.html")
-        assert "The old oak" in map_of_week.read_text("utf-8")
-        assert shell(program, week).splitlines()[-1] == "0 added, 0 changed, 0 deleted"
+        assert shell(program, week) == ""
+        for feature in portal.features[1:]:
+            feature["attributes"]["name"] += " (pruned)"
+        assert shell(program, week) == "0 added, 23 changed, 0 deleted\n"
+        assert sorted(it.name for it in Path().glob("*.html")) == ["changes-2.html", "changes-3.html"]
+        assert "The old oak" in Path("changes-2.html").read_text("utf-8")
         # The list starts anew.
         portal.features[1:] = []
         assert "alert: more than a fifth" in shell(program, week, code=1)
@@ -147,7 +150,7 @@ def test_an_archive_is_imported_with_every_version(program):
     days = {"07": {1: "2025-01-07"}, "08": {}, "09": {2: "2025-01-09", 3: "2025-01-09"}, "10": {2: "2025-01-09", 3: ""}}
     for day, fires in days.items():
         point = {"type": "Point", "coordinates": [-118, 34]}
-        features = [{"type": "Feature", "id": key, "properties": {"out": it}, "geometry": point} for key, it in fires.items()]
+        features = [{"type": "Feature", "properties": {"UniqueId": key, "out": it}, "geometry": point} for key, it in fires.items()]
         Path(f"archive/2025-01-{day}.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
     assert "release 2 to release 3: 2 added" in shell(program, blocks("guides/web-service.md", "sh")[-1])
     [status] = program.run("status", "store/releases/fires", "--report=json").reports
