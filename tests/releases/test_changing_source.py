@@ -30,7 +30,7 @@ def push(program, values, *args, column="out", code=0):
     ],
 )
 def test_ids_are_suggested_before_names(program, names, best):
-    rows = [{"id": "same"} | {it: f"v{number}" for it in names} for number in range(3)]
+    rows = [{"id": "same"} | dict.fromkeys(names, f"v{number}") for number in range(3)]
     said = program.run("push", write(rows), *STORE, code=1).said
     assert f"from a property, such as {best}\n" in said
 

@@ -150,7 +150,7 @@ def test_an_archive_is_imported_with_every_version(program):
     days = {"07": {1: "2025-01-07"}, "08": {}, "09": {2: "2025-01-09", 3: "2025-01-09"}, "10": {2: "2025-01-09", 3: ""}}
     for day, fires in days.items():
         point = {"type": "Point", "coordinates": [-118, 34]}
-        features = [{"type": "Feature", "properties": {"UniqueId": key, "out": it}, "geometry": point} for key, it in fires.items()]
+        features = [{"type": "Feature", "properties": {"UniqueId": n, "out": it}, "geometry": point} for n, it in fires.items()]
         Path(f"archive/2025-01-{day}.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
     assert "release 2 to release 3: 2 added" in shell(program, blocks("guides/web-service.md", "sh")[-1])
     [status] = program.run("status", "store/releases/fires", "--report=json").reports
