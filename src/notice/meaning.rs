@@ -79,6 +79,8 @@ impl Notice {
                 | Self::WaitingForTransaction { .. }
                 | Self::Loaded { .. }
                 | Self::RouteRenewed { .. }
+                | Self::RoutedAgain
+                | Self::RouterBehind { .. }
         )
     }
 }

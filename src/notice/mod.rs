@@ -495,6 +495,16 @@ pub enum Notice {
         /// Why, and what to do.
         cause: String,
     },
+    /// The router has the areas of a running consumer again, after a [gap](CopyGap::UnroutedArea).
+    RoutedAgain,
+    /// The router of the regional topic has not read all of its source.
+    #[non_exhaustive]
+    RouterBehind {
+        /// Topic that the router reads.
+        source: String,
+        /// Number of records that it has not read, also those for other regions.
+        records: u64,
+    },
     /// A sweep of a whole store has left a folder alone, because it has only releases of another dataset.
     #[non_exhaustive]
     BackupKept {

@@ -42,9 +42,9 @@ pub(crate) struct SnapshotList {
     pub(crate) numbers: Vec<u64>,
     /// Folders of parts, with the number that they were written for.
     pub(crate) folders: Vec<(u64, Path)>,
-    /// Whether it has the [record of a router](Snapshots::route_key).
+    /// The [record of a router](Snapshots::route_key), if it has one.
     #[cfg(feature = "kafka")]
-    pub(crate) is_routed: bool,
+    pub(crate) route: Option<object_store::ObjectMeta>,
 }
 
 impl Snapshots {
@@ -73,10 +73,11 @@ impl Snapshots {
             numbers,
             folders: folders.collect(),
             #[cfg(feature = "kafka")]
-            is_routed: found
+            route: found
                 .objects
                 .iter()
-                .any(|it| it.location == self.route_key()),
+                .find(|it| it.location == self.route_key())
+                .cloned(),
         })
     }
 

@@ -11,6 +11,8 @@ mod geometry;
 mod held;
 mod received;
 mod receiver;
+#[cfg(feature = "kafka")]
+mod regional;
 mod rows;
 mod run;
 mod sender;

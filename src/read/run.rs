@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Timestamp,
+    Fault, Timestamp,
     clock::Stopwatch,
-    retention::states,
     store::{self, Store, Traffic},
 };
 #[cfg(feature = "parquet")]
@@ -17,7 +16,7 @@ use super::{
     PropertyForm, ReadJob, ReadReport, RegionFeature, RowOrigin, StateOrigin,
     receiver::TakeFeatures,
     rows::{RowReading, TakeRow},
-    stored::last_snapshot,
+    stored::{last_snapshot, latest_release},
     table::TakeRows,
 };
 use crate::{
@@ -27,7 +26,7 @@ use crate::{
     },
     parts::{Manifest, Snapshots, near_rows},
     release::{
-        BatchTaker, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror, released,
+        BatchTaker, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
         straight_rows,
     },
     state::{CurrentState, Region, span},
@@ -352,6 +351,8 @@ impl ReadJob {
                 let store = connection.readable_store().await?;
                 let state = CurrentState::find(connection, &store).await?;
                 let region = Region::read_within(state, self.areas.clone(), &self.progress).await?;
+                #[cfg(feature = "kafka")]
+                self.check_route_of(&region.reader.state).await?;
                 report.state_complete = region.reader.is_complete();
                 Ok((
                     store,
@@ -365,7 +366,11 @@ impl ReadJob {
                 let store =
                     source.and_then(|_| memory.map_or_else(|| store::open_existing(url), Ok))?;
                 store::check(&store).await?;
-                let (snapshots, manifest) = last_snapshot(&store, topic).await?;
+                #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+                let (snapshots, list, manifest) = last_snapshot(&store, topic).await?;
+                #[cfg(feature = "kafka")]
+                self.check_route(&snapshots, &list, &manifest.topic_id)
+                    .await?;
                 self.settings.topic = snapshots.folder.to_string();
                 report.state_complete = manifest.complete;
                 report.snapshot_time =
@@ -376,37 +381,5 @@ impl ReadJob {
                 ))
             }
         }
-    }
-}
-
-/// Returns the latest release of a dataset; without a name, of the only one in a store without streams.
-async fn latest_release(
-    store: &Store,
-    name: Option<&str>,
-) -> Result<Option<(ReleaseFiles, Release)>, Fault> {
-    let find = async {
-        let mut names = Vec::from_iter(name.map(str::to_owned));
-        if name.is_none() {
-            names.extend(released(store).await?);
-            let is_of_dataset = |state: &String| {
-                names.iter().any(|it| {
-                    state == it || state.rsplit_once('.').is_some_and(|local| local.0 == it)
-                })
-            };
-            if names.len() != 1 || !states(store).await?.iter().all(is_of_dataset) {
-                return Ok(None);
-            }
-        }
-        let files = ReleaseFiles::of(store, &names[0]);
-        Ok::<_, Fault>(files.pointer().await?.map(|pointer| (files, pointer)))
-    };
-    match find.await {
-        Ok(Some((files, pointer))) => files
-            .release(&pointer.sha256)
-            .await
-            .map(|it| Some((files, it))),
-        // A reader of a stream may lack the right to look.
-        Err(fault) if fault.kind != FaultKind::Configuration => Err(fault),
-        _ => Ok(None),
     }
 }

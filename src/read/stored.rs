@@ -1,26 +1,30 @@
-//! Finds the last snapshot of a topic in a store, without the topic.
+//! Finds the last snapshot of a topic or the latest release of a dataset in a store, without the topic.
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
+    retention::states,
     store::{Store, layout::STATE},
 };
 use object_store::{ObjectStore as _, path::Path};
 
-use crate::parts::{Manifest, Snapshots};
+use crate::{
+    parts::{Manifest, Snapshots, snapshots::SnapshotList},
+    release::{Release, ReleaseFiles, released},
+};
 
-/// Returns the last snapshot of a topic; without a name, of the only topic.
+/// Returns the folder of a topic with its content and its last snapshot; without a name, of the only topic.
 pub(super) async fn last_snapshot(
     store: &Store,
     topic: Option<&str>,
-) -> Result<(Snapshots, Manifest), Fault> {
+) -> Result<(Snapshots, SnapshotList, Manifest), Fault> {
     let snapshots = Snapshots::of(store, &folder(store, topic).await?, None);
     // Number 0 is the empty state with which a topic begins.
-    let numbers = snapshots.list().await?.numbers;
-    let Some(number) = numbers.last().filter(|number| **number > 0) else {
+    let list = snapshots.list().await?;
+    let Some(number) = list.numbers.last().filter(|number| **number > 0) else {
         return Err(no_snapshot());
     };
     let manifest = snapshots.manifest(*number).await?;
-    Ok((snapshots, manifest))
+    Ok((snapshots, list, manifest))
 }
 
 fn no_snapshot() -> Fault {
@@ -65,4 +69,36 @@ async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
     let names = all.join(", ");
     let detail = format!("{why}; name one of {names}");
     Err(Fault::configuration(detail).about(Setting::Topic))
+}
+
+/// Returns the latest release of a dataset; without a name, of the only one in a store without streams.
+pub(super) async fn latest_release(
+    store: &Store,
+    name: Option<&str>,
+) -> Result<Option<(ReleaseFiles, Release)>, Fault> {
+    let find = async {
+        let mut names = Vec::from_iter(name.map(str::to_owned));
+        if name.is_none() {
+            names.extend(released(store).await?);
+            let is_of_dataset = |state: &String| {
+                names.iter().any(|it| {
+                    state == it || state.rsplit_once('.').is_some_and(|local| local.0 == it)
+                })
+            };
+            if names.len() != 1 || !states(store).await?.iter().all(is_of_dataset) {
+                return Ok(None);
+            }
+        }
+        let files = ReleaseFiles::of(store, &names[0]);
+        Ok::<_, Fault>(files.pointer().await?.map(|pointer| (files, pointer)))
+    };
+    match find.await {
+        Ok(Some((files, pointer))) => files
+            .release(&pointer.sha256)
+            .await
+            .map(|it| Some((files, it))),
+        // A reader of a stream may lack the right to look.
+        Err(fault) if fault.kind != FaultKind::Configuration => Err(fault),
+        _ => Ok(None),
+    }
 }

@@ -1,5 +1,7 @@
 //! What the store says about a regional topic: its source, its router and its area.
 
+use std::time::Duration;
+
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geo_types::Polygon;
 use geoclaim_common::{
@@ -13,16 +15,18 @@ use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Notice,
+    Connection, Notice,
     base::rings::{PolygonRings, polygon_of},
-    notice::NoticeList,
-    parts::{Snapshots, TRANSFERS},
+    parts::{Snapshots, TRANSFERS, snapshots::SnapshotList},
     state::CurrentState,
-    topics::blocking,
+    topics::{LogSpan, blocking},
 };
 
 /// Maximum size of the file, in bytes.
 const FILE_BYTES: u64 = 256 << 20;
+
+/// Time for which a job asks for the lag of the router, which it only mentions.
+const LAG_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Content of `route.json` beside the snapshots of a regional topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -62,16 +66,6 @@ impl RouteRecord {
             );
             Fault::new(FaultKind::Corrupt, detail)
         })
-    }
-
-    /// Returns the record of a topic, if a router has filled that.
-    async fn of(state: &CurrentState) -> Result<Option<Self>, Fault> {
-        let snapshots = &state.snapshots;
-        let Some(topic) = snapshots.folder.filename().filter(|_| state.list.is_routed) else {
-            return Ok(None);
-        };
-        let record = Self::read(&snapshots.store, topic).await?;
-        Ok(record.filter(|it| state.span.has_id(&it.topic_id)))
     }
 
     /// Returns the regional topics of a store, each with its record.
@@ -132,28 +126,73 @@ impl RouteRecord {
     }
 }
 
-/// Refuses areas for which a regional topic lacks features, and warns of a topic that no router fills any more.
-pub(crate) async fn check_areas(
-    state: &CurrentState,
-    areas: &AreaSet,
-    notices: &NoticeList,
-) -> Result<(), Fault> {
-    let Some(record) = RouteRecord::of(state).await? else {
-        return Ok(());
-    };
-    let topic = state.snapshots.folder.filename().unwrap_or_default();
-    let wanted = areas.all().areas();
-    let routed = record.area_polygons();
-    let RouteRecord { source, area, .. } = &record;
-    if let Some(wider) = blocking(move || Ok(first_outside(&wanted, &routed))).await? {
-        return Err(Fault::configuration(format!(
-            "cannot consume topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; take that area or a part of it, or consume topic {source}"
-        )));
+/// A regional topic with its record.
+#[derive(Debug)]
+pub(crate) struct TopicRoute {
+    topic: String,
+    record: RouteRecord,
+}
+
+impl TopicRoute {
+    /// Returns the route of a topic, if a router has filled that. A router writes it before it removes
+    /// features, so it is at least as new as the state.
+    pub(crate) async fn of(state: &CurrentState) -> Result<Option<Self>, Fault> {
+        Self::listed(&state.snapshots, &state.list, &state.span.id).await
     }
-    if record.is_retired {
-        notices.give(Notice::Routing {
-            cause: format!("topic {topic} gets no further changes, because the router of {source} no longer has the area {area:?}"),
-        });
+
+    /// Does the same for the topic with an id, without asking a broker.
+    pub(crate) async fn listed(
+        snapshots: &Snapshots,
+        list: &SnapshotList,
+        topic_id: &str,
+    ) -> Result<Option<Self>, Fault> {
+        let Some(topic) = snapshots.folder.filename().filter(|_| list.route.is_some()) else {
+            return Ok(None);
+        };
+        let record = RouteRecord::read(&snapshots.store, topic).await?;
+        let topic = topic.to_owned();
+        let route = record.map(|record| Self { topic, record });
+        Ok(route.filter(|it| it.is_of(topic_id)))
     }
-    Ok(())
+
+    /// Returns whether it describes the topic with this id, and not an earlier one of the same name.
+    pub(crate) fn is_of(&self, topic_id: &str) -> bool {
+        LogSpan::is_same_id(&self.record.topic_id, topic_id)
+    }
+
+    /// Refuses areas for which the topic lacks features. `action` is the verb of the error.
+    pub(crate) async fn check(&self, action: &str, areas: &AreaSet) -> Result<(), Fault> {
+        let (wanted, routed) = (areas.all().areas(), self.record.area_polygons());
+        let Some(wider) = blocking(move || Ok(first_outside(&wanted, &routed))).await? else {
+            return Ok(());
+        };
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        Err(Fault::configuration(format!(
+            "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; take that area or a part of it, or {action} topic {source}"
+        )))
+    }
+
+    /// Returns why the topic gets no further changes, if no router fills it any more.
+    pub(crate) fn retirement(&self) -> Option<String> {
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        self.record.is_retired.then(|| {
+            format!("topic {topic} gets no further changes, because the router of {source} no longer has the area {area:?}")
+        })
+    }
+
+    /// Returns a notice if the router is behind, and this client can find that out.
+    pub(crate) async fn lag_notice(&self, connection: &Connection) -> Option<Notice> {
+        let lag = self.record.lag(connection.place().kafka()?);
+        let records = tokio::time::timeout(LAG_PATIENCE, lag).await.ok()??;
+        let source = self.record.source.clone();
+        (records > 0).then_some(Notice::RouterBehind { source, records })
+    }
+}
+
+/// Refuses to consume areas for which a regional topic lacks features.
+pub(crate) async fn check_areas(state: &CurrentState, areas: &AreaSet) -> Result<(), Fault> {
+    match TopicRoute::of(state).await? {
+        Some(route) => route.check("consume", areas).await,
+        None => Ok(()),
+    }
 }

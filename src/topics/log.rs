@@ -34,9 +34,14 @@ impl LogSpan {
     /// Returns whether a stored id is that of this topic. An upgrade of the brokers can give an id to
     /// a topic that had only that of its cluster.
     pub(crate) fn has_id(&self, id: &str) -> bool {
+        Self::is_same_id(&self.id, id)
+    }
+
+    /// Returns whether two ids can be those of one topic.
+    pub(crate) fn is_same_id(one: &str, other: &str) -> bool {
         let is_cluster_of =
             |cluster: &str, full: &str| full.rsplit_once('/').is_some_and(|(of, _)| of == cluster);
-        self.id == id || is_cluster_of(id, &self.id) || is_cluster_of(&self.id, id)
+        one == other || is_cluster_of(other, one) || is_cluster_of(one, other)
     }
 
     /// Returns whether none of these offsets is beyond the end of its partition.

@@ -128,9 +128,9 @@ class RoutedTopic:
         names = [f"--topic={self.topic_of(area)}", f"--sink={copy}.gpkg", f"--group={self.name}-{copy}"]
         return self.program.run("consume", "--aoi", areas, *names, "--until-end", *options, code=code)
 
-    def copy_of(self, area, *options, copy=None, shape=None):
+    def copy_of(self, area, *options, copy=None, shape=None, code=0):
         """Brings a GeoPackage up to date. Returns the property `event` of each feature."""
-        self.consume(area, *options, copy=copy, shape=shape)
+        self.consume(area, *options, copy=copy, shape=shape, code=code)
         with contextlib.closing(sqlite3.connect(self.program.folder / f"{copy or area}.gpkg")) as file:
             return {name: json.loads(it)["event"] for name, it in file.execute("SELECT feature_id, properties FROM features")}
 

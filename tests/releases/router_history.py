@@ -158,4 +158,6 @@ class RouterHistory:
         world.program.run("audit", "--all")
         present = {name: (area, self.within(area)) for name, area in world.areas.items()}
         for name, (area, features) in (present | self.removed).items():
-            assert world.copy_of(name, copy=f"new-{name}", shape=area) == features, name
+            # The copy of a removed area is incomplete, because it gets no further changes.
+            code = int(name in self.removed)
+            assert world.copy_of(name, copy=f"new-{name}", shape=area, code=code) == features, name

@@ -80,6 +80,7 @@ fn print_notice(notice: &Notice) {
         | Notice::RetentionUnknown { .. }
         | Notice::BackupKept { .. }
         | Notice::StoreDamage { .. }
+        | Notice::Routing { .. }
         | Notice::LargeDeletion { .. }
         | Notice::PipedDeletion { .. }
         | Notice::StillInOlderReleases { .. }

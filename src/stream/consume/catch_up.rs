@@ -84,6 +84,8 @@ async fn look(
     }
     // The records alone do not make every copy right, so the plan has the last word.
     let state = state.again().await?;
+    #[cfg(feature = "kafka")]
+    parts.route.look(&state, &selection.areas.now()).await?;
     let mut others = OtherBookmarks::new();
     let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
     let step = parts.decide(&facts).await?;

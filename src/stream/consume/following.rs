@@ -62,6 +62,8 @@ impl<'a> EngineRun<'a> {
         let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
         let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
         loop {
+            #[cfg(feature = "kafka")]
+            parts.route.watch(&state, &self.control.selection).await;
             let look = async {
                 // Another member removes its note when it ends.
                 if start.is_noted(parts) {

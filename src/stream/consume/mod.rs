@@ -25,6 +25,8 @@ mod plan;
 mod questions;
 mod replayed;
 #[cfg(feature = "kafka")]
+mod route_watch;
+#[cfg(feature = "kafka")]
 mod routing;
 mod run;
 mod shared_group;

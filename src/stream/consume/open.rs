@@ -70,7 +70,7 @@ impl ConsumeJob {
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
         let state = CurrentState::find(&self.connection, &store).await?;
         #[cfg(feature = "kafka")]
-        crate::state::route::check_areas(&state, &self.areas, &notices).await?;
+        crate::state::route::check_areas(&state, &self.areas).await?;
         if let Some(token) = self.token.as_ref().filter(|_| self.changes.is_some()) {
             crate::stream::changes::check_token(token, &state).await?;
         }
@@ -135,6 +135,10 @@ impl ConsumeJob {
                 )),
                 _ => None,
             },
+            #[cfg(feature = "kafka")]
+            route: Arc::new(
+                super::route_watch::RouteWatch::open(&status, &state, &self.areas).await?,
+            ),
             job: self,
             run: new_run(),
             input,

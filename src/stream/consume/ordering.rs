@@ -98,7 +98,7 @@ impl JobParts {
     /// Shows whether the sink of an ordered run is right, unless a worse gap is known.
     pub(super) fn show_gap_of(&self, order: &OrderedRun) {
         let gap = order.gap();
-        let can_change = match self.status.now().gap {
+        let can_change = match self.status.gap_to_topic() {
             None => true,
             Some(CopyGap::FailedFeatures | CopyGap::IncompleteState) => order.has_taken_over(),
             Some(_) => false,

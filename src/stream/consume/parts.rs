@@ -31,6 +31,8 @@ pub(super) struct JobParts {
     /// `None` if the sink is no topic.
     #[cfg(feature = "kafka")]
     pub(super) output: Option<crate::stream::copy::Output>,
+    #[cfg(feature = "kafka")]
+    pub(super) route: std::sync::Arc<super::route_watch::RouteWatch>,
     /// `None` if the sink needs no note of its group, or keeps that itself.
     pub(super) trail: Option<tokio::sync::Mutex<GroupTrail>>,
     /// `None` unless the job applies the ordering rule for its sink.

@@ -18,6 +18,7 @@ use super::{
     input::ConsumerInput,
     live::LiveSelection,
     questions::QuestionsEnd,
+    route_watch::RouteWatch,
     status::{ConsumeStatus, Consumed},
 };
 use crate::{
@@ -51,6 +52,8 @@ pub(super) struct OpenRouter {
     job: ConsumeJob,
     router: Arc<Router>,
     first: Arc<RouterRun>,
+    /// The source can itself be a regional topic.
+    route: RouteWatch,
     pub(super) status: ConsumeStatus,
     _questions: QuestionsEnd,
 }
@@ -152,8 +155,10 @@ impl ConsumeJob {
             progress: status.progress.clone(),
             has_end: self.until_end,
         });
+        let first = router.prepare(Arc::clone(&self.areas)).await?;
         Ok(OpenRouter {
-            first: router.prepare(Arc::clone(&self.areas)).await?,
+            route: RouteWatch::open(&status, &first.first, &self.areas).await?,
+            first,
             _questions: QuestionsEnd(status.copy.questions.clone()),
             job: self,
             router,
@@ -174,7 +179,9 @@ impl OpenRouter {
             () = self.give_up_after(shutdown) => false,
             never = Box::pin(selection.follow(&self.status.notices)) => match never {},
             never = self.refuse_questions() => match never {},
+            never = Box::pin(self.route.follow(&selection)) => match never {},
         };
+        Box::pin(self.route.close(&selection, is_at_end)).await?;
         Ok(Consumed {
             interrupted: !is_at_end && self.job.until_end,
             ..self.status.now()

@@ -68,6 +68,8 @@ impl SinkJob {
         let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
         #[cfg(feature = "gpkg")]
         let url = job.url.clone();
+        #[cfg(feature = "kafka")]
+        let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));
         let stopping = async {
             shutdown.await;
@@ -80,9 +82,17 @@ impl SinkJob {
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
         };
+        let ended = ended.and(sink.close().await);
+        #[cfg(feature = "kafka")]
+        let ended = match ended {
+            Ok(()) => {
+                let is_at_end = has_end && !control.is_stopped();
+                Box::pin(route.close(&control.selection, is_at_end)).await
+            }
+            failed => failed,
+        };
         status.copy.gauges.withdraw();
-        let closed = sink.close().await;
-        ended.and(closed)?;
+        ended?;
         let report = status.now().report;
         tracing::info!(
             events = report.consumed,
@@ -249,7 +259,7 @@ impl SinkJob {
             };
             match (step, state.damage.clone()) {
                 (Step::Restart, _) => return Ok(step),
-                (Step::Done, Some(damage)) if parts.status.now().gap.is_some() => {
+                (Step::Done, Some(damage)) if parts.status.gap_to_topic().is_some() => {
                     return Err(damage);
                 }
                 (Step::Done, _) => {
@@ -270,12 +280,10 @@ impl SinkJob {
         let parts = &self.parts;
         let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
         #[cfg(feature = "kafka")]
-        crate::state::route::check_areas(
-            &state,
-            &parts.context.selection.areas,
-            &parts.status.notices,
-        )
-        .await?;
+        parts
+            .route
+            .look(&state, &parts.context.selection.areas)
+            .await?;
         // The group may have committed its old offsets in the new topic.
         if !state.span.has_id(&self.start.state.span.id) {
             parts.commit(state.span.starts()).await;

@@ -95,6 +95,8 @@ pub(super) struct CopyHealth {
     gap: Mutex<Option<CopyGap>>,
     /// Whether a load has yet to tell if the copy is right.
     is_unchecked: AtomicBool,
+    /// Whether the router lacks a part of the areas. That comes and goes beside any other gap.
+    is_unrouted: AtomicBool,
     pub(super) questions: CatchUpQuestions,
     /// Whether the job is between two runs of its engine, and polls no broker.
     pub(super) is_paused: AtomicBool,
@@ -105,7 +107,7 @@ pub(super) struct CopyHealth {
 impl ConsumeStatus {
     /// Shows whether the copy is right. `is_unchecked` says that a load has yet to tell.
     pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
-        let incomplete = f64::from(gap.is_some() || is_unchecked);
+        let incomplete = f64::from(gap.is_some() || is_unchecked || self.is_unrouted());
         self.copy.gauges.set_in_max(COPY_INCOMPLETE, incomplete);
         self.copy
             .is_unchecked
@@ -117,6 +119,32 @@ impl ConsumeStatus {
         if let Some(cause) = gap.filter(|_| gap != before) {
             self.notices.give(Notice::IncompleteCopy { cause });
         }
+    }
+
+    /// Shows whether the router of a regional topic lacks a part of the areas.
+    #[cfg(feature = "kafka")]
+    pub(super) fn show_unrouted(&self, is_unrouted: bool) {
+        let was_unrouted = self.copy.is_unrouted.swap(is_unrouted, Ordering::Relaxed);
+        let incomplete = is_unrouted || self.gap_to_topic().is_some() || self.is_unchecked();
+        self.copy
+            .gauges
+            .set_in_max(COPY_INCOMPLETE, f64::from(incomplete));
+        match (was_unrouted, is_unrouted) {
+            (false, true) => self.notices.give(Notice::IncompleteCopy {
+                cause: CopyGap::UnroutedArea,
+            }),
+            (true, false) => self.notices.give(Notice::RoutedAgain),
+            _ => {}
+        }
+    }
+
+    fn is_unrouted(&self) -> bool {
+        self.copy.is_unrouted.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the copy may differ from the topic that the job reads, whatever a router sends there.
+    pub(super) fn gap_to_topic(&self) -> Option<CopyGap> {
+        *self.copy.gap.lock()
     }
 
     pub(super) fn is_unchecked(&self) -> bool {
@@ -149,7 +177,9 @@ impl ConsumeStatus {
             patches: self.counters.patches(),
             interrupted: false,
             needs_log: false,
-            gap: *self.copy.gap.lock(),
+            gap: self
+                .gap_to_topic()
+                .or(self.is_unrouted().then_some(CopyGap::UnroutedArea)),
             notices: self.notices.all(),
         }
     }

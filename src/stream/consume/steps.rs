@@ -229,7 +229,7 @@ impl JobParts {
         };
         let mut trail = trail.lock().await;
         let lost = Some(CopyGap::ForgottenDeletions);
-        if self.status.now().gap == lost && !trail.note_loss().await {
+        if self.status.gap_to_topic() == lost && !trail.note_loss().await {
             // The group stays where it is, so that each run says so.
             return Step::Done;
         }

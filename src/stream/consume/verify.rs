@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
 
 use super::ConsumeJob;
+#[cfg(feature = "kafka")]
+use crate::state::route::TopicRoute;
 use crate::{
     CopyGap, JobFuture, StateProgress, Verified,
     notice::{COMPLETING, NoticeList},
@@ -123,6 +125,8 @@ async fn verify(
     if !state.is_complete() {
         return Err(unknown(state));
     }
+    #[cfg(feature = "kafka")]
+    let route = checked_route(context, &state).await?;
     let check = context.sink.replica().and_then(|it| it.layer_check());
     // A damaged index would make the writes of the load fail.
     if let Some(check) = check.filter(|_| repairs)
@@ -147,6 +151,18 @@ async fn verify(
     let state = region.reader.state.clone();
     if !region.reader.is_complete() {
         return Err(unknown(state));
+    }
+    // The router can have changed the area during the repair.
+    #[cfg(feature = "kafka")]
+    let route = match repairs {
+        true => checked_route(context, &state).await?,
+        false => route,
+    };
+    #[cfg(feature = "kafka")]
+    if let Some(route) = route
+        && let Some(notice) = route.lag_notice(&context.connection).await
+    {
+        context.notices.give(notice);
     }
     let behind = match context.bookmarks(&state).await? {
         Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
@@ -191,6 +207,23 @@ async fn verify(
         repaired: repair.applied + repair.left,
         ..Verified::default()
     })
+}
+
+/// Returns the route of a regional topic. Refuses one whose state is not that of the source within the areas.
+#[cfg(feature = "kafka")]
+async fn checked_route(
+    context: &CopyContext,
+    state: &CurrentState,
+) -> Result<Option<TopicRoute>, Fault> {
+    let Some(route) = TopicRoute::of(state).await? else {
+        return Ok(None);
+    };
+    route.check("read", &context.selection.areas).await?;
+    if let Some(cause) = route.retirement() {
+        let detail = format!("cannot verify the copy: {cause}; give the router that area again");
+        return Err(Fault::new(FaultKind::Missing, detail));
+    }
+    Ok(Some(route))
 }
 
 /// Returns the fault for a state that a copy cannot be compared with.

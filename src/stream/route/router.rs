@@ -52,7 +52,7 @@ pub(crate) struct RouterRun {
     pub(super) regions: RegionalTopics,
     pub(super) share: Arc<RouterShare>,
     /// The state of the source at the start.
-    pub(super) first: CurrentState,
+    pub(crate) first: CurrentState,
     /// Whether the run has ended. A transaction that fails is then not repeated.
     pub(super) has_ended: AtomicBool,
 }
@@ -65,7 +65,7 @@ impl Router {
     ) -> Result<Arc<RouterRun>, Fault> {
         let source = &self.source;
         let first = self.source_state().await?;
-        check_areas(&first, &areas, &source.notices).await?;
+        check_areas(&first, &areas).await?;
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {

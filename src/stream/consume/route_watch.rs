@@ -1,0 +1,210 @@
+//! Notices when the areas of a running job are not within those that the router of its topic has.
+//!
+//! The job goes on with a [gap](crate::CopyGap::UnroutedArea), because router and consumer never change
+//! their areas at the same moment, and the router sends what is missing once it has them. The job
+//! lists the folder of the route anyway, so it reads that file only when it has changed.
+
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, telemetry};
+use geoclaim_consumer::areas::AreaSet;
+use tokio::sync::Mutex;
+
+use super::{live::LiveSelection, status::ConsumeStatus};
+use crate::{
+    Notice,
+    state::{CurrentState, route::TopicRoute},
+};
+
+/// Time between two looks of a job that lists the folder only for this.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time for which the last look of a job waits for the store.
+const CLOSING_TIME: Duration = Duration::from_secs(10);
+
+/// The same if no router is known to fill the topic.
+const BRIEF_CLOSING_TIME: Duration = Duration::from_secs(2);
+
+/// Pause of the last look after an outage.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Compares the areas of a job with the route of its topic, and shows the result in its status.
+#[derive(Debug)]
+pub(super) struct RouteWatch {
+    status: ConsumeStatus,
+    last: Mutex<RouteLook>,
+}
+
+/// What the last look has compared, and found.
+#[derive(Debug)]
+struct RouteLook {
+    state: CurrentState,
+    /// `None` while the route is unread.
+    areas: Option<Arc<AreaSet>>,
+    /// It stays if its file is missing, as while the directory of a store is not mounted.
+    route: Option<TopicRoute>,
+    /// Why the topic may lack features of the areas.
+    cause: Option<String>,
+}
+
+impl RouteLook {
+    fn is_regional(&self) -> bool {
+        self.route.is_some() || self.cause.is_some()
+    }
+
+    /// Returns whether a router fills the topic, or can begin to. It takes only an empty one.
+    fn can_be_regional(&self) -> bool {
+        self.is_regional() || self.state.is_empty()
+    }
+
+    /// Reads the route of a state, and returns why it does not have some areas.
+    async fn compare(
+        &mut self,
+        state: &CurrentState,
+        areas: &Arc<AreaSet>,
+    ) -> Result<Option<String>, Fault> {
+        // Until the file is read, each look must try again.
+        self.areas = None;
+        let found = TopicRoute::of(state).await?;
+        self.route = found.or(self.route.take().filter(|it| it.is_of(&state.span.id)));
+        let cause = match &self.route {
+            Some(route) => match route.check("consume", areas).await {
+                Ok(()) => route.retirement(),
+                Err(refusal) => Some(refusal.one_line()),
+            },
+            None => None,
+        };
+        self.areas = Some(Arc::clone(areas));
+        Ok(cause)
+    }
+}
+
+impl RouteWatch {
+    /// Takes the first look.
+    pub(super) async fn open(
+        status: &ConsumeStatus,
+        state: &CurrentState,
+        areas: &Arc<AreaSet>,
+    ) -> Result<Self, Fault> {
+        let watch = Self {
+            status: status.clone(),
+            last: Mutex::new(RouteLook {
+                state: state.clone(),
+                areas: None,
+                route: None,
+                cause: None,
+            }),
+        };
+        watch.look(state, areas).await?;
+        Ok(watch)
+    }
+
+    /// Compares areas with the route of a state. Fails only in an outage.
+    pub(super) async fn look(
+        &self,
+        state: &CurrentState,
+        areas: &Arc<AreaSet>,
+    ) -> Result<(), Fault> {
+        let mut last = self.last.lock().await;
+        let was_regional = last.is_regional();
+        let is_same = last.state.list.route == state.list.route
+            && last.state.span.id == state.span.id
+            && last.areas.as_ref().is_some_and(|it| Arc::ptr_eq(it, areas));
+        if !is_same {
+            let cause = match last.compare(state, areas).await {
+                Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
+                compared => compared.unwrap_or_else(|fault| Some(fault.one_line())),
+            };
+            if let Some(cause) = cause.clone().filter(|_| cause != last.cause) {
+                self.status.notices.give(Notice::Routing { cause });
+            }
+            last.cause = cause;
+        }
+        last.state = state.clone();
+        if was_regional || last.is_regional() {
+            self.status.show_unrouted(last.cause.is_some());
+        }
+        Ok(())
+    }
+
+    /// Does the same for the latest selection, and leaves an outage to the next look.
+    pub(super) async fn watch(&self, state: &CurrentState, selection: &LiveSelection) {
+        if let Err(fault) = self.look(state, &selection.areas.now()).await {
+            telemetry::minor_failure("read the routed area", &fault);
+        }
+    }
+
+    /// Looks regularly, for a job that has no other occasion.
+    pub(super) async fn follow(&self, selection: &LiveSelection) -> Infallible {
+        while self.last.lock().await.can_be_regional() {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let state = self.last.lock().await.state.clone();
+            match state.again().await {
+                Ok(state) => self.watch(&state, selection).await,
+                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
+            }
+        }
+        pending().await
+    }
+
+    /// Takes the last look, after the last record. A job at the end of its topic also mentions the lag of the router.
+    ///
+    /// # Errors
+    /// Fails if the store does not tell whether a regional topic still has the areas.
+    pub(super) async fn close(
+        &self,
+        selection: &LiveSelection,
+        is_at_end: bool,
+    ) -> Result<(), Fault> {
+        let (connection, areas) = (&self.status.connection, selection.areas.now());
+        let last = self.last.lock().await;
+        if connection.place().is_local() || !last.can_be_regional() {
+            return Ok(());
+        }
+        let (state, is_regional) = (last.state.clone(), last.is_regional());
+        drop(last);
+        let looking = self.look_patiently(state, &areas);
+        if is_regional {
+            tokio::time::timeout(CLOSING_TIME, looking).await.map_err(|_| {
+                Fault::unavailable(format!(
+                    "cannot check that the router of topic {} still has the areas: the store does not answer; run the job again when it does",
+                    connection.topic_name()
+                ))
+            })??;
+        } else {
+            // The consumer of another topic need not be allowed to list the store.
+            drop(tokio::time::timeout(BRIEF_CLOSING_TIME, looking).await);
+        }
+        let last = self.last.lock().await;
+        if let Some(route) = last
+            .route
+            .as_ref()
+            .filter(|_| is_at_end && last.cause.is_none())
+            && let Some(notice) = route.lag_notice(connection).await
+        {
+            self.status.notices.give(notice);
+        }
+        Ok(())
+    }
+
+    /// Looks at the store alone, until that answers.
+    async fn look_patiently(
+        &self,
+        mut state: CurrentState,
+        areas: &Arc<AreaSet>,
+    ) -> Result<(), Fault> {
+        loop {
+            let look = async {
+                state.list = state.snapshots.list().await?;
+                self.look(&state, areas).await
+            };
+            match look.await {
+                Err(fault) if fault.kind == FaultKind::Unavailable => {
+                    telemetry::minor_failure("read the routed area", &fault);
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                looked => return looked,
+            }
+        }
+    }
+}

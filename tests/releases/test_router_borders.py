@@ -1,0 +1,174 @@
+"""What regional consumers and readers do when the router changes their area."""
+
+import contextlib
+import json
+import re
+import socket
+import sqlite3
+
+import pytest
+import shapely
+
+from places import fetch
+from program import wait_until
+from regional import RoutedTopic, upsert
+
+pytestmark = pytest.mark.kafka
+
+WIDE, NARROW, EAST = shapely.box(0, 0, 8, 5), shapely.box(0, 0, 4, 5), shapely.box(20, 0, 25, 5)
+SOURCE = {f"f{it}": shapely.Point(it + 0.5, 1) for it in range(10)}
+OUTSIDE, REMOVED = "which does not contain it", "gets no further changes"
+INCOMPLETE, ROUTED_AGAIN = "the copy is not complete", "the router has the areas again"
+
+
+@pytest.fixture
+def world(program):
+    world = RoutedTopic(program, {"west": WIDE, "east": EAST}).create()
+    world.send(*(upsert(name, "first", point) for name, point in SOURCE.items()))
+    world.route()
+    return world
+
+
+def within(area):
+    return {name for name, point in SOURCE.items() if point.intersects(area)}
+
+
+def route_west(world, area):
+    world.areas = {"east": EAST} | ({"west": area} if area else {})
+    world.route()
+
+
+class RunningCopy:
+    """A consumer of the west that follows a file of areas. Lines have the guarantees of a handler."""
+
+    def __init__(self, world, stack, sink, area):
+        self.world, self.sink = world, sink
+        name = sink.strip(":")
+        self.file = world.program.folder / f"areas-of-{name}.geojson"
+        self.select(area)
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        names = [f"--topic={world.topic_of('west')}", f"--sink={sink}", f"--group={world.name}-{name}"]
+        self.run = stack.enter_context(world.program.start("consume", "--aoi", self.file, *names, "--metrics", self.address))
+        world.wait_until_said(self.run, "waiting for events")
+
+    def select(self, area):
+        self.file.write_text(self.world.file_of({"west": area}).read_text())
+
+    def ids(self):
+        if self.sink == "stdout:":
+            lines = self.run.output(0).split("\n")[:-1]
+            last = {it["id"]: it for it in map(json.loads, lines)}
+            return {name for name, it in last.items() if it["geometry"]}
+        with contextlib.closing(sqlite3.connect(self.world.program.folder / self.sink)) as file:
+            return {name for [name] in file.execute("SELECT feature_id FROM features")}
+
+    def is_incomplete(self):
+        metrics = fetch(f"http://{self.address}/metrics").decode()
+        return re.search(r"^geoclaim_copy_incomplete 1", metrics, re.MULTILINE) is not None
+
+    def wait_for(self, area, *, is_incomplete):
+        def is_reached():
+            assert not self.run.has_ended(), self.run.output(1)
+            return self.ids() == within(area) and self.is_incomplete() == is_incomplete
+
+        wait_until(is_reached, 0.2)
+
+    def stop(self, code):
+        self.run.process.terminate()
+        return self.run.end(code)
+
+
+@pytest.fixture
+def start(world):
+    with contextlib.ExitStack() as stack:
+        yield lambda area: [RunningCopy(world, stack, sink, area) for sink in ["west.gpkg", "stdout:"]]
+
+
+def wait_for(copies, area, *, is_incomplete=False):
+    for copy in copies:
+        copy.wait_for(area, is_incomplete=is_incomplete)
+
+
+@pytest.mark.parametrize(("area", "words"), [(NARROW, OUTSIDE), (None, REMOVED)], ids=["smaller", "removed"])
+def test_a_consumer_that_is_stopped_after_the_router_has_left_its_area_fails(world, start, area, words):
+    copies = start(WIDE)
+    wait_for(copies, WIDE)
+    route_west(world, area)
+    for copy in copies:
+        copy.stop(1).says(words, INCOMPLETE)
+
+
+def test_a_consumer_is_incomplete_until_its_area_is_routed_again(world, start):
+    copies = start(WIDE)
+    wait_for(copies, WIDE)
+    route_west(world, NARROW)
+    wait_for(copies, NARROW, is_incomplete=True)
+    route_west(world, WIDE)
+    wait_for(copies, WIDE)
+    for copy in copies:
+        copy.stop(0).says(OUTSIDE, INCOMPLETE, ROUTED_AGAIN)
+
+
+def test_a_consumer_outlives_being_enlarged_before_the_router(world, start):
+    route_west(world, NARROW)
+    copies = start(NARROW)
+    wait_for(copies, NARROW)
+    for copy in copies:
+        copy.select(WIDE)
+    wait_for(copies, NARROW, is_incomplete=True)
+    route_west(world, WIDE)
+    wait_for(copies, WIDE)
+    for copy in copies:
+        copy.stop(0)
+
+
+def test_the_documented_order_gives_no_warning(world, start):
+    copies = start(WIDE)
+    wait_for(copies, WIDE)
+    for copy in copies:
+        copy.select(NARROW)
+    wait_for(copies, NARROW)
+    route_west(world, NARROW)
+    route_west(world, WIDE)
+    for copy in copies:
+        copy.select(WIDE)
+    wait_for(copies, WIDE)
+    for copy in copies:
+        assert INCOMPLETE not in copy.stop(0).said
+
+
+def test_verify_and_export_refuse_an_area_that_is_not_routed(world):
+    program, topic = world.program, f"--topic={world.topic_of('west')}"
+    verify = ["verify", "west.gpkg", topic, f"--group={world.name}-west"]
+    wide, narrow = "--aoi=0,0,8,5", "--aoi=0,0,4,5"
+
+    def exported(*options):
+        program.run("export", "west.geojson", topic, *options)
+        return {it["id"] for it in json.loads((program.folder / "west.geojson").read_text())["features"]}
+
+    assert set(world.copy_of("west")) == exported(wide) == within(WIDE)
+    route_west(world, NARROW)
+    for command in [verify, [*verify, "--repair"], ["export", "west.geojson", topic]]:
+        program.run(*command, wide, code=2).says(OUTSIDE)
+    assert exported(narrow) == exported() == within(NARROW)
+
+    route_west(world, None)
+    world.consume("west", shape=NARROW, code=1).says(REMOVED, INCOMPLETE)
+    program.run(*verify, narrow, code=1).says(REMOVED)
+    program.run("export", "west.geojson", topic, narrow).says(REMOVED)
+
+    program.run("snapshot", topic)
+    del program.env["GEOCLAIM_BROKERS"]
+    program.run("export", "west.geojson", topic, wide, code=2).says(OUTSIDE)
+    assert exported(narrow) == within(NARROW)
+
+
+def test_a_run_to_the_end_and_verify_mention_the_lag_of_the_router(world):
+    verify = ["verify", "west.gpkg", f"--topic={world.topic_of('west')}", f"--group={world.name}-west"]
+    world.send(*(upsert(name, "second", point) for name, point in SOURCE.items()))
+    lag = f"the router has yet to read {len(SOURCE)} records"
+    world.consume("west").says(lag)
+    world.program.run(*verify, "--aoi", world.file_of({"west": WIDE})).says(lag)
+    world.route()
+    assert "yet to read" not in world.consume("west").said
