@@ -118,7 +118,7 @@ def test_a_column_name_is_no_boundary(dataset):
     dataset.push()
     dataset.rows["p0"] = parcel(0)
     first, *causes, note, hint = error_of(dataset.refuses())
-    assert len(causes) == len(HOSTILE)
+    assert (first, len(causes), note) == ("error: cannot push the input", len(HOSTILE), "note: nothing was sent")
     assert all(it.startswith('  the column "a') and it.endswith('" is missing') and it.isprintable() for it in causes)
     assert hint == "hint: check the input, or allow this (--allow-schema-change)"
 
