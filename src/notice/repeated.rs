@@ -19,8 +19,6 @@ impl InputSameness {
     /// Returns whether the run that has brought this data has given such a note already.
     fn repeats(self, kind: NoteKind) -> bool {
         match kind {
-            // Nothing that is stored shows whether the same rows are lost, or columns exposed.
-            NoteKind::SkippedRows | NoteKind::UnknownColumn => false,
             NoteKind::NoGeometry => self.missing_geometries,
             NoteKind::BinaryColumn
             | NoteKind::MissingValueMarks
@@ -30,7 +28,17 @@ impl InputSameness {
             | NoteKind::SubtypeDomain
             | NoteKind::UndefinedCode
             | NoteKind::UndefinedSystem => self.schema,
-            _ => self.features && self.schema,
+            NoteKind::BeyondPole
+            | NoteKind::Curves
+            | NoteKind::LikeDegrees
+            | NoteKind::ListOfProperties
+            | NoteKind::MendedGeometry
+            | NoteKind::MixedTypes
+            | NoteKind::PrefixedIds
+            | NoteKind::RowNumbers
+            | NoteKind::SharedFolder => self.features && self.schema,
+            // Nothing that is stored shows whether the same data was lost before.
+            _ => false,
         }
     }
 }

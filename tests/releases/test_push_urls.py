@@ -75,7 +75,9 @@ def test_the_url_wins_over_the_settings(dataset):
 @pytest.mark.parametrize("option", ["--store=other", "--dataset=other", "--topic=other", "--local=other"])
 def test_an_option_must_not_contradict_the_url(dataset, option):
     for command in [["push", dataset.write(), URL], ["push", dataset.write(), "other/releases/a/"], ["rollback", URL, 1]]:
-        if option != "--store=other" or URL in command:
+        if option == "--local=other" and URL not in command:
+            dataset.program.run(*command, option, code=2).says("does not exist")
+        elif option != "--store=other" or URL in command:
             dataset.program.run(*command, option, code=2).says("cannot use both the URL of a dataset and --")
     assert not Path("other").exists()
     dataset.program.push(dataset.write(), URL, "--store=store/", "--dataset", TOPIC)
@@ -94,6 +96,18 @@ def test_deliveries_in_a_folder_of_releases_stay_inputs(program):
     for missing in [[other, "data/releases/2027/"], ["unmounted/releases/2027/"], [other, "unmounted/releases/a.gpkg"]]:
         program.run("push", *missing, code=(1, 2)).says("cannot read")
     assert sorted(Path("data").rglob("*")) == before and not Path("unmounted").exists()
+
+
+def test_a_missing_last_input_does_not_become_a_dataset_without_the_rules_of_the_settings(dataset):
+    program, source = dataset.program, dataset.write()
+    program.env |= {"GEOCLAIM_STORE": "store", "GEOCLAIM_TOPIC": TOPIC}
+    Path("empty").mkdir()
+    for missing in ["unmounted/releases/2027/", "empty/releases/2027"]:
+        program.run("push", "-q", source, missing, code=2).says("does not exist", "--dataset")
+    assert not Path("unmounted").exists() and not list(Path("empty").iterdir())
+    assert program.push(source, "--dataset=empty/releases/2027/")["release"] == 1
+    program.env["GEOCLAIM_STORE"] = "first"
+    assert program.push(source, "first/releases/a/")["release"] == 1
 
 
 def test_a_web_url_is_an_input_or_refused(dataset, web):

@@ -34,7 +34,6 @@ def test_quiet_commands_print_nothing_on_success(dataset, file):
         ["verify", URL],
         ["export", URL, "out.geojson"],
         ["rollback", URL, 1],
-        ["sweep", URL],
         ["sweep", URL, "--keep-releases=2", "--delete"],
         ["publish", dataset.write(), *STREAM],
         CONSUME,
@@ -51,7 +50,8 @@ def test_quiet_keeps_answers_and_data(dataset):
     dataset.change()
     run, source = dataset.program.run, dataset.write()
     run("publish", source, *STREAM)
-    for command in [["status", URL], ["diff", URL], ["log", URL, "p1"], ["schema", source], ["push", source, URL, "--dry-run"]]:
+    previews = [["push", source, URL, "--dry-run"], ["sweep", URL]]
+    for command in [["status", URL], ["diff", URL], ["log", URL, "p1"], ["schema", source], *previews]:
         assert run("-q", *command).printed == run(*command).printed != ""
     assert run("push", source, URL, "-q", "--report=json").reports[0]["release"] == 2
     assert len(run("consume", *STREAM, WEST, "--sink=stdout:", "--until-end", "-q").reports) == 5
@@ -70,6 +70,21 @@ def test_quiet_explains_a_failure_and_warns_of_exposed_data(dataset, file):
     [body] = [it for it in Path("feed/bodies/geom").rglob("*") if it.is_file()]
     body.write_bytes(b"damaged")
     run(*CONSUME, "-q", code=1).says("1 dead-lettered", "has the reasons")
+
+
+def test_quiet_keeps_the_warnings_about_misplaced_features(program):
+    line = {"type": "LineString", "coordinates": [[179, 0], [-179, 0]]}
+    Path("a.geojson").write_text(json.dumps({"type": "Feature", "id": "a", "properties": {}, "geometry": line}))
+    program.run("publish", "a.geojson", *STREAM, "-q").says("--long-edges cross")
+    program.run("consume", *STREAM, "--aoi=50,50,51,51", "--sink=a.gpkg", "--until-end", "-q").says("WEST,SOUTH,EAST,NORTH")
+
+
+def test_a_value_that_is_lost_is_a_warning_although_nothing_stored_changes(program):
+    feature = '{"type":"Feature","id":"a","properties":{"n":%s},"geometry":{"type":"Point","coordinates":[1,1]}}'
+    Path("a.geojson").write_text(feature % "null")
+    program.push("a.geojson", URL)
+    Path("a.geojson").write_text(feature % "Infinity")
+    program.run("push", "a.geojson", URL).says("no changes", "warning")
 
 
 def test_quiet_comes_from_a_variable_or_the_settings_and_yields_to_verbose(dataset):
@@ -105,7 +120,9 @@ def test_verbose_logs_the_steps_without_a_line_per_row_or_a_token(dataset, file,
     ]:
         said = dataset.program.run("-v", *command).says(*steps).said
         places = [said.index(it) for it in steps]
-        assert places == sorted(places) and said.count(" INFO ") <= 10 and "secret" not in said, said
+        events = said.count("event finished")
+        assert events == (110 if command is CONSUME else 0)
+        assert places == sorted(places) and said.count(" INFO ") - events <= 10 and "secret" not in said, said
 
 
 @pytest.mark.parametrize("fillers", [0, 12_000])

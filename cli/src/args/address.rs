@@ -234,8 +234,11 @@ pub(crate) async fn of_push(
     {
         *last = PathBuf::from(expanded);
     }
+    // The connection has its values with their home directory spelled out.
+    let store = connection.optional_store();
     let arguments = PushArguments {
         paths: &paths,
+        store: store.as_deref(),
         has_destination: connection.store().is_ok() && connection.topic().is_ok(),
         has_deletions,
         bucket: input.bucket(),
@@ -243,8 +246,7 @@ pub(crate) async fn of_push(
     let Some(address) = arguments.dataset().await? else {
         return Ok(());
     };
-    // The connection has these values with their home directory spelled out.
-    let store = connection.optional_store().unwrap_or_default();
+    let store = store.unwrap_or_default();
     let is_same_name = connection.given_topic() == Some(&address.name);
     for (option, is_same) in [
         ("--local", false),

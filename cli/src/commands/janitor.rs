@@ -35,7 +35,7 @@ pub(crate) struct JanitorArgs {
 #[cfg(feature = "kafka")]
 pub(crate) async fn run(args: JanitorArgs) -> Result<ExitCode, Failure> {
     if !args.delete {
-        args.report.verdict_on_stdout();
+        args.report.answer_on_stdout();
     }
     let store = store::open_existing(&args.store.store)?;
     store::check(&store).await?;

@@ -137,7 +137,7 @@ impl Args for KafkaOnly {
 
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     if !args.delete {
-        args.report.verdict_on_stdout();
+        args.report.answer_on_stdout();
     }
     let has_no_brokers = args.connection.is_empty() || args.connection.local().is_some();
     match args.connection.optional_store().filter(|_| has_no_brokers) {
@@ -202,9 +202,14 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         false => format!("{what} can be deleted; give --delete"),
     });
     if swept.bodies_deleted.is_none() && args.connection.local().is_none() {
-        output::note(
-            "bodies stay, because topics use this store; sweep them with --brokers or --local",
-        );
+        // Whoever erases old values must learn that some remain.
+        let is_erasing = args.keep_releases == Some(KeepReleases::Count(1));
+        let note = if is_erasing {
+            output::important_note
+        } else {
+            output::note
+        };
+        note("bodies stay, because topics use this store; sweep them with --brokers or --local");
     }
     failure.map_or(Ok(ExitCode::SUCCESS), Err)
 }

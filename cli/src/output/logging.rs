@@ -107,8 +107,7 @@ impl LogArgs {
             // A web source that is asked again either answers, or ends the command with an error.
             0 if self.quiet => "warn,geoclaim_common::store::patience=error",
             0 => "warn",
-            // A line for each event is a detail.
-            1 => "geoclaim=info,info,geoclaim_common::telemetry::events=warn",
+            1 => "geoclaim=info,info",
             _ => "debug",
         }
     }

@@ -54,7 +54,7 @@ pub(crate) fn note(message: &str) {
 }
 
 /// Prints a note, also with `--quiet`.
-fn important_note(message: &str) {
+pub(crate) fn important_note(message: &str) {
     let cyan = AnsiColor::Cyan.on_default().bold();
     print("INFO", message, || {
         format!("{}: {message}", styled(cyan, "geoclaim"))
@@ -116,11 +116,16 @@ pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
     format!("{count} {what}")
 }
 
+/// Prints a line of a report that needs action to standard error, also with `--quiet`.
+pub(crate) fn important_line(message: &str) {
+    print("INFO", message, || message.to_owned());
+}
+
 /// Prints a line of a report: to standard error, unless the report is the [`answer`].
 pub(crate) fn line(message: &str) {
     let message = message.to_owned();
     if !answer::has_begun() {
-        quiet::unless_quiet(move || print("INFO", &message, || message.clone()));
+        quiet::unless_quiet(move || important_line(&message));
     } else if answer::is_verdict() {
         quiet::unless_quiet(move || answer::print(&message));
     } else {

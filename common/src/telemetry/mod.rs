@@ -142,9 +142,9 @@ pub fn dead_lettered(fault: &Fault, topic: &str, partition: i32, offset: i64) {
     );
 }
 
-/// Logs the outcome of an event, with a target that a filter can leave out.
+/// Logs the outcome of an event.
 pub fn finished(outcome: &'static str, feature_id: &str, event_id: &str) {
-    tracing::info!(target: "geoclaim_common::telemetry::events", outcome, feature_id, event_id, "event finished");
+    tracing::info!(outcome, feature_id, event_id, "event finished");
 }
 
 /// Logs that a sink lacks its spatial index.

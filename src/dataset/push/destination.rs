@@ -60,6 +60,8 @@ pub struct PushArguments<'a> {
     pub paths: &'a [PathBuf],
     /// Whether options or settings name a store and a dataset, so that the push needs no URL.
     pub has_destination: bool,
+    /// The store that they name.
+    pub store: Option<&'a str>,
     /// Whether the push has ids to delete, and so needs no input.
     pub has_deletions: bool,
     /// Where the inputs in a bucket are.
@@ -71,6 +73,9 @@ pub struct PushArguments<'a> {
 enum FolderContent {
     Dataset,
     OtherFiles,
+    /// It has nothing there, but other datasets.
+    UnusedName,
+    /// It has nothing in `releases/`, or does not exist.
     Nothing,
     /// It has nothing there, but other files in `releases/`, and no dataset.
     MissingDelivery,
@@ -109,7 +114,16 @@ impl PushArguments<'_> {
                 Err(Fault::configuration(detail).about(Setting::Store))
             }
             Ok(FolderContent::OtherFiles) => Ok(None),
-            Ok(content) => Ok(Some(address).filter(|it| self.can_be_new(it, content))),
+            Ok(content) if !self.can_be_new(&address, content) => Ok(None),
+            // A new dataset would lack the rules of the one that the settings name, and so publish
+            // what that withholds.
+            Ok(FolderContent::Nothing) if self.has_other_store(&address) => {
+                let detail = format!(
+                    "cannot read {text}: it does not exist, and its store has no dataset; if it is an input, check the path; to create a dataset there, give the URL as the name of the dataset"
+                );
+                Err(Fault::configuration(detail).about(Setting::Topic))
+            }
+            Ok(_) => Ok(Some(address)),
             // The reader of the input reports it, if it has the same problem.
             Err(_) if self.has_destination && (!is_remote || names_folder(text)) => Ok(None),
             Err(fault) => Err(fault),
@@ -125,6 +139,12 @@ impl PushArguments<'_> {
         // The name is decoded, so it would be that of another folder.
         let is_literal = path.exists() && !text.contains(&address.name);
         (!is_file && !is_literal).then_some((text, address))
+    }
+
+    fn has_other_store(&self, address: &DatasetAddress) -> bool {
+        let is_same =
+            |store: &str| store.trim_end_matches('/') == address.store.trim_end_matches('/');
+        self.has_destination && !self.store.is_some_and(is_same)
     }
 
     /// Returns whether an unused name is a new dataset, and not an input that is missing.
@@ -209,9 +229,11 @@ async fn content_in(store: &Store, name: &str) -> Result<FolderContent, Fault> {
     }
     let releases = Key::from(RELEASES);
     let has_files = store.list(Some(&releases)).try_next().await?.is_some();
-    Ok(if has_files && datasets(store).await?.is_empty() {
+    Ok(if !has_files {
+        FolderContent::Nothing
+    } else if datasets(store).await?.is_empty() {
         FolderContent::MissingDelivery
     } else {
-        FolderContent::Nothing
+        FolderContent::UnusedName
     })
 }

@@ -107,7 +107,7 @@ fn a_misspelled_variable_is_named() {
         ("GEOCLAIM_SNK=stdout:", "did you mean GEOCLAIM_SINK?"),
         (
             "GEOCLAIM_AOI=5,45,11,48",
-            "unknown variable GEOCLAIM_AOI; give --aoi",
+            "unknown variable GEOCLAIM_AOI\nhint: give --aoi",
         ),
     ] {
         write(&site, "geoclaim.env", line);

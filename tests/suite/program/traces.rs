@@ -77,7 +77,7 @@ fn one_trace_leads_from_the_publisher_to_the_sink() {
     let published = collector.run(&["publish", "-", "--local", "data"], &folder, &features);
     assert_eq!(published.code(), 0, "{}", published.stderr);
     let consume = |area: &str| {
-        let args = ["consume", "--local", "data", "-e", "-vv", "--aoi", area];
+        let args = ["consume", "--local", "data", "-e", "-v", "--aoi", area];
         collector.run(&[&args[..], &["--sink", "x.gpkg"]].concat(), &folder, "")
     };
     let consumed = consume("0,0,2,2");

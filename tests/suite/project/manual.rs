@@ -52,7 +52,7 @@ fn the_commands_of_the_readme_work() {
         .map(|it| it.replace("--duration 30s", "--duration 1s"))
         // The test of Compose has the default topic of the load test on this broker, with another store.
         .map(|it| it.replace("geoclaim load ", "geoclaim load --topic readme-load "))
-        .partition(|it| it.contains("--local ") || it.contains(" store/releases/"));
+        .partition(|it| it.contains("--local ") || it.contains("--store "));
     assert!(shared.concat().contains("--duration 1s --check"));
     local.push("geoclaim verify --local feed --aoi=5,45,11,48 --sink live.gpkg".to_owned());
     let site = Site::with_bucket(&real, "readme");

@@ -76,7 +76,12 @@ pub(super) fn print(
         .filter(|notice| follows_report(notice))
     {
         let corners = geoclaim::areas::box_numbers(args.areas.text()).unwrap_or_default();
-        output::line(&match (notice, &corners[..]) {
+        let print = if notice.is_warning() {
+            output::important_line
+        } else {
+            output::line
+        };
+        print(&match (notice, &corners[..]) {
             // In words, so that swapped axes are noticed.
             (Notice::NothingInAreas { .. }, [west, south, east, north]) => {
                 format!(

@@ -241,33 +241,49 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
             output::bytes(report.bytes_stored)
         ));
     }
+    let routine: fn(&str) = output::line;
+    let important: fn(&str) = output::important_line;
     let others = [
         (
             report.bodies_repaired,
             ["damaged body", "damaged bodies"],
             " in the store replaced",
+            important,
         ),
         (
             report.bodies_renewed,
             ["old body", "old bodies"],
             " written again, to be kept as long as these events",
+            routine,
         ),
         (
             report.open_rings,
             FEATURES,
             " with rings that are not closed; GeoPackage and PostGIS sinks close them (--strict refuses them)",
+            routine,
         ),
         (
             report.long_edges,
             FEATURES,
             " with edges over 180 degrees of longitude, which count as inside every area at their latitudes; if they cross the antimeridian, give --long-edges cross",
+            important,
         ),
-        (*rejected, ["rejected feature", "rejected features"], ""),
-        (*failed, FEATURES, " that could not be sent or stored"),
+        (
+            *rejected,
+            ["rejected feature", "rejected features"],
+            "",
+            routine,
+        ),
+        (
+            *failed,
+            FEATURES,
+            " that could not be sent or stored",
+            routine,
+        ),
     ];
-    for (count, [one, several], what) in others {
+    for (count, [one, several], what, print) in others {
         if count > 0 {
-            output::line(&format!("{}{what}", output::counted(count, one, several)));
+            print(&format!("{}{what}", output::counted(count, one, several)));
         }
     }
     if let Some(id) = &report.repeated_id {
