@@ -6,6 +6,7 @@ import geopandas
 import pytest
 
 from places import TOPIC, Bucket
+from program import tool
 
 URL = f"store/releases/{TOPIC}/"
 
@@ -132,8 +133,6 @@ def test_status_takes_the_url_of_a_store(dataset, web):
 
 @pytest.mark.s3
 def test_a_bucket_has_datasets_and_deliveries(dataset):
-    from pyarrow import fs
-
     program, bucket = dataset.program, Bucket(dataset.program, has_topic=False)
     store, env = bucket.reading[1], program.env
     for url in [f"{store}/releases/a/", f"{store}/releases/b"]:
@@ -141,14 +140,10 @@ def test_a_bucket_has_datasets_and_deliveries(dataset):
     dataset.rows.pop("p1")
     program.push(dataset.write(), f"{store}/releases/a")
     program.run("rollback", f"{store}/releases/a/", 1).says("release 3")
-    client = fs.S3FileSystem(
-        access_key=env["AWS_ACCESS_KEY_ID"],
-        secret_key=env["AWS_SECRET_ACCESS_KEY"],
-        region=env["AWS_REGION"],
-        endpoint_override=env["AWS_ENDPOINT"],
-    )
-    with client.open_output_stream(f"{store.removeprefix('s3://')}/releases/2026/part.parquet") as upload:
-        upload.write(Path(delivery("local", "a"), "part.parquet").read_bytes())
+    signed = ["--aws-sigv4", f"aws:amz:{env['AWS_REGION']}:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    user = f"{env['AWS_ACCESS_KEY_ID']}:{env['AWS_SECRET_ACCESS_KEY']}"
+    upload = ["-T", f"{delivery('local', 'a')}/part.parquet", f"{bucket.url}/releases/2026/part.parquet"]
+    tool("curl", "-sSf", "--noproxy", "*", *signed, "--user", user, *upload)
     program.run("push", dataset.write(), f"{store}/releases/2026/", code=2).says("is no dataset")
     assert program.push(delivery("other", "b"), f"{store}/releases/2026/", "--store=new", "--dataset=a")["features"] == 2
     assert names(program, store) == ["a", "b"]

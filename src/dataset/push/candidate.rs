@@ -200,14 +200,12 @@ impl PushJob {
             sources.push(description_of(&staged, &name, before, worker)?);
             let notes = std::mem::take(&mut staged.notes);
             // A small table that has not changed needs no index.
-            if before
-                .table(&name)
-                .is_some_and(|earlier| earlier.tally != staged.rows.tally)
-            {
+            let earlier = before.table(&name);
+            if earlier.is_some_and(|earlier| earlier.tally != staged.rows.tally) {
                 worker.wait(ahead.reach(at))?;
             }
             let examined = self.judge(staged, rules.describes, before, worker);
-            let same = sameness(examined.as_ref().ok(), before.table(&name), &notes)?;
+            let same = sameness(examined.as_ref().ok(), earlier, &notes)?;
             self.tell_notes(&name, &notes, same, notices);
             candidate.notes.extend(notes);
             let examined = match examined.map_err(|it| unread.goes_on_after(&name, it)) {
@@ -215,9 +213,7 @@ impl PushJob {
                 Err(true) => continue,
                 Err(false) => break,
             };
-            if let Err(fault) =
-                key.and_then(|()| ids.check_source(&examined.table, before.table(&name)))
-            {
+            if let Err(fault) = key.and_then(|()| ids.check_source(&examined.table, earlier)) {
                 candidate.refused_ids.add(&name, fault);
             }
             let deleted = examined.table.counts.deleted;
