@@ -55,7 +55,7 @@ fn describe_all(args: &SchemaArgs) -> Result<ExitCode, Failure> {
 fn text_of(SourceSchema { source, schema }: &SourceSchema) -> String {
     let or = |text: &Option<String>, default| printable(text.as_deref().unwrap_or(default));
     let mut text = format!(
-        "{}\n  id column: {}\n  geometry: {}\n  reference system: {}\n  columns:\n",
+        "{}\n  id column: {}\n  geometry: {}\n  CRS: {}\n  columns:\n",
         printable(source),
         or(&schema.id_column, "none"),
         or(&schema.geometry_type, "any type"),

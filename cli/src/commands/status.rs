@@ -291,10 +291,7 @@ fn print_layer(layer: &LayerStatus) {
         (if layer.clip { "clipped to" } else { "areas" }, areas),
         ("where", layer.filter.as_ref().map(ToString::to_string)),
         ("columns", layer.columns.as_ref().map(|it| it.join(", "))),
-        (
-            "system",
-            Some(layer.crs.clone()).filter(|it| !it.is_empty()),
-        ),
+        ("CRS", Some(layer.crs.clone()).filter(|it| !it.is_empty())),
         (
             "problem",
             layer
