@@ -63,8 +63,10 @@ mod tests {
     fn the_help_has_each_command_once_below_its_heading() {
         let program = crate::Cli::command();
         let help = grouped(program.clone()).render_help().to_string();
+        // The terms after the options include "snapshot".
+        let (commands, _) = help.split_once("\nOptions:").unwrap();
         for command in program.get_subcommands() {
-            let lines = help
+            let lines = commands
                 .matches(&format!("\n  {} ", command.get_name()))
                 .count();
             assert_eq!(

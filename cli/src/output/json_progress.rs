@@ -6,7 +6,7 @@ use geoclaim::common::clock::Stopwatch;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::logging;
+use super::json_log::json_event;
 
 /// Least time between two lines of a step.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -45,5 +45,5 @@ pub(super) fn report(step: &'static str, done: u64, total: Option<u64>) {
     }
     let total = total.map(|total| total.max(done));
     let fields = json!({ "message": "progress", "step": step, "done": done, "total": total });
-    super::write_line(&logging::json_event("INFO", &fields));
+    super::write_line(&json_event("INFO", &fields));
 }

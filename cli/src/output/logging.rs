@@ -3,10 +3,7 @@
 use std::{ffi::OsString, io::IsTerminal, sync::OnceLock};
 
 use clap::{Args, ValueEnum};
-use geoclaim::common::{
-    Clock as _, clock::SystemClock, store::DOWNLOAD_PROGRESS, telemetry::trace,
-};
-use serde_json::json;
+use geoclaim::common::{store::DOWNLOAD_PROGRESS, telemetry::trace};
 use tracing_subscriber::{
     EnvFilter, Layer,
     filter::{FilterExt as _, LevelFilter, filter_fn},
@@ -119,18 +116,6 @@ static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 /// Returns whether each line on standard error is a JSON object.
 pub(super) fn is_json() -> bool {
     matches!(FORMAT.get(), Some(LogFormat::Json))
-}
-
-/// Returns a line of the log in JSON, with the members that log events of the libraries have.
-pub(super) fn json_line(level: &str, message: &str) -> String {
-    json_event(level, &json!({ "message": message }))
-}
-
-/// Does the same for an event with further fields.
-pub(super) fn json_event(level: &str, fields: &serde_json::Value) -> String {
-    let timestamp = SystemClock.now().to_rfc3339_with_millis();
-    json!({ "timestamp": timestamp, "level": level, "fields": fields, "target": "geoclaim" })
-        .to_string()
 }
 
 /// Returns whether messages have colours. The question also switches them on in a console of Windows.

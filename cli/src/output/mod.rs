@@ -4,6 +4,7 @@ pub(crate) mod answer;
 mod download;
 pub(crate) mod escape;
 pub(crate) mod failures;
+mod json_log;
 mod json_progress;
 pub(crate) mod logging;
 pub(crate) mod progress;
@@ -136,7 +137,7 @@ pub(crate) fn line(message: &str) {
 /// Prints a message to standard error: its text for people, or a line of the log in JSON.
 fn print(level: &str, message: &str, text: impl Fn() -> String) {
     let line = match logging::is_json() {
-        true => logging::json_line(level, message),
+        true => json_log::json_line(level, message),
         false => fitted(&text()),
     };
     write_line(&line);

@@ -22,6 +22,7 @@ use super::{
     guards::Objection,
     ids::IdPlan,
     input::{Input, InputFacts},
+    misfits::Misfits,
     shape::{ShapeFacts, breaks},
     tables::InputTable,
 };
@@ -321,6 +322,25 @@ impl PushJob {
         };
         self.explain_types(&mut staged, earlier, worker)?;
         Ok((staged, ids))
+    }
+
+    /// Finds the values that change an inferred type. Warns of them unless a guard will name them.
+    fn explain_types(
+        &self,
+        input: &mut StagedInput,
+        earlier: Option<&ReleasedTable>,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        let Some(before) = earlier.map(|it| &it.schema) else {
+            return Ok(());
+        };
+        input.facts.misfits = Misfits::find(before, &input.table.schema, &input.rows, worker)?;
+        if self.guards.allows_schema_change {
+            input
+                .notes
+                .extend(input.facts.misfits.notes(before, &input.table));
+        }
+        Ok(())
     }
 
     /// Returns the input of a table, which stages only the rows that it must.

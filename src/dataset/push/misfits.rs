@@ -7,11 +7,10 @@ use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
     values::{CellType, ValueTypes},
 };
-use geoclaim_producer::read::{InputNotes, NoteKind};
+use geoclaim_producer::read::{InputNote, InputNotes, NoteKind};
 use geoclaim_table::{Rows, TableShape, inferred_type, keeps};
 use serde_json::Value;
 
-use super::{PushJob, examine::StagedInput};
 use crate::{
     base::{values::FieldValue, worker::Worker},
     release::{ReleasedTable, StagedTable},
@@ -24,35 +23,9 @@ const SHOWN_CHARS: usize = 80;
 #[derive(Default)]
 pub(super) struct Misfits(BTreeMap<String, String>);
 
-impl PushJob {
-    /// Finds the values that change an inferred type. Warns of them unless a guard will name them.
-    pub(super) fn explain_types(
-        &self,
-        input: &mut StagedInput,
-        earlier: Option<&ReleasedTable>,
-        worker: &Worker,
-    ) -> Result<(), Fault> {
-        let Some(earlier) = earlier else {
-            return Ok(());
-        };
-        let (before, now) = (&earlier.schema, &input.table.schema);
-        input.facts.misfits = Misfits::find(before, now, &input.rows, worker)?;
-        let warning = input.facts.misfits.warning(before, now);
-        if let Some(warning) = warning.filter(|_| self.guards.allows_schema_change) {
-            let notes = InputNotes::default();
-            notes.add(NoteKind::MixedTypes, warning);
-            for mut note in notes.all() {
-                note.table = Some(input.table.name.clone()).filter(|it| !it.is_empty());
-                input.notes.push(note);
-            }
-        }
-        Ok(())
-    }
-}
-
 impl Misfits {
     /// Reads the rows again, but only if a column has become text or JSON.
-    fn find(
+    pub(super) fn find(
         before: &TableShape,
         now: &TableShape,
         staged: &StagedTable,
@@ -94,15 +67,27 @@ impl Misfits {
         }
     }
 
-    /// Describes all columns whose cause is known; `None` if there are none.
-    fn warning(&self, before: &TableShape, now: &TableShape) -> Option<String> {
+    /// Returns a warning about all columns whose cause is known, if there are any.
+    pub(super) fn notes(&self, before: &TableShape, table: &ReleasedTable) -> Vec<InputNote> {
         let columns = before.columns.iter();
         let columns = columns.filter(|old| self.0.contains_key(&old.name));
         let all = Vec::from_iter(columns.filter_map(|old| {
-            let new = now.columns.iter().find(|new| new.name == old.name)?;
+            let new = table
+                .schema
+                .columns
+                .iter()
+                .find(|new| new.name == old.name)?;
             Some(self.describe(old, new))
         }));
-        (!all.is_empty()).then(|| all.join("; "))
+        let notes = InputNotes::default();
+        if !all.is_empty() {
+            notes.add(NoteKind::MixedTypes, all.join("; "));
+        }
+        let mut notes = notes.all();
+        for note in &mut notes {
+            note.table = Some(table.name.clone()).filter(|it| !it.is_empty());
+        }
+        notes
     }
 }
 
