@@ -162,7 +162,8 @@ impl Patcher {
                 _ = is_stopping.wait_for(|it| *it).map(drop) => Err(NoPatch::Needless),
                 stored = storing => stored,
                 () = tokio::time::sleep(longest) => {
-                    patcher.pause.note_timeout(longest);
+                    // Each has delayed an event, so concurrent ones count separately.
+                    patcher.pause.note_timeout(Duration::ZERO);
                     Err(too_slow())
                 }
             };
