@@ -23,6 +23,9 @@ SERVER_GROUPS = [("releases", SERVERS), ("input", SERVERS), ("python", "")]
 # The cases of releases that need no server take longest, so each level divides them among this many processes.
 SHARES = {"quick": 3, "all": 2}
 
+# The same for those with servers. They mostly wait, so one process would still run long after all other tests.
+SERVER_SHARES = 3
+
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
     environment = os.environ | variables
@@ -79,9 +82,10 @@ def main(level: str, *arguments: str) -> int:
     groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
     groups = [group for group in groups if group[0] != "python" or filters.may_choose_in("python")]
     runs = []
-    with ThreadPoolExecutor(len(groups) + SHARES[level]) as threads:
+    divided = {QUICK_GROUPS[0]: SHARES[level], SERVER_GROUPS[0]: SERVER_SHARES}
+    with ThreadPoolExecutor(len(groups) + sum(divided.values())) as threads:
         for subject, marks in groups:
-            shares = SHARES[level] if (subject, marks) == QUICK_GROUPS[0] else 1
+            shares = divided.get((subject, marks), 1)
             runs += [threads.submit(run_group, subject, marks, list(arguments), f"{it}/{shares}") for it in range(shares)]
     return 0 if all(it.result() for it in runs) else 1
 
