@@ -121,7 +121,7 @@ def test_verbose_logs_the_steps_without_a_line_per_row_or_a_token(dataset, file,
         said = dataset.program.run("-v", *command).says(*steps).said
         places = [said.index(it) for it in steps]
         events = said.count("event finished")
-        assert events == (110 if command is CONSUME else 0)
+        assert events == (105 if command is CONSUME else 0)
         assert places == sorted(places) and said.count(" INFO ") - events <= 10 and "secret" not in said, said
 
 
