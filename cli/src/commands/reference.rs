@@ -74,11 +74,13 @@ fn shared_options<'a>(commands: &[&'a Command]) -> Takers<'a> {
 /// Returns the section of a command: its usage, its own options, the names of its shared ones, and
 /// its examples.
 fn section(command: &Command, shared: &Takers<'_>) -> String {
-    let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+    let name = command.get_name();
+    let about = command.get_about().unwrap_or_default();
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage: ");
     let mut section = format!("\n## `geoclaim {name}`\n\n{about}.\n\nUsage: `{usage}`\n");
-    let (mut own, mut names) = (String::new(), Vec::new());
+    let mut own = String::new();
+    let mut names = Vec::new();
     for (option, row) in rows(command) {
         match option.get_long() {
             Some(long) if shared.contains_key(&(long, row.clone())) => {

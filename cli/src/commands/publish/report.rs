@@ -36,7 +36,9 @@ impl PushProblems {
 
     /// Returns the function for the job.
     pub(crate) fn handler(&self) -> impl Fn(&Problem) + Send + Sync + use<> {
-        let (first, print, count) = (self.clone(), print_problems(), AtomicU64::new(0));
+        let first = self.clone();
+        let print = print_problems();
+        let count = AtomicU64::new(0);
         move |problem| {
             if problem.kind == ProblemKind::NoId {
                 return print(problem);
@@ -107,9 +109,10 @@ fn printer(
             return;
         }
         // One of many features has one line, unless its advice has a command.
-        match is_of_source && place_of_record(problem).is_none() || text.contains('\n') {
-            true => output::refusal::print(&failure),
-            false => output::error(text),
+        if is_of_source && place_of_record(problem).is_none() || text.contains('\n') {
+            output::refusal::print(&failure);
+        } else {
+            output::error(text);
         }
         if printed + 1 == MAX_PROBLEMS {
             output::note("more problems are only counted; -v prints them");
