@@ -44,12 +44,13 @@ def test_a_property_that_repeats_late_is_not_suggested(program):
     ("usual", "odd", "change"),
     [
         ("2025-01-09T08:00:00.000-08:00", "", "was timestamp, and is text"),
+        ("2025-01-09T10:00:00+02:00", 5, "was timestamp, and is json"),
         ("2025-01-09", "soon", "was date, and is text"),
         (1.5, "", "was float64, and is json"),
     ],
 )
 def test_the_value_that_changes_a_type_is_named_and_is_the_only_change(program, usual, odd, change):
-    cause = f'the column "out" {change}, because the feature "f1" has the value "{odd}"'
+    cause = f'the column "out" {change}, because the feature "f1" has the value {json.dumps(odd)}'
     push(program, [usual] * 3)
     push(program, [usual, odd, usual], code=1).says(cause, "--allow-schema-change")
     push(program, [usual, odd, usual], "--allow-schema-change").says(f"warning: {cause}")

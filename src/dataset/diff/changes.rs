@@ -214,6 +214,23 @@ impl SideWalk<'_> {
 }
 
 fn widened(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, Fault> {
+    // As a text, a time keeps its spelling in JSON.
+    let mut own = rows.columns.to_vec();
+    for column in own
+        .iter_mut()
+        .filter(|it| matches!(it.kind, CellType::TimeText(_)))
+    {
+        if columns
+            .iter()
+            .any(|it| it.name == column.name && it.kind == CellType::Json)
+        {
+            column.kind = CellType::Text;
+        }
+    }
+    let rows = Rows {
+        columns: own.into(),
+        ..rows.clone()
+    };
     rows.conformed(columns).map_err(|(_, unfit)| {
         let name = &columns[unfit.column].name;
         Fault::malformed(format!(

@@ -101,7 +101,7 @@ fn namesakes(
 
 /// Returns advice with a command. That has no character of the data that a shell would interpret.
 fn search_command(named: Option<&(&ReleasedTable, String)>, text: &str) -> String {
-    const EARLIER: &str = "in the latest release or in an earlier one";
+    const EARLIER: &str = "and for a deleted feature, replace latest by an earlier number";
     let is_word = |it: char| it.is_alphanumeric() || it == '_';
     let is_plain = |name: &str| name.chars().all(is_word);
     let Some((table, column)) = named.filter(|it| is_plain(&it.0.name) && is_plain(&it.1)) else {
