@@ -39,6 +39,16 @@ pub struct DatasetAddress {
 }
 
 impl DatasetAddress {
+    /// Returns whether two URLs or paths name one store, as far as their texts tell.
+    pub fn is_same_store(one: &str, other: &str) -> bool {
+        let plain = |text: &str| match std::path::absolute(text) {
+            Ok(path) if !text.contains("://") => path,
+            _ => text.into(),
+        };
+        // The comparison of paths ignores a last slash.
+        plain(one) == plain(other)
+    }
+
     /// Splits a text that has the form of an address. It does not check the name.
     pub fn split(text: &str) -> Option<Self> {
         // A browser adds the place within the page.

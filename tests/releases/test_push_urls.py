@@ -107,7 +107,7 @@ def test_a_missing_last_input_does_not_become_a_dataset_without_the_rules_of_the
         program.run("push", "-q", source, missing, code=2).says("does not exist", "--dataset")
     assert not Path("unmounted").exists() and not list(Path("empty").iterdir())
     assert program.push(source, "--dataset=empty/releases/2027/")["release"] == 1
-    program.env["GEOCLAIM_STORE"] = "first"
+    program.env["GEOCLAIM_STORE"] = str(program.folder / "first")
     assert program.push(source, "first/releases/a/")["release"] == 1
 
 

@@ -175,7 +175,10 @@ pub(crate) fn with_options(
     let mut dropped = vec![given.places.clone()];
     for word in words.iter().filter(|it| it.places != given.places) {
         let (option, is_same) = match word.option.map(|it| it.get_id().as_str()) {
-            Some("store") => ("--store", is_same_store(&word.value, &store)),
+            Some("store") => (
+                "--store",
+                DatasetAddress::is_same_store(&word.value, &store),
+            ),
             Some("topic") if dataset.is_some() => {
                 ("--dataset", dataset.as_ref() == Some(&word.value))
             }
@@ -212,10 +215,6 @@ fn store_and_dataset(command: &str, text: &str) -> Result<(String, Option<String
     Ok((address.store, Some(address.name)))
 }
 
-fn is_same_store(one: &str, other: &str) -> bool {
-    one.trim_end_matches('/') == other.trim_end_matches('/')
-}
-
 fn contradiction(option: &str) -> Failure {
     Failure::misuse(format!(
         "cannot use both the URL of a dataset and {option}: the URL names its own store and dataset; leave out one of them"
@@ -250,7 +249,10 @@ pub(crate) async fn of_push(
     let is_same_name = connection.given_topic() == Some(&address.name);
     for (option, is_same) in [
         ("--local", false),
-        ("--store", is_same_store(&store, &address.store)),
+        (
+            "--store",
+            DatasetAddress::is_same_store(&store, &address.store),
+        ),
         ("--dataset", is_same_name),
         ("--topic", is_same_name),
     ] {

@@ -142,8 +142,7 @@ impl PushArguments<'_> {
     }
 
     fn has_other_store(&self, address: &DatasetAddress) -> bool {
-        let is_same =
-            |store: &str| store.trim_end_matches('/') == address.store.trim_end_matches('/');
+        let is_same = |store| DatasetAddress::is_same_store(store, &address.store);
         self.has_destination && !self.store.is_some_and(is_same)
     }
 
