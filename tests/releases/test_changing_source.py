@@ -96,3 +96,12 @@ def test_a_truncated_file_has_one_error(program):
     file.write_text(file.read_text()[:-30])
     said = program.run("push", file, "--id-property=key", *STORE, code=1).said
     assert said.count("error:") == said.count("fires.geojson:1:") == 1
+
+
+def test_the_mistakes_of_a_first_push_are_named(program):
+    file = write([{"UniqueId": "a", "Name": "Eaton"}, {"UniqueId": "b", "Name": "Hurst"}])
+    program.run("push", file, URL, "--id-property=uniqueid", code=1).says('no id in the property "uniqueid"', 'as "UniqueId"')
+    assert "--dataset" not in program.run("push", file, f"--store={URL}", code=2).says("as an argument, without --store").said
+    program.push(file, URL, "--id-property=UniqueId")
+    program.run("push", file, URL, "--id-property=Name", code=1).says("the options choose other ids")
+    program.run("export", URL, "fires.csv", code=2).says("hint: for CSV or another format")

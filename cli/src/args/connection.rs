@@ -235,9 +235,19 @@ impl ConnectionArgs {
 
     /// Returns the name of the topic.
     pub(crate) fn topic(&self) -> Result<&str, Failure> {
+        let has_url_as_store = || {
+            self.store
+                .as_deref()
+                .and_then(geoclaim::DatasetAddress::split)
+                .is_some()
+        };
         match &self.topic {
             Some(topic) => Ok(topic),
             None if self.local.is_some() => Ok(Connection::LOCAL_TOPIC),
+            // With a name, the dataset would become the store of another one.
+            None if crate::failure::is_of_datasets() && has_url_as_store() => Err(Failure::misuse(
+                "cannot choose a dataset: the store is the URL of a dataset; give that URL as an argument, without --store",
+            )),
             None if crate::failure::is_of_datasets() && self.brokers.is_none() => {
                 Err(Failure::misuse(
                     "cannot choose a dataset: none is named; give --dataset NAME, or set GEOCLAIM_TOPIC",

@@ -236,6 +236,15 @@ impl TableReader {
         self.notes.add(NoteKind::MendedGeometry, "");
     }
 
+    /// Returns the name of the property that the ids must come from, if the settings name one.
+    #[doc(hidden)]
+    pub fn id_property(&self) -> Option<&str> {
+        match &self.settings.id_rule {
+            IdRule::Property(name) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Returns the names of properties that would identify the features without an id, the best first.
     pub fn id_properties(&self) -> Vec<String> {
         self.missing_ids.suggestions(&self.settings.id_rule)

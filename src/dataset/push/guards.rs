@@ -98,7 +98,9 @@ impl Guards {
         let has_other_ids =
             deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
         let other_ids = if has_chosen_ids {
-            Objection::new("all its ids are new", Setting::MaxDelete)
+            let cause =
+                "all its ids are new, perhaps because the options choose other ids than before";
+            Objection::new(cause, Setting::MaxDelete)
         } else {
             let cause =
                 "all its ids are new, as if they came from another column or were numbered anew";

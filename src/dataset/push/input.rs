@@ -282,13 +282,17 @@ impl InputRows {
 fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Fault {
     let names = Vec::from_iter(reader.id_properties().iter().map(|it| format!("{it:?}")));
     let names = (!names.is_empty()).then(|| names.join(" or "));
+    let id = match reader.id_property() {
+        Some(name) => format!("id in the property {name:?}"),
+        None => "id".to_owned(),
+    };
     let detail = match (first.kind, names) {
         (ProblemKind::NoId, Some(names)) if faulty == 1 => Setting::IdRule.after(format!(
-            "cannot push {}: it has no id; take the ids from a property, such as {names}",
+            "cannot push {}: it has no {id}; take the ids from a property, such as {names}",
             first.at()
         )),
         (ProblemKind::NoId, Some(names)) => Setting::IdRule.after(format!(
-            "cannot push {faulty} of {all} features: they have no id, such as {}; take the ids from a property, such as {names}",
+            "cannot push {faulty} of {all} features: they have no {id}, such as {}; take the ids from a property, such as {names}",
             first.at()
         )),
         // A source that cannot be opened has no place.

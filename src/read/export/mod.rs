@@ -58,7 +58,7 @@ impl ExportFormat {
             "geojson" | "json" => Ok(Self::GeoJson),
             "geojsonl" | "geojsons" | "jsonl" | "ndjson" => Ok(Self::GeoJsonLines),
             _ => Err(Fault::configuration(format!(
-                "cannot export to {}: its format is unknown; end the name with .parquet, .gpkg, .geojson or .geojsonl, or consume into other formats",
+                "cannot export to {}: its format is unknown; end the name with .parquet, .gpkg, .geojson or .geojsonl; for CSV or another format, convert such a file with ogr2ogr",
                 path.display()
             ))),
         }
