@@ -5,6 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use geoclaim::common::platform::is_closed_pipe;
 use parking_lot::Mutex;
 
 use super::{broken, progress, unwritten};
@@ -58,7 +59,7 @@ pub(crate) fn has_ended() -> bool {
 /// failure, and the command keeps its own exit status.
 pub(crate) fn check() -> Result<(), Failure> {
     match FAILURE.lock().take() {
-        Some(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(unwritten(error)),
+        Some(error) if !is_closed_pipe(&error) => Err(unwritten(error)),
         _ => Ok(()),
     }
 }

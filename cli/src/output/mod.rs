@@ -27,7 +27,10 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use bytesize::ByteSize;
 use console::measure_text_width;
-use geoclaim::{Notice, common::clock::Stopwatch};
+use geoclaim::{
+    Notice,
+    common::{clock::Stopwatch, platform::is_closed_pipe},
+};
 use serde::Serialize;
 
 use crate::failure::{Failure, with_options};
@@ -261,7 +264,7 @@ impl Write for StandardOutput {
 
 fn unless_closed<T>(written: io::Result<T>) -> io::Result<T> {
     match written {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) if is_closed_pipe(&error) => std::process::exit(0),
         written => written,
     }
 }

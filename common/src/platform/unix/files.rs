@@ -63,6 +63,11 @@ pub fn is_in_use(_: &io::Error) -> bool {
     false
 }
 
+/// Returns whether a write has failed because the reader has closed the pipe.
+pub fn is_closed_pipe(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::BrokenPipe
+}
+
 /// Returns why the system cannot have a file with this name, if it cannot.
 pub fn name_flaw(_: &str) -> Option<&'static str> {
     None

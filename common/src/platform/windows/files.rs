@@ -18,6 +18,7 @@ use crate::{
 const ACCESS_DENIED: i32 = 5;
 const SHARING_VIOLATION: i32 = 32;
 const LOCK_VIOLATION: i32 = 33;
+const PIPE_NOT_CONNECTED: i32 = 233;
 
 /// Result of `GetDriveTypeW` for a mapped share.
 const DRIVE_REMOTE: u32 = 4;
@@ -89,6 +90,11 @@ pub fn is_in_use(error: &io::Error) -> bool {
         error.raw_os_error(),
         Some(ACCESS_DENIED | SHARING_VIOLATION | LOCK_VIOLATION)
     )
+}
+
+/// Returns whether a write has failed because the reader has closed the pipe.
+pub fn is_closed_pipe(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::BrokenPipe || error.raw_os_error() == Some(PIPE_NOT_CONNECTED)
 }
 
 /// Returns why the system cannot have a file with this name, if it cannot. Knows only names of letters, digits and `._-`.
