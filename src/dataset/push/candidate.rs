@@ -48,6 +48,15 @@ fn description_of(
     Ok(source)
 }
 
+/// Names the metadata that the sources have, for a release that leaves it out.
+fn tell_of_undescribed(sources: &[SourceDescription], notices: &NoticeList) {
+    let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
+    if !offered.is_empty() {
+        let kinds = offered.into_iter().map(str::to_owned).collect();
+        notices.give(Notice::Undescribed { kinds });
+    }
+}
+
 impl PushJob {
     /// Reads the input, compares it, and applies the guards.
     pub(super) async fn examine(
@@ -208,10 +217,14 @@ impl PushJob {
             let same = sameness(examined.as_ref().ok(), earlier, &notes)?;
             self.tell_notes(&name, &notes, same, notices);
             candidate.notes.extend(notes);
-            let examined = match examined.map_err(|it| unread.goes_on_after(&name, it)) {
+            let examined = match examined {
                 Ok(examined) => examined,
-                Err(true) => continue,
-                Err(false) => break,
+                Err(fault) => {
+                    if unread.goes_on_after(&name, fault) {
+                        continue;
+                    }
+                    break;
+                }
             };
             if let Err(fault) = key.and_then(|()| ids.check_source(&examined.table, earlier)) {
                 candidate.refused_ids.add(&name, fault);
@@ -233,13 +246,10 @@ impl PushJob {
         }
         candidate.rules = rules;
         candidate.describe(&sources, release, notices)?;
-        let offered = BTreeSet::from_iter(sources.iter().flat_map(|it| it.description.kinds()));
-        if !candidate.rules.describes && !offered.is_empty() {
-            let kinds = offered.into_iter().map(str::to_owned).collect();
-            notices.give(Notice::Undescribed { kinds });
-        }
         if candidate.rules.describes {
             credentials::tell_of_sources(&candidate.tables, sources, before, notices);
+        } else {
+            tell_of_undescribed(&sources, notices);
         }
         Ok(candidate)
     }

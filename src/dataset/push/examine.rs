@@ -300,9 +300,6 @@ impl PushJob {
         let of_types = InputNotes::default();
         let mut table = ReleasedTable::new(shape.shape(&of_types)?, rules);
         notes.extend(of_types.all());
-        for note in &mut notes {
-            note.table = Some(name.clone()).filter(|it| !it.is_empty());
-        }
         table.name = name;
         if has_topic {
             check_for_topic(&table)?;
@@ -321,6 +318,9 @@ impl PushJob {
             has_chosen_ids: ids.is_requested,
         };
         self.explain_types(&mut staged, earlier, worker)?;
+        for note in &mut staged.notes {
+            note.table = Some(staged.table.name.clone()).filter(|it| !it.is_empty());
+        }
         Ok((staged, ids))
     }
 

@@ -83,11 +83,7 @@ impl Misfits {
         if !all.is_empty() {
             notes.add(NoteKind::MixedTypes, all.join("; "));
         }
-        let mut notes = notes.all();
-        for note in &mut notes {
-            note.table = Some(table.name.clone()).filter(|it| !it.is_empty());
-        }
-        notes
+        notes.all()
     }
 }
 
