@@ -77,6 +77,19 @@ def test_drives_backslashes_and_the_profile_of_the_user(program):
     dataset.assert_in(GeoPackage("url.gpkg"))
 
 
+def test_push_and_status_take_the_urls_of_windows(program):
+    source = Dataset(program, None).write()
+    store, uri = on_drive(program.folder / "store"), f"file:///Z:{program.folder}/store"
+    program.env |= {"GEOCLAIM_STORE": store, "GEOCLAIM_TOPIC": TOPIC}
+    program.run("push", source, "unmounted\\releases\\2027\\", code=2).says("does not exist")
+    for url in ["store\\releases\\a\\", rf"{store}\releases\b", f"{uri}/releases/c/"]:
+        assert [program.push(source, url)["is_new"] for _ in range(2)] == [True, False]
+    del program.env["GEOCLAIM_STORE"], program.env["GEOCLAIM_TOPIC"]
+    for url in [store, uri]:
+        [status] = program.run("status", url, "--report=json").reports
+        assert [it["topic"] for it in status["datasets"]] == ["a", "b", "c"]
+
+
 @pytest.mark.parametrize(("name", "cause"), [("NUL", "device"), ("com1.x", "device"), ("a.", "dot"), ("Parcels", "only in case")])
 def test_a_name_that_windows_would_confuse_is_refused(dataset, name, cause):
     before = dataset.place.files()
