@@ -265,3 +265,18 @@ struct ReadmeExamples;
 #[cfg(all(doctest, feature = "gpkg"))]
 #[doc = include_str!("../docs/reference/rust.md")]
 struct ManualExamples;
+
+/// The compiler follows the types of a future to a depth of 128. The jobs leave a quarter of that
+/// to the functions of the service that spawns them.
+///
+/// ```no_run
+/// #![recursion_limit = "96"]
+/// use std::future::pending;
+///
+/// pub fn spawn(consume: geoclaim::ConsumeJob, publish: geoclaim::PublishJob) {
+///     tokio::spawn(async { consume.open().await?.run_until(pending()).await });
+///     tokio::spawn(async { publish.open().await?.run_until(pending()).await });
+/// }
+/// ```
+#[cfg(all(doctest, feature = "kafka"))]
+struct SpawnedJobs;

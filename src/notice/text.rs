@@ -66,7 +66,7 @@ impl fmt::Display for Notice {
             Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
             Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),
             Self::RowsExchanged { layer, count } => format!("in the layer {layer:?}, the content of {count} rows now has other numbers, and your own values have stayed with the numbers; if the publisher numbers the rows anew, check these values, and ask for ids from a column"),
-            Self::RoutedAgain => "the router has the areas again, and sends the features that are missing".to_owned(),
+            Self::RoutedAgain => "the router has the areas again, and the features that were missing follow in the topic".to_owned(),
             Self::RouterBehind { source, records } => format!("the router has yet to read {records} records of topic {source}, so the regional topic can lack the latest changes"),
             Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {sent} features, and removed {removed}"),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),

@@ -1,30 +1,33 @@
 //! Checks that a regional topic has the features that a read job asks for.
 
+use std::collections::BTreeMap;
+
 use geoclaim_common::Fault;
 
 use super::{ReadJob, StateOrigin};
 use crate::{
-    Notice, notice,
-    parts::{Snapshots, snapshots::SnapshotList},
+    Connection, Notice, notice,
+    parts::{Manifest, Snapshots, snapshots::SnapshotList},
     state::{CurrentState, route::TopicRoute},
 };
 
 impl ReadJob {
-    /// Refuses areas that are not within the routed one, and warns of a topic that no router fills
-    /// any more. A job without areas takes what the topic has.
-    pub(super) async fn check_route(
+    /// Refuses areas that the topic does not have, and warns of a topic that no router fills any
+    /// more. A job without areas takes what the topic has.
+    /// `offsets` are those of the state that is read, and `advice` says how to get a later one.
+    async fn check_route(
         &self,
-        snapshots: &Snapshots,
-        list: &SnapshotList,
-        topic_id: &str,
+        route: &TopicRoute,
+        offsets: &BTreeMap<i32, i64>,
+        advice: &str,
     ) -> Result<(), Fault> {
-        let Some(route) = TopicRoute::listed(snapshots, list, topic_id).await? else {
-            return Ok(());
-        };
         if let Some(areas) = &self.areas {
             route.check("read", areas).await?;
+            route.check_renewed(areas).await?;
+            route.check_offsets(offsets, advice)?;
         }
-        if let Some(cause) = route.retirement() {
+        let growth = route.growth(self.areas.as_deref()).await?;
+        if let Some(cause) = route.retirement().or(growth) {
             let warning = Notice::Routing { cause };
             match &self.origin {
                 StateOrigin::Topic(connection) => connection.notice_handler()(&warning),
@@ -34,9 +37,34 @@ impl ReadJob {
         Ok(())
     }
 
-    /// Does the same for the state of a topic.
-    pub(super) async fn check_route_of(&self, state: &CurrentState) -> Result<(), Fault> {
-        self.check_route(&state.snapshots, &state.list, &state.span.id)
-            .await
+    /// Does that for the state of a topic, and mentions the lag of its router.
+    pub(super) async fn check_route_of(
+        &self,
+        state: &CurrentState,
+        connection: &Connection,
+    ) -> Result<(), Fault> {
+        let Some(route) = TopicRoute::of(state).await? else {
+            return Ok(());
+        };
+        self.check_route(&route, &state.span.ends(), "try again")
+            .await?;
+        if let Some(lag) = route.lag_notice(connection).await {
+            connection.notice_handler()(&lag);
+        }
+        Ok(())
+    }
+
+    /// Does that for a snapshot, which can be older than the routed area.
+    pub(super) async fn check_route_at(
+        &self,
+        snapshots: &Snapshots,
+        list: &SnapshotList,
+        manifest: &Manifest,
+    ) -> Result<(), Fault> {
+        let Some(route) = TopicRoute::listed(snapshots, list, &manifest.topic_id).await? else {
+            return Ok(());
+        };
+        let advice = "write a new snapshot (geoclaim snapshot), or name the brokers";
+        self.check_route(&route, &manifest.offsets, advice).await
     }
 }

@@ -352,7 +352,8 @@ impl ReadJob {
                 let state = CurrentState::find(connection, &store).await?;
                 let region = Region::read_within(state, self.areas.clone(), &self.progress).await?;
                 #[cfg(feature = "kafka")]
-                self.check_route_of(&region.reader.state).await?;
+                self.check_route_of(&region.reader.state, connection)
+                    .await?;
                 report.state_complete = region.reader.is_complete();
                 Ok((
                     store,
@@ -369,8 +370,7 @@ impl ReadJob {
                 #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
                 let (snapshots, list, manifest) = last_snapshot(&store, topic).await?;
                 #[cfg(feature = "kafka")]
-                self.check_route(&snapshots, &list, &manifest.topic_id)
-                    .await?;
+                self.check_route_at(&snapshots, &list, &manifest).await?;
                 self.settings.topic = snapshots.folder.to_string();
                 report.state_complete = manifest.complete;
                 report.snapshot_time =

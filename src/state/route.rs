@@ -1,16 +1,15 @@
 //! What the store says about a regional topic: its source, its router and its area.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geo_types::Polygon;
 use geoclaim_common::{
     Fault, FaultKind,
     kafka::{CommitReader, KafkaSettings, group_progress},
     retention::topics,
     store::{self, Store},
 };
-use geoclaim_consumer::areas::{AreaSet, first_outside};
+use geoclaim_consumer::areas::{Area, AreaSet, first_outside};
 use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +43,13 @@ pub(crate) struct RouteRecord {
     pub(crate) topic_id: String,
     /// The rings of each polygon of the area, in WGS 84.
     pub(crate) polygons: Vec<PolygonRings>,
+    /// The smaller areas that the topic has had, until its renewal ends. It has all features only
+    /// where each of them overlaps the area. A new topic has had an empty one.
+    #[serde(default)]
+    pub(crate) earlier_areas: Vec<Vec<PolygonRings>>,
+    /// The end of each partition after the last renewal that has enlarged the topic.
+    #[serde(default)]
+    pub(crate) enlarged_at: BTreeMap<i32, i64>,
 }
 
 /// Returns the metadata of the offsets that the routers with a sink commit.
@@ -55,7 +61,51 @@ fn key_of(store: &Store, topic: &str) -> Path {
     Snapshots::of(store, topic, None).route_key()
 }
 
+/// Returns the id of the first area that is not within some polygons.
+fn outside(areas: &[Area], polygons: &[PolygonRings]) -> Option<Arc<str>> {
+    let polygons = polygons.iter().cloned().filter_map(polygon_of);
+    first_outside(areas, &Vec::from_iter(polygons))
+}
+
 impl RouteRecord {
+    /// Takes over what the topic has from its last record, if that still describes it.
+    /// `area` is that of this record. Blocks.
+    pub(crate) fn after(mut self, last: Option<Self>, area: Area) -> Self {
+        let Some(mut last) = last.filter(|it| !it.is_retired) else {
+            self.earlier_areas = vec![Vec::new()];
+            return self;
+        };
+        if !last.earlier_areas.contains(&last.polygons) {
+            last.earlier_areas.push(last.polygons);
+        }
+        let wanted = [area];
+        last.earlier_areas
+            .retain(|it| outside(&wanted, it).is_some());
+        self.earlier_areas = last.earlier_areas;
+        self.enlarged_at = last.enlarged_at;
+        self
+    }
+
+    /// Returns the record of a topic whose renewal has ended at some offsets.
+    pub(crate) fn renewed(self, ends: BTreeMap<i32, i64>) -> Self {
+        Self {
+            earlier_areas: Vec::new(),
+            enlarged_at: ends,
+            ..self
+        }
+    }
+
+    /// Returns whether the topic still lacks features of a new or larger area.
+    pub(crate) fn is_growing(&self) -> bool {
+        !self.earlier_areas.is_empty()
+    }
+
+    /// Returns whether both have the same router and area, however far the renewal is.
+    pub(crate) fn has_same_route(&self, other: &Self) -> bool {
+        let route = |it: &Self| it.clone().renewed(BTreeMap::new());
+        route(self) == route(other)
+    }
+
     pub(crate) async fn read(store: &Store, topic: &str) -> Result<Option<Self>, Fault> {
         let key = key_of(store, topic);
         let text = store::read(store, &key, FILE_BYTES).await?;
@@ -106,8 +156,11 @@ impl RouteRecord {
     }
 
     /// Returns the number of records that the router has not read. That is unknown if the broker
-    /// does not tell, or if something else has set an offset of its group.
+    /// does not tell, if something else has set an offset of its group, or while the topic grows.
     pub(crate) async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
+        if self.is_growing() {
+            return None;
+        }
         let kafka = kafka.clone();
         let (source, group) = (self.source.clone(), self.group.clone());
         let label = offset_label(&self.pattern);
@@ -118,11 +171,6 @@ impl RouteRecord {
             Ok(is_known.then_some(progress.unread + progress.missed))
         };
         blocking(ask).await.ok()?
-    }
-
-    fn area_polygons(&self) -> Vec<Polygon> {
-        let polygons = self.polygons.iter().cloned();
-        polygons.filter_map(polygon_of).collect()
     }
 }
 
@@ -162,13 +210,59 @@ impl TopicRoute {
 
     /// Refuses areas for which the topic lacks features. `action` is the verb of the error.
     pub(crate) async fn check(&self, action: &str, areas: &AreaSet) -> Result<(), Fault> {
-        let (wanted, routed) = (areas.all().areas(), self.record.area_polygons());
-        let Some(wider) = blocking(move || Ok(first_outside(&wanted, &routed))).await? else {
+        let (wanted, routed) = (areas.all().areas(), self.record.polygons.clone());
+        let Some(wider) = blocking(move || Ok(outside(&wanted, &routed))).await? else {
             return Ok(());
         };
         let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
         Err(Fault::configuration(format!(
             "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; take that area or a part of it, or {action} topic {source}"
+        )))
+    }
+
+    /// Returns why the topic lacks features of some areas within the routed one, if its renewal has
+    /// not ended. `None` stands for the whole routed area.
+    pub(crate) async fn growth(&self, areas: Option<&AreaSet>) -> Result<Option<String>, Fault> {
+        if !self.record.is_growing() {
+            return Ok(None);
+        }
+        if let Some(areas) = areas {
+            let wanted = areas.all().areas();
+            let earlier = self.record.earlier_areas.clone();
+            let has_them = move || Ok(earlier.iter().all(|it| outside(&wanted, it).is_none()));
+            if blocking(has_them).await? {
+                return Ok(None);
+            }
+        }
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        Ok(Some(format!(
+            "the router of {source} has not yet sent all features of the new or enlarged area {area:?} to topic {topic}"
+        )))
+    }
+
+    /// Refuses to read areas whose features the router has yet to send.
+    pub(crate) async fn check_renewed(&self, areas: &AreaSet) -> Result<(), Fault> {
+        match self.growth(Some(areas)).await? {
+            Some(cause) => Err(Fault::unavailable(format!(
+                "cannot read the areas: {cause}; check that the router runs, and try again"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a state, with these offsets, of a time at which the topic had a smaller area.
+    pub(crate) fn check_offsets(
+        &self,
+        offsets: &BTreeMap<i32, i64>,
+        advice: &str,
+    ) -> Result<(), Fault> {
+        let mut ends = self.record.enlarged_at.iter();
+        if ends.all(|(partition, end)| offsets.get(partition).unwrap_or(&0) >= end) {
+            return Ok(());
+        }
+        let (topic, area) = (&self.topic, &self.record.area);
+        Err(Fault::unavailable(format!(
+            "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; {advice}"
         )))
     }
 

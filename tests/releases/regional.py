@@ -139,9 +139,9 @@ class RoutedTopic:
         with ThreadPoolExecutor(4) as threads:
             return dict(zip(self.areas, threads.map(lambda it: self.copy_of(it, *options), self.areas), strict=True))
 
-    def client(self):
+    def client(self, **others):
         settings = {"bootstrap.servers": self.brokers, "group.id": self.group, "enable.auto.commit": False}
-        return contextlib.closing(Consumer(settings | {"enable.partition.eof": True, "fetch.wait.max.ms": 10}))
+        return contextlib.closing(Consumer(settings | {"enable.partition.eof": True, "fetch.wait.max.ms": 10} | others))
 
     def records(self, topic):
         """Returns the committed records, in the order of each partition."""

@@ -19,6 +19,7 @@ WIDE, NARROW, EAST = shapely.box(0, 0, 8, 5), shapely.box(0, 0, 4, 5), shapely.b
 SOURCE = {f"f{it}": shapely.Point(it + 0.5, 1) for it in range(10)}
 OUTSIDE, REMOVED = "which does not contain it", "gets no further changes"
 INCOMPLETE, ROUTED_AGAIN = "the copy is not complete", "the router has the areas again"
+UNSENT = "has not yet sent all features"
 
 
 @pytest.fixture
@@ -164,11 +165,103 @@ def test_verify_and_export_refuse_an_area_that_is_not_routed(world):
     assert exported(narrow) == within(NARROW)
 
 
+def record_without_renewal(world, name):
+    """Kills a router after it has recorded an area. The broker refuses its session, so it gets no partition."""
+    file = world.store / "state" / world.topic_of(name) / "route.json"
+
+    def text():
+        return file.read_bytes() if file.exists() else None
+
+    before = text()
+    with world.program.start(*world.router(), "-Xsession.timeout.ms=10", "-Xheartbeat.interval.ms=2") as router:
+        wait_until(lambda: text() != before)
+        router.process.kill()
+
+
+def test_a_larger_area_counts_only_after_its_renewal(world):
+    program, topic = world.program, f"--topic={world.topic_of('west')}"
+    verify = ["verify", "west.gpkg", topic, f"--group={world.name}-west", "--aoi", world.file_of({"west": WIDE})]
+    route_west(world, NARROW)
+    world.areas["west"] = WIDE
+    record_without_renewal(world, "west")
+
+    world.consume("west", code=1).says(UNSENT, INCOMPLETE)
+    program.run(*verify, code=1).says(UNSENT)
+    program.run("export", "west.geojson", topic, "--aoi=0,0,8,5", code=1).says(UNSENT)
+    program.run("export", "west.geojson", topic).says(UNSENT)
+    assert world.router_status("west")["lag"] is None
+    assert set(world.copy_of("west", copy="narrow", shape=NARROW)) == within(NARROW)
+
+    world.route()
+    assert set(world.copy_of("west")) == within(WIDE)
+    program.run(*verify)
+    assert world.router_status("west")["lag"] == 0
+
+
+@pytest.mark.parametrize("name", ["new", "west"], ids=["new", "removed before"])
+def test_an_added_area_counts_only_after_its_renewal(world, name):
+    route_west(world, None)
+    world.areas[name] = WIDE
+    record_without_renewal(world, name)
+    world.consume(name, code=1).says(UNSENT, INCOMPLETE)
+    world.route()
+    assert set(world.copy_of(name)) == within(WIDE)
+
+
+def test_an_area_that_returns_before_any_renewal_is_complete(world):
+    world.areas["west"] = NARROW
+    record_without_renewal(world, "west")
+    route_west(world, WIDE)
+    assert set(world.copy_of("west")) == within(WIDE)
+
+
+def wait_as_member(client, condition):
+    def is_reached():
+        client.poll(0.1)
+        return condition()
+
+    wait_until(is_reached)
+
+
+def test_a_larger_area_waits_for_the_partitions_of_other_members(world):
+    route_west(world, NARROW)
+    # Enough features for each partition to have some.
+    more = {f"more{it}": shapely.Point(6, 2) for it in range(30)}
+    world.send(*(upsert(name, "first", point) for name, point in more.items()))
+    world.route()
+    world.areas["west"] = WIDE
+    with contextlib.ExitStack() as stack:
+        with world.client(**{"partition.assignment.strategy": "cooperative-sticky"}) as idle:
+            idle.subscribe([world.name])
+            wait_as_member(idle, idle.assignment)
+            router = stack.enter_context(world.program.start(*world.router()))
+            wait_as_member(idle, lambda: set(world.latest("west")) > within(NARROW))
+            assert set(world.latest("west")) < within(WIDE) | set(more)
+            world.consume("west", code=1).says(UNSENT)
+        wait_until(lambda: router.has_ended() or world.router_status("west")["lag"] == 0, 0.2)
+    assert set(world.copy_of("west")) == within(WIDE) | set(more)
+
+
+def test_a_snapshot_of_a_smaller_area_is_refused(world):
+    program, topic = world.program, f"--topic={world.topic_of('west')}"
+    export = ["export", "west.geojson", topic, "--aoi=0,0,8,5"]
+    route_west(world, NARROW)
+    program.run("snapshot", topic)
+    route_west(world, WIDE)
+    del program.env["GEOCLAIM_BROKERS"]
+    program.run(*export, code=1).says("has enlarged the area", "geoclaim snapshot")
+    program.run("snapshot", topic, "--brokers", world.brokers)
+    program.run(*export)
+    features = json.loads((program.folder / "west.geojson").read_text())["features"]
+    assert {it["id"] for it in features} == within(WIDE)
+
+
 def test_a_run_to_the_end_and_verify_mention_the_lag_of_the_router(world):
     verify = ["verify", "west.gpkg", f"--topic={world.topic_of('west')}", f"--group={world.name}-west"]
     world.send(*(upsert(name, "second", point) for name, point in SOURCE.items()))
     lag = f"the router has yet to read {len(SOURCE)} records"
     world.consume("west").says(lag)
     world.program.run(*verify, "--aoi", world.file_of({"west": WIDE})).says(lag)
+    world.program.run("export", "west.geojson", verify[2]).says(lag)
     world.route()
     assert "yet to read" not in world.consume("west").said

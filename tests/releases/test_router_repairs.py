@@ -117,7 +117,7 @@ def test_a_recreated_topic_a_damaged_file_and_a_new_group_are_followed(world):
     world.consume("east", code=(1, 2)).says("route.json", "restart the router")
     change_all(world, "second")
     world.route()
-    assert record.read_text() == intact
+    assert json.loads(record.read_text())["polygons"] == json.loads(intact)["polygons"]
     assert_regions_have(world, "second")
 
     del world.areas["east"]

@@ -53,7 +53,13 @@ impl ConsumeJob {
     /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if a setting is wrong, and
     /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker, the store or the
     /// database does not answer.
-    pub async fn open(mut self) -> Result<OpenConsume, Fault> {
+    pub async fn open(self) -> Result<OpenConsume, Fault> {
+        // The nested futures would use up the recursion limit of the caller's crate.
+        let opening: crate::JobFuture<_> = Box::pin(self.open_all());
+        opening.await
+    }
+
+    async fn open_all(mut self) -> Result<OpenConsume, Fault> {
         self.check()?;
         self.read_selection();
         #[cfg(feature = "kafka")]
@@ -137,7 +143,8 @@ impl ConsumeJob {
             },
             #[cfg(feature = "kafka")]
             route: Arc::new(
-                super::route_watch::RouteWatch::open(&status, &state, &self.areas).await?,
+                super::route_watch::RouteWatch::open(&status, &state, &self.areas, self.until_end)
+                    .await?,
             ),
             job: self,
             run: new_run(),

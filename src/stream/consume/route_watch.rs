@@ -32,6 +32,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct RouteWatch {
     status: ConsumeStatus,
+    /// Such a job stays incomplete, because a renewal sends the missing features after its end.
+    has_end: bool,
     last: Mutex<RouteLook>,
 }
 
@@ -69,7 +71,7 @@ impl RouteLook {
         self.route = found.or(self.route.take().filter(|it| it.is_of(&state.span.id)));
         let cause = match &self.route {
             Some(route) => match route.check("consume", areas).await {
-                Ok(()) => route.retirement(),
+                Ok(()) => route.retirement().or(route.growth(Some(areas)).await?),
                 Err(refusal) => Some(refusal.one_line()),
             },
             None => None,
@@ -85,9 +87,11 @@ impl RouteWatch {
         status: &ConsumeStatus,
         state: &CurrentState,
         areas: &Arc<AreaSet>,
+        has_end: bool,
     ) -> Result<Self, Fault> {
         let watch = Self {
             status: status.clone(),
+            has_end,
             last: Mutex::new(RouteLook {
                 state: state.clone(),
                 areas: None,
@@ -118,7 +122,7 @@ impl RouteWatch {
             if let Some(cause) = cause.clone().filter(|_| cause != last.cause) {
                 self.status.notices.give(Notice::Routing { cause });
             }
-            last.cause = cause;
+            last.cause = cause.or(last.cause.take().filter(|_| self.has_end));
         }
         last.state = state.clone();
         if was_regional || last.is_regional() {

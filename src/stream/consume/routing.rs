@@ -157,7 +157,7 @@ impl ConsumeJob {
         });
         let first = router.prepare(Arc::clone(&self.areas)).await?;
         Ok(OpenRouter {
-            route: RouteWatch::open(&status, &first.first, &self.areas).await?,
+            route: RouteWatch::open(&status, &first.first, &self.areas, self.until_end).await?,
             first,
             _questions: QuestionsEnd(status.copy.questions.clone()),
             job: self,
@@ -257,7 +257,7 @@ impl OpenRouter {
     async fn prepare_patiently(&self, areas: &Arc<AreaSet>) -> Result<Arc<RouterRun>, Fault> {
         let mut failures = 0;
         loop {
-            match self.router.prepare(Arc::clone(areas)).await {
+            match self.router.prepare(Arc::clone(areas)).boxed().await {
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;
                     telemetry::retried("start the consumer again", &fault, failures);

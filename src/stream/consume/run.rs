@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, telemetry};
 
 use super::{
@@ -78,7 +79,8 @@ impl SinkJob {
         };
         let ended = tokio::select! {
             // Without optimisation, each level above would copy the large future onto its stack.
-            ended = Box::pin(self.run_to_true_end(&control)) => ended,
+            // With its type, the check for `Send` in the caller's crate would exceed the recursion limit.
+            ended = self.run_to_true_end(&control).boxed() => ended,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
         };

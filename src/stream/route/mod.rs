@@ -11,6 +11,7 @@
 //! 5. No regional topic ignores a change that wins, whatever it remembers of the feature.
 //!
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
+//! - `enlarged.rs`: when a new or enlarged topic has all features of its area.
 //! - `features.rs`, `slots.rs`: the history and the areas of each feature.
 //! - `forgetting.rs`, `past.rs`: what the source has forgotten, and regional topics have not.
 //! - `share.rs`: the partitions of this member.
@@ -19,6 +20,7 @@
 //! - `takeover.rs`, `renewal.rs`, `batch.rs`, `run.rs`: the work.
 
 mod batch;
+mod enlarged;
 mod features;
 mod forgetting;
 mod group;

@@ -45,9 +45,14 @@ impl RouteNote {
         }
     }
 
+    /// Returns whether it was written for this state of the source.
+    pub(super) fn is_of(&self, source: &CurrentState) -> bool {
+        source.has_basis(&self.basis)
+    }
+
     /// Returns whether the records from an offset on continue what the topics have.
     pub(super) fn continues_at(&self, source: &CurrentState, next: i64) -> bool {
-        source.has_basis(&self.basis) && self.from <= next
+        self.is_of(source) && self.from <= next
     }
 
     /// Returns the topics that it does not vouch for.

@@ -148,8 +148,9 @@ impl RouteSource {
         }
         add_topic(&self.store, &listed_name(&name, facts.cluster.as_deref())).await?;
         state = state.begin().await?;
-        if is_empty && state.is_kept() && !state.is_complete() {
-            // The topic was recreated, and its snapshots are those of the old one.
+        let is_recreated = is_empty && state.is_kept() && !state.is_complete();
+        if is_recreated {
+            // Its snapshots are those of the old topic.
             let job = self.connection.clone().topic(&name).snapshot();
             job.declare_complete().run_in(&self.store, true).await?;
             state = self.state_of(&name).await?;
@@ -166,7 +167,13 @@ impl RouteSource {
             is_retired: false,
             topic_id: state.span.id.clone(),
             polygons: area.polygons.iter().map(rings_of).collect(),
+            earlier_areas: Vec::new(),
+            enlarged_at: BTreeMap::new(),
         };
+        let mark = format!("{:016x} {}", area.digest(), state.basis());
+        let still_holds = |it: &RouteRecord| !is_recreated && state.span.has_id(&it.topic_id);
+        let last = earlier.clone().filter(still_holds);
+        let record = blocking(move || Ok(record.after(last, area))).await?;
         if earlier.as_ref() != Some(&record) {
             // Another group can have been ahead of this one.
             if !is_empty && earlier.is_none_or(|it| it.group != self.group) {
@@ -175,7 +182,7 @@ impl RouteSource {
             record.write(&self.store, &name).await?;
         }
         Ok(RegionalTopic {
-            mark: format!("{:016x} {}", area.digest(), state.basis()),
+            mark,
             name,
             is_empty,
             record,

@@ -77,6 +77,7 @@ impl Router {
                 }
             }
         }
+        source.record_enlargements(&regions, &first).await?;
         Ok(Arc::new(RouterRun {
             router: Arc::clone(self),
             regions,

@@ -40,7 +40,7 @@ impl RouterRun {
         let input = self.router.input.clone();
         let mut source = input.into_source(Arc::clone(&self.share) as _)?;
         let ended = tokio::select! {
-            followed = Box::pin(self.follow(&mut source)) => followed.map(|()| true),
+            followed = self.follow(&mut source).boxed() => followed.map(|()| true),
             () = stop => Ok(false),
             () = self.source_changed() => Ok(false),
             () = self.topic_recreated() => Ok(false),
@@ -128,7 +128,7 @@ impl RouterRun {
                 if record.is_some_and(|it| it.topic_id != topic.record.topic_id) {
                     return;
                 }
-                is_same &= record == Some(&topic.record);
+                is_same &= record.is_some_and(|it| it.has_same_route(&topic.record));
             }
             if !is_same {
                 source.notices.give(Notice::Routing {

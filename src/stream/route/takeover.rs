@@ -96,6 +96,8 @@ impl RouterRun {
             let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
             self.write_notes(&owned, &now, &none.collect()).await?;
         }
+        let source = &self.router.source;
+        source.record_enlargements(&self.regions, &now).await?;
         self.share.make_ready(&owned);
         Ok(Some(features))
     }
