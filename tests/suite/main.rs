@@ -10,6 +10,9 @@
 mod brokers;
 mod compatibility;
 mod consume;
+#[cfg(feature = "servers")]
+mod datasets;
+mod docs;
 mod faults;
 mod geometry;
 mod handlers;
@@ -18,10 +21,7 @@ mod input;
 mod interop;
 mod library;
 mod program;
-mod project;
 mod publish;
-#[cfg(feature = "servers")]
-mod releases;
 mod retention;
 mod security;
 mod sinks;

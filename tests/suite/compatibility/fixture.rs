@@ -14,10 +14,10 @@ use crate::support::files_below;
 /// Commit of the latest release.
 pub const LATEST_RELEASE: &str = FORMAT_2_RELEASE;
 
-/// Commit of the first release with format 2. The tests in `tests/releases` continue its datasets.
+/// Commit of the first release with format 2. The tests in `tests/datasets` continue its datasets.
 pub const FORMAT_2_RELEASE: &str = "623e24a";
 
-/// Commit of the first release with datasets. The tests in `tests/releases` continue its data.
+/// Commit of the first release with datasets. The tests in `tests/datasets` continue its data.
 pub const FORMAT_1_RELEASE: &str = "e1a5237";
 
 /// Commit of the first release whose topics have a state.

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from dataset import lake
+from guides import SCHEDULE, blocks, shell
 from portal import FileServer
 from program import changes
-from test_guides import SCHEDULE, blocks, shell
 from test_reports import failure
 from test_web_files import LONG_AGO, STORE, collection
 from town import Database, write

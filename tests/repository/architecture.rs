@@ -7,8 +7,9 @@ use std::{
     process::Command,
 };
 
-use geoclaim_tests::components::workspace;
 use serde_json::Value;
+
+use crate::workspace;
 
 /// Returns the required dependencies of each crate, without those of optional features.
 fn dependencies() -> BTreeMap<String, Vec<String>> {

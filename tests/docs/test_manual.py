@@ -1,4 +1,4 @@
-"""What the manual quotes is true, and its index is whole. `tests/suite/project/manual.rs` checks the links."""
+"""What the manual quotes is true, and its index is whole. `tests/repository/manual.rs` checks the links."""
 
 import re
 from pathlib import Path

@@ -1,10 +1,10 @@
-"""Fixtures. `tests/run releases::` runs these tests. `tests/cases/plugin.py` explains their marks."""
+"""Plugin of pytest with the fixtures of `datasets`, `streams` and `docs`. `tests/runner/plugin.py` explains the marks."""
 
 import pytest
 
 pytest.register_assert_rewrite("annotations", "choices", "copies", "dataset", "follower", "history", "mishaps")
 pytest.register_assert_rewrite("custody", "custody_history", "database_history", "oracles", "regional", "router_history", "town")
-pytest.register_assert_rewrite("coasts", "patch_history")
+pytest.register_assert_rewrite("coasts", "guides", "patch_history")
 
 from copies import GeoPackage, PostGis  # noqa: E402
 from dataset import Dataset  # noqa: E402

@@ -14,10 +14,10 @@ import pytest
 
 from copies import GeoPackage
 from dataset import Dataset, lake, parcel
+from guides import blocks
 from nginx import nginx
 from places import TOPIC, Bucket, Directory, Local, fetch
 from program import PATIENCE, tool
-from test_guides import blocks
 from town import layers_of
 
 MARKUP = '</title></script><img src=x onerror="document.body.remove()"><b>\'&amp;--> {{x}}'

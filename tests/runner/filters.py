@@ -8,7 +8,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 # Each folder of cases, by the subject with which their names begin.
 FOLDERS = {
-    "releases": ROOT / "tests/releases",
+    "releases": ROOT / "tests/support",
     "windows": ROOT / "tests/windows",
     "input": ROOT / "tests/input",
     "python": ROOT / "python/tests",
@@ -16,7 +16,7 @@ FOLDERS = {
 
 
 class Filters:
-    """Chooses cases by their names, such as `releases::test_guards::test_x[gpkg]`, or by their ids in pytest."""
+    """Chooses cases by their names, such as `datasets::test_guards::test_x[gpkg]`, or by their ids in pytest."""
 
     def __init__(self, arguments: list[str]) -> None:
         parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)

@@ -5,7 +5,6 @@ import json
 import re
 import socket
 import ssl
-import subprocess
 import urllib.request
 from pathlib import Path
 
@@ -16,29 +15,11 @@ import pytest
 import shapely
 
 from copies import GeoPackage
+from guides import SCHEDULE, blocks, shell
 from nginx import nginx
 from portal import Portal, tree
-from program import PATIENCE, PROGRAM, wait_until
+from program import PATIENCE, wait_until
 from town import NORTH, layers_of, write
-
-ROOT = Path(__file__).resolve().parents[2]
-
-
-def blocks(page, language):
-    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
-
-
-def shell(program, commands, code=0):
-    """Runs commands in one shell, in a folder with the sample and the program. Returns what they print."""
-    for name, target in [("cli", ROOT / "cli"), ("geoclaim", PROGRAM)]:
-        if not (program.folder / name).exists():
-            (program.folder / name).symlink_to(target)
-    script = program.folder / "guide.sh"
-    script.write_text(f"exec 2>&1; PATH=$PWD:$PATH\n{commands}", "utf-8")
-    run = subprocess.run(["bash", "-e", script], env=program.env, stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE)
-    printed = run.stdout.decode(errors="replace")
-    assert run.returncode == code, printed
-    return printed
 
 
 def follow(program, page, address, replacement):
@@ -178,9 +159,6 @@ def test_a_copy_that_follows_says_that_it_is_ready(dataset):
     with dataset.program.start(*command.split()[1:]) as run:
         wait_until(lambda: is_ready() or run.has_ended())
         assert not run.has_ended()
-
-
-SCHEDULE = "guides/schedule.md"
 
 
 @pytest.fixture

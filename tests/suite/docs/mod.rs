@@ -1,11 +1,8 @@
-//! Rules of the code base, and its examples.
+//! The commands and examples of the README, the manual and the Compose file work.
 
-mod architecture;
 #[cfg(feature = "servers")]
 mod compose;
-mod error_texts;
 mod examples;
-mod imports;
 mod manual;
 #[cfg(feature = "servers")]
 mod services;

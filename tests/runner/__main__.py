@@ -17,8 +17,8 @@ from .filters import FOLDERS, ROOT, Filters
 SERVERS = "postgis or s3 or kafka or nginx"
 
 # The subject and the marks of each group.
-QUICK_GROUPS = [("releases", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
-SERVER_GROUPS = [("releases", SERVERS), ("input", SERVERS), ("python", "")]
+QUICK_GROUPS = [("datasets", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
+SERVER_GROUPS = [("datasets", SERVERS), ("input", SERVERS), ("python", "")]
 
 # The cases of releases that need no server take longest, so each level divides them among this many processes.
 SHARES = {"quick": 3, "all": 2}
@@ -62,11 +62,14 @@ def run_group(subject: str, marks: str, arguments: list[str], share: str) -> boo
             # The new environment has only the wheel. pytest and the optional packages come from this one.
             modules += site.getsitepackages()
             variables = {"TEST_PACKAGES": str(folder / "dist"), "TEST_GDAL": str(cache_folder() / "gdal/bin/ogrinfo")}
-        options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "cases.plugin", "-o", "console_output_style=classic"]
+        options = ["-q", "--tb=short", "-p", "no:cacheprovider", "-p", "runner.plugin", "-o", "console_output_style=classic"]
         options += ["--basetemp", str(folder / "cases"), "-m", marks, *(f"--filter={it}" for it in arguments)]
         options.append(f"--share={share}")
         if Filters(arguments).shows_output:
             options.append("--capture=no")
+        if subject == "datasets":
+            modules.append(str(ROOT / "tests/support"))
+            options += ["-p", "fixtures", str(FOLDERS["docs"]), str(FOLDERS["streams"])]
         variables["PYTHONPATH"] = os.pathsep.join(modules)
         ended = run([python, "-m", "pytest", *options, FOLDERS[subject]], variables, folder)
     # Status 5 means that the filters choose no case.

@@ -1,3 +1,0 @@
-//! The map of a release. The other tests of `push` and `pull` are in `tests/releases`.
-
-mod map;

@@ -1,0 +1,27 @@
+"""Finds and runs the commands of the manual."""
+
+import re
+import subprocess
+from pathlib import Path
+
+from program import PATIENCE, PROGRAM
+
+ROOT = Path(__file__).resolve().parents[2]
+SCHEDULE = "guides/schedule.md"
+
+
+def blocks(page, language):
+    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+
+
+def shell(program, commands, code=0):
+    """Runs commands in one shell, in a folder with the sample and the program. Returns what they print."""
+    for name, target in [("cli", ROOT / "cli"), ("geoclaim", PROGRAM)]:
+        if not (program.folder / name).exists():
+            (program.folder / name).symlink_to(target)
+    script = program.folder / "guide.sh"
+    script.write_text(f"exec 2>&1; PATH=$PWD:$PATH\n{commands}", "utf-8")
+    run = subprocess.run(["bash", "-e", script], env=program.env, stdin=subprocess.DEVNULL, capture_output=True, timeout=PATIENCE)
+    printed = run.stdout.decode(errors="replace")
+    assert run.returncode == code, printed
+    return printed
