@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::{
     Connection, StateProgress,
-    base::address::check_name,
+    base::{address::check_name, boxed::BoxedJob},
     release::{
         DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
         no_dataset, released,
@@ -327,34 +327,41 @@ impl Connection {
     /// # Errors
     /// Returns an error if there is neither a dataset nor a topic of this name, or one cannot be read.
     pub async fn status(&self) -> Result<DatasetStatus, Fault> {
-        let (place, name) = (self.place().clone(), self.topic_name().to_owned());
-        let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
-        let (store, _) = open_source(self.store_url(), self.held_store())?;
-        let mut status = match DatasetStatus::of(&store, &name, 0).await? {
-            Some(status) => status,
-            None if has_topic => {
-                let extent = self.stream_extent(&store).await;
-                DatasetStatus {
-                    topic: name.clone(),
-                    features: extent.as_ref().map(|it| it.features),
-                    extent: extent.and_then(|it| it.bbox),
-                    ..DatasetStatus::default()
+        self.boxed_status().await
+    }
+
+    #[inline(never)]
+    fn boxed_status(&self) -> BoxedJob<'_, DatasetStatus> {
+        Box::pin(async move {
+            let (place, name) = (self.place().clone(), self.topic_name().to_owned());
+            let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
+            let (store, _) = open_source(self.store_url(), self.held_store())?;
+            let mut status = match DatasetStatus::of(&store, &name, 0).await? {
+                Some(status) => status,
+                None if has_topic => {
+                    let extent = self.stream_extent(&store).await;
+                    DatasetStatus {
+                        topic: name.clone(),
+                        features: extent.as_ref().map(|it| it.features),
+                        extent: extent.and_then(|it| it.bbox),
+                        ..DatasetStatus::default()
+                    }
+                }
+                None => return Err(no_dataset(self.store_url(), Some(&name))),
+            };
+            if has_topic {
+                let groups = blocking(move || place.lags(&name)).await?;
+                status.groups = groups
+                    .into_iter()
+                    .map(|(group, lag)| GroupLag { group, lag })
+                    .collect();
+                #[cfg(feature = "kafka")]
+                {
+                    status.router = self.router_status(&store).await;
                 }
             }
-            None => return Err(no_dataset(self.store_url(), Some(&name))),
-        };
-        if has_topic {
-            let groups = blocking(move || place.lags(&name)).await?;
-            status.groups = groups
-                .into_iter()
-                .map(|(group, lag)| GroupLag { group, lag })
-                .collect();
-            #[cfg(feature = "kafka")]
-            {
-                status.router = self.router_status(&store).await;
-            }
-        }
-        Ok(status)
+            Ok(status)
+        })
     }
 
     #[cfg(feature = "kafka")]

@@ -1,17 +1,41 @@
 //! Work beside async code: on a thread that may block, or in a task of its own.
 
-use futures_util::future::BoxFuture;
-use tokio::task::{JoinError, JoinSet};
+use std::any::Any;
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{Instrument as _, instrument::WithSubscriber as _};
 
 use crate::Fault;
+
+type BoxedResult = Box<dyn Any + Send>;
 
 /// Runs `work` on a thread that may block. A panic there becomes a fault of the kind `Unavailable`.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Fault> + Send + 'static,
 ) -> Result<T, Fault> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = spawn_blocking(work).await;
     done.map_err(|error| Fault::unavailable(error.to_string()))?
+}
+
+/// Starts `work` at once on a thread that may block. Dropping the result does not stop the work.
+///
+/// Tokio's function of this name compiles its code for tasks again for each closure. Here the
+/// closure and its result are boxed, so that one copy serves all callers.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> {
+    spawn_boxed(Box::new(|| Box::new(work()))).map(unbox)
+}
+
+#[inline(never)]
+fn spawn_boxed(work: Box<dyn FnOnce() -> BoxedResult + Send>) -> JoinHandle<BoxedResult> {
+    tokio::task::spawn_blocking(work)
+}
+
+fn unbox<T: 'static>(done: Result<BoxedResult, JoinError>) -> Result<T, JoinError> {
+    let result = done?.downcast();
+    Ok(*result.unwrap_or_else(|_| unreachable!("the closure returns this type")))
 }
 
 /// Starts work in a task, so that it goes on while the caller waits for something else. Dropping
@@ -47,6 +71,16 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+
+    #[tokio::test]
+    async fn blocking_work_runs_without_being_polled_and_returns_its_result_or_panic() {
+        let (started, has_started) = oneshot::channel();
+        drop(spawn_blocking(|| started.send(())));
+        has_started.await.unwrap();
+        assert_eq!(spawn_blocking(|| "done").await.unwrap(), "done");
+        let failed = spawn_blocking::<()>(|| panic!("in the thread")).await;
+        assert!(failed.unwrap_err().is_panic());
+    }
 
     #[tokio::test]
     async fn work_runs_without_being_polled_and_ends_when_dropped() {

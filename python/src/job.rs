@@ -74,6 +74,8 @@ fn interrupted() -> PyErr {
     Error::new_err("cannot finish the call: it was stopped")
 }
 
+type Work<'a> = std::pin::Pin<Box<dyn Future<Output = PyResult<JobOutcome>> + 'a>>;
+
 /// Handle of a running job.
 #[pyclass(name = "Job", module = "geoclaim._native", frozen)]
 pub(crate) struct PythonJob {
@@ -86,6 +88,11 @@ impl PythonJob {
     pub(crate) fn start(
         work: impl AsyncFnOnce(&JobControl) -> PyResult<JobOutcome> + Send + 'static,
     ) -> PyResult<Self> {
+        Self::start_boxed(Box::new(|control| Box::pin(work(control))))
+    }
+
+    /// Is not generic, so that the code of the thread and the runtime is compiled once for all jobs.
+    fn start_boxed(work: Box<dyn FnOnce(&JobControl) -> Work<'_> + Send>) -> PyResult<Self> {
         let counted = CountedJob::begin()?;
         crate::log::subscribe();
         let (stop, stopped) = watch::channel(false);

@@ -6,6 +6,8 @@ pub(crate) mod owner;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod address;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) mod boxed;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod delete_limit;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod new_feature;

@@ -251,6 +251,8 @@ impl<'w, T: Send + 'static> OrderedWork<'w, T> {
 
     /// Adds a piece whose input has `bytes`. Fewer large pieces run at the same time.
     pub(crate) fn push_sized(&mut self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) {
+        // With one type for all closures, Tokio's code for tasks is compiled once for each result.
+        let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
         let task = self.worker.runtime.spawn_blocking(work);
         self.running.push_back(WorkPiece { task, bytes });
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::message::without_advice;
 use geoclaim_common::{
     ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp, envelope::Content, store,
 };
+use geoclaim_common::{message::without_advice, task};
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 use tokio::sync::mpsc;
 
@@ -272,7 +272,7 @@ pub(super) async fn delete_folder(
     if let Some(directory) = crate::connection::directory_of(connection.store_url()) {
         let folder = directory.join(folder.as_ref());
         // What stays takes little space.
-        let _ = tokio::task::spawn_blocking(move || remove_remains(&directory, &folder)).await;
+        let _ = task::spawn_blocking(move || remove_remains(&directory, &folder)).await;
     }
     Ok(())
 }

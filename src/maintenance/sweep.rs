@@ -27,8 +27,11 @@ use super::{
     state_log::{StateCounters, StateLog},
 };
 use crate::{
-    Connection,
-    base::worker::StateProgress,
+    Connection, JobFuture,
+    base::{
+        boxed::{Shutdown, forward_shutdown},
+        worker::StateProgress,
+    },
     parts::Snapshots,
     release::{KeepReleases, ReleaseFiles, datasets},
     site::DatasetSite,
@@ -203,55 +206,62 @@ impl OpenSweep {
     /// # Errors
     /// Those of [`Sweep::run`].
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<Swept, Fault> {
-        let (status, mut shutdown) = (self.status(), pin!(shutdown));
-        let stopped = || Fault::unavailable("the sweep was stopped; run it again to continue");
-        let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
-        let prepared = tokio::select! {
-            prepared = async { self.write_snapshots().await.and(datasets(&turns.store).await) } => prepared,
-            () = &mut shutdown => Err(stopped()),
-        };
-        let shutdown = shutdown.shared();
-        let ended = match prepared {
-            Ok(names) => {
-                tracing::info!(
-                    snapshots = status.now().snapshots_written,
-                    datasets = names.len(),
-                    "wrote the due snapshots"
-                );
-                let has_begun = std::sync::atomic::AtomicBool::new(false);
-                let work = async {
-                    has_begun.store(true, Relaxed);
-                    Ok(self.sweep_bodies(&names, shutdown.clone()).await)
-                };
-                // A sweep that has begun ends by itself, after its requests in flight.
-                let waiting = async {
-                    shutdown.clone().await;
-                    if has_begun.load(Relaxed) {
-                        std::future::pending::<()>().await;
+        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Swept> {
+        Box::pin(async move {
+            let (status, mut shutdown) = (self.status(), pin!(shutdown));
+            let stopped = || Fault::unavailable("the sweep was stopped; run it again to continue");
+            let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
+            let prepared = tokio::select! {
+                prepared = async { self.write_snapshots().await.and(datasets(&turns.store).await) } => prepared,
+                () = &mut shutdown => Err(stopped()),
+            };
+            let shutdown = shutdown.shared();
+            let ended = match prepared {
+                Ok(names) => {
+                    tracing::info!(
+                        snapshots = status.now().snapshots_written,
+                        datasets = names.len(),
+                        "wrote the due snapshots"
+                    );
+                    let has_begun = std::sync::atomic::AtomicBool::new(false);
+                    let work = async {
+                        has_begun.store(true, Relaxed);
+                        Ok(self.sweep_bodies(&names, shutdown.clone()).await)
+                    };
+                    // A sweep that has begun ends by itself, after its requests in flight.
+                    let waiting = async {
+                        shutdown.clone().await;
+                        if has_begun.load(Relaxed) {
+                            std::future::pending::<()>().await;
+                        }
+                    };
+                    tokio::select! {
+                        ended = turns.during(&names, work) => ended,
+                        () = waiting => Err(stopped()),
                     }
-                };
-                tokio::select! {
-                    ended = turns.during(&names, work) => ended,
-                    () = waiting => Err(stopped()),
                 }
-            }
-            Err(fault) => Err(fault),
-        };
-        let refused = match ended {
-            Ok(report) => report?.refused,
-            Err(fault) => Some(fault.detail),
-        };
-        let mut swept = status.now();
-        swept.report.refused = refused;
-        tracing::info!(
-            listed = swept.report.listed,
-            references = swept.report.references,
-            candidates = swept.report.candidates,
-            deleted = swept.report.deleted,
-            bytes_deleted = swept.report.bytes_deleted,
-            "swept the bodies"
-        );
-        Ok(swept)
+                Err(fault) => Err(fault),
+            };
+            let refused = match ended {
+                Ok(report) => report?.refused,
+                Err(fault) => Some(fault.detail),
+            };
+            let mut swept = status.now();
+            swept.report.refused = refused;
+            tracing::info!(
+                listed = swept.report.listed,
+                references = swept.report.references,
+                candidates = swept.report.candidates,
+                deleted = swept.report.deleted,
+                bytes_deleted = swept.report.bytes_deleted,
+                "swept the bodies"
+            );
+            Ok(swept)
+        })
     }
 
     /// Sweeps while no push to these datasets runs. Their releases refer to bodies, as topics do.

@@ -20,6 +20,7 @@ use super::{
     table::TakeRows,
 };
 use crate::{
+    JobFuture,
     base::{
         selection::{in_table, needs_one_table},
         worker::Worker,
@@ -210,22 +211,25 @@ impl ReadJob {
     }
 
     /// Does the same for each chosen table of one release.
-    pub(crate) async fn opened_tables(
+    #[inline(never)]
+    pub(crate) fn opened_tables(
         mut self,
         crs: Option<crate::TargetCrs>,
-    ) -> Result<Vec<OpenedRead>, Fault> {
-        let started = Stopwatch::start();
-        self.settings.validate()?;
-        let mut facts = ReadReport::default();
-        let found = self.open(&mut facts).await.map_err(awaiting_mirror)?;
-        match facts.release {
-            Some(release) => tracing::info!(release, "found the release"),
-            None => tracing::info!(
-                snapshot = facts.snapshot_time,
-                "found the state of the topic"
-            ),
-        }
-        self.tables_in(found, crs, facts, started)
+    ) -> JobFuture<Vec<OpenedRead>> {
+        Box::pin(async move {
+            let started = Stopwatch::start();
+            self.settings.validate()?;
+            let mut facts = ReadReport::default();
+            let found = self.open(&mut facts).await.map_err(awaiting_mirror)?;
+            match facts.release {
+                Some(release) => tracing::info!(release, "found the release"),
+                None => tracing::info!(
+                    snapshot = facts.snapshot_time,
+                    "found the state of the topic"
+                ),
+            }
+            self.tables_in(found, crs, facts, started)
+        })
     }
 
     /// Does the same in a state that is found. `facts` has what the report says about that.

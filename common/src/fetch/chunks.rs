@@ -180,7 +180,7 @@ impl<'a> ChunkReader<'a> {
         let fetched: u64 = parts.iter().map(|(_, bytes)| bytes.len() as u64).sum();
         let table = self.table;
         let frames = self.frames;
-        let reducing = tokio::task::spawn_blocking(move || {
+        let reducing = crate::task::spawn_blocking(move || {
             let text = wanted.reduce(&table, &frames, &parts)?;
             Ok((text, table))
         });

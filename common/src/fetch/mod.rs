@@ -199,7 +199,7 @@ async fn digest_beside(
     give: impl AsyncFnOnce(&mpsc::Sender<Bytes>) -> Result<(), Fault>,
 ) -> Result<Option<Body>, Fault> {
     let (sender, mut receiver) = mpsc::channel::<Bytes>(limits::PIECES_AHEAD);
-    let digesting = tokio::task::spawn_blocking(move || {
+    let digesting = crate::task::spawn_blocking(move || {
         while let Some(piece) = receiver.blocking_recv() {
             room.take(&piece)?;
         }
@@ -235,7 +235,7 @@ fn check_length(result: &GetResult, claim: ClaimCheck) -> Result<(), Fault> {
 async fn off_thread(
     read: impl FnOnce() -> Result<Option<Body>, Fault> + Send + 'static,
 ) -> Result<Option<Body>, Fault> {
-    tokio::task::spawn_blocking(read)
+    crate::task::spawn_blocking(read)
         .await
         .unwrap_or_else(|error| Err(Fault::unavailable(format!("cannot read body: {error}"))))
 }

@@ -92,7 +92,7 @@ impl KafkaTopic {
     /// [`crate::FaultKind::Unavailable`]: no broker answers.
     pub async fn writer(&self) -> Result<KafkaWriter, Fault> {
         let topic = self.clone();
-        let ask = tokio::task::spawn_blocking(move || topic_facts(&topic.kafka, &topic.name));
+        let ask = crate::task::spawn_blocking(move || topic_facts(&topic.kafka, &topic.name));
         let facts = ask
             .await
             .map_err(|error| Fault::unavailable(error.to_string()))??;

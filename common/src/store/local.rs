@@ -52,7 +52,7 @@ impl LocalStore {
         // write.
         let replacing = tokio::spawn(async move {
             let lock = move || PathLock::wait(&directory);
-            let locked = tokio::task::spawn_blocking(lock).await.map_err(failed)?;
+            let locked = crate::task::spawn_blocking(lock).await.map_err(failed)?;
             let _lock = locked.map_err(failed)?;
             let path = location.to_string();
             let source = "another process has written the file".into();
@@ -76,7 +76,7 @@ impl LocalStore {
     /// is reported by the operation that follows.
     async fn check(&self, location: &Path) -> Result<()> {
         let path = self.files.path_to_filesystem(location)?;
-        match tokio::task::spawn_blocking(move || std::fs::metadata(path)).await {
+        match crate::task::spawn_blocking(move || std::fs::metadata(path)).await {
             Ok(Ok(meta)) if !meta.is_file() && !meta.is_dir() => Err(Error::NotFound {
                 path: location.to_string(),
                 source: "not a regular file".into(),

@@ -207,7 +207,7 @@ impl CommandExecute for Machine {
     async fn command_execute(&self, program: &str, args: &[&str]) -> Result<CommandOutput> {
         let mut command = std::process::Command::new(program);
         command.args(args);
-        let output = tokio::task::spawn_blocking(move || command.output()).await;
+        let output = crate::task::spawn_blocking(move || command.output()).await;
         let output = output.map_err(failed)?.map_err(failed)?;
         Ok(CommandOutput {
             status: output.status.code().unwrap_or(-1),

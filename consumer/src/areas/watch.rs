@@ -98,7 +98,7 @@ async fn read(
     load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
     expected: Option<&FileStamp>,
 ) -> FileContent {
-    let loaded = tokio::task::spawn_blocking(load).await;
+    let loaded = geoclaim_common::task::spawn_blocking(load).await;
     match loaded {
         _ if stamp(path).await.as_ref() != expected => FileContent::Moving,
         Ok(Ok(set)) => FileContent::Areas(Box::new(set)),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{Digest, Fault, Spool, sqlite::connect};
+use geoclaim_common::{Digest, Fault, Spool, sqlite::connect, task};
 use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, Row, params};
 
@@ -105,7 +105,7 @@ impl FeatureReader for GeoPackageFeatures {
                 .collect::<rusqlite::Result<Vec<_>>>()
         };
         let path = self.path.clone();
-        let done = tokio::task::spawn_blocking(read)
+        let done = task::spawn_blocking(read)
             .await
             .map_err(|error| Fault::unavailable(error.to_string()))?;
         done.map_err(|error| failed(&path, &error))

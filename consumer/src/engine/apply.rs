@@ -16,6 +16,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     fault::{FaultAction, RetryState, action_after},
     stream::PartitionProgress,
+    task,
     telemetry::{self, metrics, trace},
 };
 use tokio::{sync::mpsc, time::MissedTickBehavior};
@@ -283,7 +284,7 @@ async fn apply_part(
                 };
                 match is_large {
                     // The source waits for the tickets, so the run does not end before this thread.
-                    true => drop(tokio::task::spawn_blocking(end_all)),
+                    true => drop(task::spawn_blocking(end_all)),
                     false => end_all(),
                 }
                 return Ok(PartResult::Ended);

@@ -6,6 +6,7 @@ use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
     fault::{FaultAction, RetryState, action_after},
+    task,
     telemetry::{self, trace},
 };
 use tracing::Instrument as _;
@@ -66,7 +67,7 @@ impl EngineContext {
             let near = areas.digest_of(&areas.all().near_cover(&cover));
             near.mixed_with(&event_id)
         };
-        event.near_areas = tokio::task::spawn_blocking(digest).await.ok();
+        event.near_areas = task::spawn_blocking(digest).await.ok();
         event.near_areas.is_some() && self.applied_check.has_applied(event).await
     }
 

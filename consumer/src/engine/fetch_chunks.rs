@@ -9,6 +9,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     fault::pause,
     fetch::ReducedBody,
+    task,
     telemetry::{self, metrics},
 };
 use geoclaim_geometry::{cover::Cover, geojson::BodyCrs};
@@ -142,7 +143,7 @@ impl EngineContext {
             let body = PartialBody::new(text, claim, reservation);
             check_body::examine_partial(body, &table, &areas)
         };
-        let examined = tokio::task::spawn_blocking(examine)
+        let examined = task::spawn_blocking(examine)
             .await
             .unwrap_or_else(|error| Err(Fault::malformed(error.to_string())))?;
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use geoclaim_common::{Fault, stream::LogPosition};
+use geoclaim_common::{Fault, stream::LogPosition, task};
 
 use super::{
     check_body,
@@ -95,11 +95,9 @@ impl EngineContext {
         let compare = move || compare(wanted, body, position);
         let examined = match is_small {
             true => compare(),
-            false => tokio::task::spawn_blocking(compare)
-                .await
-                .unwrap_or_else(|error| {
-                    Err(Fault::malformed(format!("cannot check the body: {error}")))
-                }),
+            false => task::spawn_blocking(compare).await.unwrap_or_else(|error| {
+                Err(Fault::malformed(format!("cannot check the body: {error}")))
+            }),
         };
         match examined {
             Ok(change) => Ok(self.examined(in_flight, change)),

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, Timestamp, sqlite::connect};
+use geoclaim_common::{Fault, Timestamp, sqlite::connect, task};
 use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, Params, Row};
 
@@ -87,7 +87,7 @@ impl GeoPackageLedger {
 async fn blocking<T: Send + 'static>(
     query: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
-    let done = tokio::task::spawn_blocking(query)
+    let done = task::spawn_blocking(query)
         .await
         .map_err(|error| Fault::unavailable(error.to_string()))?;
     done.map_err(|error| Fault::unavailable(format!("cannot read the GeoPackage: {error}")))

@@ -19,7 +19,7 @@ use geoclaim_common::{
     clock::SystemClock,
     fetch::{BodyDestination, fetch},
     store::{Store, is_own_path},
-    telemetry,
+    task, telemetry,
 };
 use object_store::{ObjectStoreExt as _, local::LocalFileSystem};
 
@@ -158,7 +158,7 @@ impl BodyCache {
         let since_epoch = SystemClock.now().as_millis().unsigned_abs();
         let time = UNIX_EPOCH + Duration::from_millis(since_epoch).saturating_sub(age);
         let mark = move || File::open(path)?.set_modified(time);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(mark).await {
+        if let Ok(Err(error)) = task::spawn_blocking(mark).await {
             telemetry::minor_failure("mark a body of the cache as used", &error);
         }
     }
@@ -172,7 +172,7 @@ impl BodyCache {
         self.unmeasured.store(0, Ordering::Relaxed);
         let folder = self.folder.clone();
         let max_bytes = self.max_bytes;
-        let shrinking = tokio::task::spawn_blocking(move || shrink(&folder, max_bytes));
+        let shrinking = task::spawn_blocking(move || shrink(&folder, max_bytes));
         if let Ok(Err(error)) = shrinking.await {
             telemetry::minor_failure("delete old bodies from the cache", &error);
         }

@@ -12,6 +12,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     fetch::{BodyDestination, PATCH_SILENCE, apply_patch, fetch_patch},
     patch::PatchCheck,
+    task,
     telemetry::{self, metrics},
 };
 
@@ -172,7 +173,7 @@ impl Resolver {
         self.counters.count_fetched_bytes(length);
         let spool = self.budgets.spool_for(claim).cloned();
         let apply = move || apply_patch(&bytes, base.bytes(), claim, spool.as_ref());
-        let body = tokio::task::spawn_blocking(apply)
+        let body = task::spawn_blocking(apply)
             .await
             .map_err(|error| Fault::unavailable(format!("cannot apply the patch: {error}")))??;
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());

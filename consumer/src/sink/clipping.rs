@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{Fault, FaultKind, limits, stream::PartitionProgress, telemetry};
+use geoclaim_common::{Fault, FaultKind, limits, stream::PartitionProgress, task, telemetry};
 use geoclaim_geometry::{extent::measure, geojson::BodyCrs};
 
 use super::{
@@ -134,7 +134,7 @@ impl ClippingSink {
             return Ok(None);
         }
         let (state, max_bytes) = (state.clone(), self.max_clipped_bytes);
-        let clipping = tokio::task::spawn_blocking(move || clip_state(&state, max_bytes));
+        let clipping = task::spawn_blocking(move || clip_state(&state, max_bytes));
         // If the overlay panics, the process continues.
         clipping.await.unwrap_or_else(|error| {
             Err(format!("cannot clip the body: the overlay failed: {error}"))

@@ -15,6 +15,7 @@ use geoclaim_common::{
     kafka::{KafkaSettings, UnreadableRecords, read_everything, topic_facts},
     store::{Store, StoreClock, mark_damaged},
     stream::StoredRecord,
+    task,
 };
 use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
@@ -107,9 +108,8 @@ pub(super) async fn findings(audit: &Audit, clock: &StoreClock) -> Vec<Finding> 
         let name = topic.clone();
         let choice = audit.settings.choice;
         let (chosen, receiver) = mpsc::channel(64);
-        let selecting = tokio::task::spawn_blocking(move || {
-            select_bodies(&kafka, &name, choice, &ignored, &chosen)
-        });
+        let selecting =
+            task::spawn_blocking(move || select_bodies(&kafka, &name, choice, &ignored, &chosen));
         let verified = verified(audit, receiver).await;
         match selecting
             .await
@@ -200,7 +200,7 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
         let table = ChunkTable::of_body(body.bytes(), &extent, &options)?;
         Some(Digest::of(&table.encode()))
     };
-    let made = tokio::task::spawn_blocking(make).await;
+    let made = task::spawn_blocking(make).await;
     let made = made.map_err(|error| Fault::unavailable(error.to_string()))?;
     if made == Some(check.digest) {
         // The table and the frame lengths in the object, which the digest of the body does not

@@ -19,6 +19,7 @@ use geoclaim_common::{
     limits,
     retention::{ProtocolTiming, states},
     store::{Lifecycle, Store, StoreClock},
+    task,
 };
 use serde::Serialize;
 
@@ -164,7 +165,7 @@ impl Audit {
                 archives.map(|archive| archive.retention()).collect(),
             )
         };
-        let asked = tokio::task::spawn_blocking(ask).await;
+        let asked = task::spawn_blocking(ask).await;
         let (topics, archives): (Vec<_>, Vec<_>) = asked.unwrap_or_default();
         for topic in &topics {
             findings.extend(topics::findings(topic, &self.settings));

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_common::{Body, budget::Reservation, telemetry::trace};
+use geoclaim_common::{Body, budget::Reservation, task, telemetry::trace};
 use geoclaim_sources::read::{InputBody, NoteKind};
 use tokio::sync::mpsc;
 use tracing::Span;
@@ -144,7 +144,7 @@ pub(super) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Sen
         Span::current(),
     );
     let work = move || tracing::dispatcher::with_default(&dispatch, || span.in_scope(work));
-    match tokio::task::spawn_blocking(work).await {
+    match task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime shuts down, and drops this future, too.

@@ -346,7 +346,7 @@ impl PullJob {
     /// # Errors
     /// Returns an error if the layer is not pulled, or the release cannot be read.
     pub async fn verify(self) -> Result<Verified, Fault> {
-        Box::pin(self.verified(false)).await
+        self.verified(false).await
     }
 
     /// Pulls, undoes all edits by hand apart from added columns, and then [verifies](Self::verify).
@@ -354,7 +354,7 @@ impl PullJob {
     /// # Errors
     /// Returns the errors of a pull.
     pub async fn repair(self) -> Result<Verified, Fault> {
-        Box::pin(self.verified(true)).await
+        self.verified(true).await
     }
 
     /// Pulls each layer again and again, with a pause in between, and passes each result to `on_pulled`.

@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, FaultKind, store::open_source};
 
 use super::{PullJob, group::HeldLayer, note::CopyNote, plan::PullPlan, run::leading};
 use crate::{
-    TableDiff,
+    JobFuture, TableDiff,
     base::{
         address::check_name,
         selection::{TableChoice, TableSelection, in_table},
@@ -46,9 +46,7 @@ impl PullJob {
     /// # Errors
     /// Returns the errors of [`Self::diff`].
     pub async fn diff_with(self, detail: DiffDetail) -> Result<TableDiff, Fault> {
-        Box::pin(self.previewed(detail))
-            .await
-            .map_err(awaiting_mirror)
+        self.previewed(detail).await.map_err(awaiting_mirror)
     }
 
     /// Does the same, but leaves [`TableDiff::table`] empty.
@@ -57,29 +55,32 @@ impl PullJob {
         self.diff_with(DiffDetail::Counts).await
     }
 
-    async fn previewed(mut self, detail: DiffDetail) -> Result<TableDiff, Fault> {
-        self.settings.validate()?;
-        let shown = TableSelection {
-            names: self.tables.take().flatten(),
-            filters: Vec::new(),
-        };
-        let job = self.of_one_layer().await?;
-        let held = job.held().await?;
-        let note = job.wanted(leading(&held).cloned()).await?;
-        let url = job.store.clone().unwrap_or_else(|| note.store.clone());
-        let topic = job.topic.clone().unwrap_or_else(|| note.topic.clone());
-        check_name(&topic)?;
-        let (store, traffic) = open_source(&url, job.memory.clone())?;
-        let files = ReleaseFiles::of(&store, &topic);
-        let offered = files.pointer().await;
-        let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
-        let offered = offered.map_err(|fault| note.advise(&url, fault))?;
-        let mut diff = tokio::select! {
-            diff = job.compare_layers(&held, note, (&files, &offered), &shown, detail) => diff?,
-            outage = traffic.outage() => return Err(outage),
-        };
-        diff.topic = Some(topic);
-        Ok(diff)
+    #[inline(never)]
+    fn previewed(mut self, detail: DiffDetail) -> JobFuture<TableDiff> {
+        Box::pin(async move {
+            self.settings.validate()?;
+            let shown = TableSelection {
+                names: self.tables.take().flatten(),
+                filters: Vec::new(),
+            };
+            let job = self.of_one_layer().await?;
+            let held = job.held().await?;
+            let note = job.wanted(leading(&held).cloned()).await?;
+            let url = job.store.clone().unwrap_or_else(|| note.store.clone());
+            let topic = job.topic.clone().unwrap_or_else(|| note.topic.clone());
+            check_name(&topic)?;
+            let (store, traffic) = open_source(&url, job.memory.clone())?;
+            let files = ReleaseFiles::of(&store, &topic);
+            let offered = files.pointer().await;
+            let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
+            let offered = offered.map_err(|fault| note.advise(&url, fault))?;
+            let mut diff = tokio::select! {
+                diff = job.compare_layers(&held, note, (&files, &offered), &shown, detail) => diff?,
+                outage = traffic.outage() => return Err(outage),
+            };
+            diff.topic = Some(topic);
+            Ok(diff)
+        })
     }
 
     async fn compare_layers(

@@ -12,7 +12,7 @@ use geoclaim_copies::{RowScope, TableDifferences, TablePlace};
 
 use super::{PullJob, Pulled, group::HeldLayer, note::CopyNote, outcome::LayerOutcome};
 use crate::{
-    Verified,
+    JobFuture, Verified,
     base::address::check_name,
     release::{ReleaseFiles, ReleasePointer, awaiting_mirror, no_dataset},
 };
@@ -225,52 +225,55 @@ impl PullJob {
             .map(|layers| (layers, note)))
     }
 
-    pub(super) async fn verified(self, repairs: bool) -> Result<Verified, Fault> {
-        let (started, job) = (Stopwatch::start(), self.of_one_layer().await?);
-        let repair = if repairs {
-            job.run(RowScope::Whole).await?.pulled
-        } else {
-            Pulled::default()
-        };
-        let PullOutcome {
-            pulled,
-            mut differences,
-        } = job.run(RowScope::Check).await?;
-        let verified = if pulled.tables.is_empty() {
-            of_layer(
-                &pulled,
-                differences.pop().unwrap_or_default(),
-                Some(&repair),
-            )
-        } else {
-            let tables = pulled
-                .tables
-                .iter()
-                .zip(differences)
-                .map(|(layer, differences)| {
-                    of_layer(
-                        layer,
-                        differences,
-                        repair.tables.iter().find(|it| it.table == layer.table),
-                    )
-                });
-            let tables = Vec::from_iter(tables);
-            let sums = TableDifferences {
-                equal: tables.iter().map(|it| it.equal).sum(),
-                missing: pulled.added,
-                different: pulled.changed,
-                extra: pulled.deleted,
-                ..TableDifferences::default()
+    #[inline(never)]
+    pub(super) fn verified(self, repairs: bool) -> JobFuture<Verified> {
+        Box::pin(async move {
+            let (started, job) = (Stopwatch::start(), self.of_one_layer().await?);
+            let repair = if repairs {
+                job.run(RowScope::Whole).await?.pulled
+            } else {
+                Pulled::default()
             };
-            Verified {
-                tables,
-                ..of_layer(&pulled, sums, Some(&repair))
-            }
-        };
-        Ok(Verified {
-            snapshot_bytes: job.progress.bytes_read(),
-            seconds: started.elapsed().as_secs_f64(),
-            ..verified
+            let PullOutcome {
+                pulled,
+                mut differences,
+            } = job.run(RowScope::Check).await?;
+            let verified = if pulled.tables.is_empty() {
+                of_layer(
+                    &pulled,
+                    differences.pop().unwrap_or_default(),
+                    Some(&repair),
+                )
+            } else {
+                let tables = pulled
+                    .tables
+                    .iter()
+                    .zip(differences)
+                    .map(|(layer, differences)| {
+                        of_layer(
+                            layer,
+                            differences,
+                            repair.tables.iter().find(|it| it.table == layer.table),
+                        )
+                    });
+                let tables = Vec::from_iter(tables);
+                let sums = TableDifferences {
+                    equal: tables.iter().map(|it| it.equal).sum(),
+                    missing: pulled.added,
+                    different: pulled.changed,
+                    extra: pulled.deleted,
+                    ..TableDifferences::default()
+                };
+                Verified {
+                    tables,
+                    ..of_layer(&pulled, sums, Some(&repair))
+                }
+            };
+            Ok(Verified {
+                snapshot_bytes: job.progress.bytes_read(),
+                seconds: started.elapsed().as_secs_f64(),
+                ..verified
+            })
         })
     }
 }

@@ -9,7 +9,10 @@ use geoclaim_common::{
 use serde::Serialize;
 
 use super::{PullJob, group::HeldLayer, note::CopyNote};
-use crate::release::{ReleaseFiles, no_dataset};
+use crate::{
+    base::boxed::BoxedJob,
+    release::{ReleaseFiles, no_dataset},
+};
 
 /// A pulled layer, with its source and its selection.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -61,49 +64,57 @@ impl PullJob {
     /// # Errors
     /// Returns an error if the copy cannot be read. A source that cannot be read is a [`LayerStatus::problem`].
     pub async fn status(&self) -> Result<Vec<LayerStatus>, Fault> {
-        let mut all = Vec::new();
-        let mut layers =
-            HeldLayer::all(self.statuses(self.layer.clone().map(|it| vec![it])).await?)?;
-        if layers.is_empty() && self.layer.is_some() {
-            layers = self.held().await?;
-        }
-        let mut answers = BTreeMap::new();
-        for HeldLayer { status, note, .. } in layers {
-            let latest =
-                match answers.entry([&note.store, &note.topic, &note.release].map(String::clone)) {
+        self.boxed_status().await
+    }
+
+    #[inline(never)]
+    fn boxed_status(&self) -> BoxedJob<'_, Vec<LayerStatus>> {
+        Box::pin(async move {
+            let mut all = Vec::new();
+            let mut layers =
+                HeldLayer::all(self.statuses(self.layer.clone().map(|it| vec![it])).await?)?;
+            if layers.is_empty() && self.layer.is_some() {
+                layers = self.held().await?;
+            }
+            let mut answers = BTreeMap::new();
+            for HeldLayer { status, note, .. } in layers {
+                let latest = match answers
+                    .entry([&note.store, &note.topic, &note.release].map(String::clone))
+                {
                     Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(new) => new.insert(self.latest(&note).await),
                 };
-            let latest = latest.clone();
-            let has_geometry = !status.shape.lacks_geometry;
-            all.push(LayerStatus {
-                layer: status.layer,
-                behind: latest
-                    .as_ref()
-                    .ok()
-                    .map(|it| it.saturating_sub(note.number)),
-                problem: latest.as_ref().err().map(|it| it.detail.clone()),
-                latest: latest.ok(),
-                areas: note.area_ids().filter(|_| has_geometry),
-                extent: note.extent().filter(|_| has_geometry),
-                clip: note.clips() && has_geometry,
-                crs: if has_geometry {
-                    status.shape.system.to_string()
-                } else {
-                    String::new()
-                },
-                table: note.table,
-                like_source: note.is_like_source,
-                store: note.store,
-                topic: note.topic,
-                release: note.number,
-                time: note.time,
-                is_pinned: note.is_pinned,
-                filter: note.choice.filter,
-                columns: note.choice.columns,
-            });
-        }
-        Ok(all)
+                let latest = latest.clone();
+                let has_geometry = !status.shape.lacks_geometry;
+                all.push(LayerStatus {
+                    layer: status.layer,
+                    behind: latest
+                        .as_ref()
+                        .ok()
+                        .map(|it| it.saturating_sub(note.number)),
+                    problem: latest.as_ref().err().map(|it| it.detail.clone()),
+                    latest: latest.ok(),
+                    areas: note.area_ids().filter(|_| has_geometry),
+                    extent: note.extent().filter(|_| has_geometry),
+                    clip: note.clips() && has_geometry,
+                    crs: if has_geometry {
+                        status.shape.system.to_string()
+                    } else {
+                        String::new()
+                    },
+                    table: note.table,
+                    like_source: note.is_like_source,
+                    store: note.store,
+                    topic: note.topic,
+                    release: note.number,
+                    time: note.time,
+                    is_pinned: note.is_pinned,
+                    filter: note.choice.filter,
+                    columns: note.choice.columns,
+                });
+            }
+            Ok(all)
+        })
     }
 
     async fn latest(&self, note: &CopyNote) -> Result<u64, Fault> {

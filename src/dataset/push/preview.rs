@@ -8,7 +8,7 @@ use geoclaim_table::{RowSort, SortedBatches};
 
 use super::{PushJob, Pushed, examine::ExaminedTable};
 use crate::{
-    ConsumeSettings, TableDiff,
+    ConsumeSettings, JobFuture, TableDiff,
     base::worker::Worker,
     dataset::diff::{DiffDetail, TableSide, compare},
     notice::NoticeList,
@@ -42,84 +42,92 @@ impl PushJob {
     ///
     /// # Errors
     /// Returns the errors of [`Self::preview`].
-    pub async fn preview_with(mut self, detail: DiffDetail) -> Result<PushPreview, Fault> {
-        let (started, notices) = (
-            Stopwatch::start(),
-            NoticeList::new(self.connection.notice_handler()),
-        );
-        self.prepare().await?;
-        self.stages_all = true;
-        if self.restored.is_some() {
-            return Err(Fault::configuration(
-                "cannot preview a rollback: it has no sources; compare the two releases instead",
-            ));
-        }
-        let (job, files, before, candidate) = Box::pin(Arc::new(self).try_out(&notices)).await?;
-        let pushed = job.report(&candidate, before.as_ref());
-        let mut settings = ConsumeSettings {
-            body_bytes: job.settings.body_bytes,
-            spool: job.settings.spool.clone(),
-            ..ConsumeSettings::default()
-        };
-        settings.retry.fresh_window = std::time::Duration::ZERO;
-        let reading = RowReading {
-            store: files.0.store.clone(),
-            areas: None,
-            is_clipping: false,
-            choice: Default::default(),
-            passes_absent: false,
-            settings,
-            cache: None,
-            progress: job.progress(),
-        };
-        let outline = before.as_ref().map(|it| candidate.outline(it));
-        let mut diffs = Vec::new();
-        for ExaminedTable { table, rows, .. } in candidate.tables {
-            let earlier = before
-                .as_ref()
-                .and_then(|it| Some((it.number, it.table(&table.name)?)));
-            let (old, new) = match rows {
-                Some(rows) => {
-                    let (own, staged) = (table.clone(), rows.staged.clone());
-                    let sort = move |worker: &Worker| by_id(&rows.staged, &own, worker);
-                    let rows = Worker::run(&job.progress, sort).await?;
-                    let old =
-                        earlier.map(|(number, it)| TableSide::of(&files, (number, it), &reading));
-                    let new = TableSide {
-                        number: None,
-                        table,
-                        rows: Box::new(move |_| Ok(lazy(rows.all()))),
-                        files: None,
-                    };
-                    (old.transpose()?.map(|old| touched(old, staged)), new)
-                }
-                None => (
-                    earlier.map(|(number, it)| TableSide::empty(Some(number), it)),
-                    TableSide::empty(None, &table),
-                ),
-            };
-            let mut diff = Box::pin(compare(detail, old, new, reading.again())).await?;
-            if let Some(outline) = &outline {
-                diff.withhold_like(outline, [before.as_ref(), None]);
+    pub async fn preview_with(self, detail: DiffDetail) -> Result<PushPreview, Fault> {
+        self.boxed_preview(detail).await
+    }
+
+    #[inline(never)]
+    fn boxed_preview(mut self, detail: DiffDetail) -> JobFuture<PushPreview> {
+        Box::pin(async move {
+            let (started, notices) = (
+                Stopwatch::start(),
+                NoticeList::new(self.connection.notice_handler()),
+            );
+            self.prepare().await?;
+            self.stages_all = true;
+            if self.restored.is_some() {
+                return Err(Fault::configuration(
+                    "cannot preview a rollback: it has no sources; compare the two releases instead",
+                ));
             }
-            diffs.push(diff);
-        }
-        let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
-        diff.note_releases(&files, before.as_ref(), None);
-        let lost = candidate
-            .lost
-            .iter()
-            .map(|it| format!("the table {:?} is gone", it.name));
-        diff.schema_changes.extend(lost);
-        let pushed = Pushed {
-            notices: notices.all(),
-            seconds: started.elapsed().as_secs_f64(),
-            ..pushed
-        };
-        Ok(PushPreview {
-            pushed,
-            diff,
-            refusal: candidate.refusal,
+            let (job, files, before, candidate) =
+                Box::pin(Arc::new(self).try_out(&notices)).await?;
+            let pushed = job.report(&candidate, before.as_ref());
+            let mut settings = ConsumeSettings {
+                body_bytes: job.settings.body_bytes,
+                spool: job.settings.spool.clone(),
+                ..ConsumeSettings::default()
+            };
+            settings.retry.fresh_window = std::time::Duration::ZERO;
+            let reading = RowReading {
+                store: files.0.store.clone(),
+                areas: None,
+                is_clipping: false,
+                choice: Default::default(),
+                passes_absent: false,
+                settings,
+                cache: None,
+                progress: job.progress(),
+            };
+            let outline = before.as_ref().map(|it| candidate.outline(it));
+            let mut diffs = Vec::new();
+            for ExaminedTable { table, rows, .. } in candidate.tables {
+                let earlier = before
+                    .as_ref()
+                    .and_then(|it| Some((it.number, it.table(&table.name)?)));
+                let (old, new) = match rows {
+                    Some(rows) => {
+                        let (own, staged) = (table.clone(), rows.staged.clone());
+                        let sort = move |worker: &Worker| by_id(&rows.staged, &own, worker);
+                        let rows = Worker::run(&job.progress, sort).await?;
+                        let old = earlier
+                            .map(|(number, it)| TableSide::of(&files, (number, it), &reading));
+                        let new = TableSide {
+                            number: None,
+                            table,
+                            rows: Box::new(move |_| Ok(lazy(rows.all()))),
+                            files: None,
+                        };
+                        (old.transpose()?.map(|old| touched(old, staged)), new)
+                    }
+                    None => (
+                        earlier.map(|(number, it)| TableSide::empty(Some(number), it)),
+                        TableSide::empty(None, &table),
+                    ),
+                };
+                let mut diff = Box::pin(compare(detail, old, new, reading.again())).await?;
+                if let Some(outline) = &outline {
+                    diff.withhold_like(outline, [before.as_ref(), None]);
+                }
+                diffs.push(diff);
+            }
+            let mut diff = TableDiff::of_tables(before.as_ref().map(|it| it.number), None, diffs)?;
+            diff.note_releases(&files, before.as_ref(), None);
+            let lost = candidate
+                .lost
+                .iter()
+                .map(|it| format!("the table {:?} is gone", it.name));
+            diff.schema_changes.extend(lost);
+            let pushed = Pushed {
+                notices: notices.all(),
+                seconds: started.elapsed().as_secs_f64(),
+                ..pushed
+            };
+            Ok(PushPreview {
+                pushed,
+                diff,
+                refusal: candidate.refusal,
+            })
         })
     }
 }

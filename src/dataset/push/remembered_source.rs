@@ -3,6 +3,7 @@
 use geoclaim_common::{
     Digest, Fault,
     store::{self, Validators},
+    task,
 };
 use geoclaim_producer::source::WebDownload;
 use object_store::{ObjectStoreExt as _, path::Path};
@@ -136,7 +137,7 @@ impl PushJob {
                 continue;
             };
             validators.push(download.validators().cloned());
-            let opened = tokio::task::spawn_blocking(move || source.with_download(download)).await;
+            let opened = task::spawn_blocking(move || source.with_download(download)).await;
             sources.push(opened.map_err(|error| {
                 Fault::unavailable(format!("cannot open a download: {error}; push again"))
             })??);

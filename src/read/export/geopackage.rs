@@ -10,7 +10,9 @@ use geoclaim_copies::{
 use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
 
 use super::{ExportTable, RowOrder, ahead::TablesAhead, columns::TableSchema};
-use crate::{ReadJob, ReadReport, TargetCrs, base::worker::Worker, release::ReleasedTable};
+use crate::{
+    JobFuture, ReadJob, ReadReport, TargetCrs, base::worker::Worker, release::ReleasedTable,
+};
 
 /// Returns the shape that the features of a stream show.
 fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
@@ -56,61 +58,64 @@ fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
 
 impl ReadJob {
     /// A layer has the name of its table, or without one, that of the file.
-    pub(super) async fn export_geopackage(self, path: PathBuf) -> Result<ReadReport, Fault> {
-        let (started, progress) = (Stopwatch::start(), self.progress());
-        let place = TablePlace::GeoPackage(path.clone());
-        if let Ok([pulled, ..]) = crate::topics::blocking(move || place.statuses(None))
-            .await
-            .as_deref()
-        {
-            let (name, layer) = (path.display(), &pulled.layer);
-            return Err(Fault::configuration(format!(
-                "cannot export to {name}: that would replace a copy with the pulled layer {layer:?}; pull into it, or choose another file"
-            )));
-        }
-        let name = path.clone();
-        let cannot = move |error| super::cannot_write(&name, &error);
-        let folder = tempfile::Builder::new()
-            .prefix(".geoclaim-export-")
-            .tempdir_in(path.parent().unwrap_or(&path));
-        let folder = folder.map_err(&cannot)?;
-        let draft = folder.path().join("export.gpkg");
-        let stem = path
-            .file_stem()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let crs = self.crs.or(Some(TargetCrs::Source));
-        let mut tables = Vec::new();
-        let all = self.opened_tables(crs).await?;
-        let mut ahead = TablesAhead::of(&all);
-        for (at, opened) in all.into_iter().enumerate() {
-            if let Some(ahead) = &mut ahead {
-                ahead.reach(at).await?;
+    #[inline(never)]
+    pub(super) fn export_geopackage(self, path: PathBuf) -> JobFuture<ReadReport> {
+        Box::pin(async move {
+            let (started, progress) = (Stopwatch::start(), self.progress());
+            let place = TablePlace::GeoPackage(path.clone());
+            if let Ok([pulled, ..]) = crate::topics::blocking(move || place.statuses(None))
+                .await
+                .as_deref()
+            {
+                let (name, layer) = (path.display(), &pulled.layer);
+                return Err(Fault::configuration(format!(
+                    "cannot export to {name}: that would replace a copy with the pulled layer {layer:?}; pull into it, or choose another file"
+                )));
             }
-            let (released, stamp) = (opened.table.clone(), opened.stamp.clone());
-            let (table, mut report) = opened
-                .sorted(RowOrder::Id, Destination::GeoPackage, crs, &progress)
-                .await?;
-            report.table = released
-                .as_ref()
-                .map(|it| it.name.clone())
-                .filter(|it| !it.is_empty());
-            let (place, layer) = (
-                TablePlace::GeoPackage(draft.clone()),
-                report.table.clone().unwrap_or_else(|| stem.clone()),
-            );
-            let write = move |worker: &Worker| {
-                add_layer(&place, &layer, (&table, released, &stamp), worker)?;
-                Ok(table.losses_in(Destination::GeoPackage)?.sentences())
-            };
-            report.losses = Worker::run(&progress, write).await?;
-            tables.push(report);
-        }
-        geoclaim_common::sqlite::replace_file(&draft, &path).map_err(cannot)?;
-        Ok(ReadReport {
-            seconds: started.elapsed().as_secs_f64(),
-            ..of_tables(tables)
+            let name = path.clone();
+            let cannot = move |error| super::cannot_write(&name, &error);
+            let folder = tempfile::Builder::new()
+                .prefix(".geoclaim-export-")
+                .tempdir_in(path.parent().unwrap_or(&path));
+            let folder = folder.map_err(&cannot)?;
+            let draft = folder.path().join("export.gpkg");
+            let stem = path
+                .file_stem()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned();
+            let crs = self.crs.or(Some(TargetCrs::Source));
+            let mut tables = Vec::new();
+            let all = self.opened_tables(crs).await?;
+            let mut ahead = TablesAhead::of(&all);
+            for (at, opened) in all.into_iter().enumerate() {
+                if let Some(ahead) = &mut ahead {
+                    ahead.reach(at).await?;
+                }
+                let (released, stamp) = (opened.table.clone(), opened.stamp.clone());
+                let (table, mut report) = opened
+                    .sorted(RowOrder::Id, Destination::GeoPackage, crs, &progress)
+                    .await?;
+                report.table = released
+                    .as_ref()
+                    .map(|it| it.name.clone())
+                    .filter(|it| !it.is_empty());
+                let (place, layer) = (
+                    TablePlace::GeoPackage(draft.clone()),
+                    report.table.clone().unwrap_or_else(|| stem.clone()),
+                );
+                let write = move |worker: &Worker| {
+                    add_layer(&place, &layer, (&table, released, &stamp), worker)?;
+                    Ok(table.losses_in(Destination::GeoPackage)?.sentences())
+                };
+                report.losses = Worker::run(&progress, write).await?;
+                tables.push(report);
+            }
+            geoclaim_common::sqlite::replace_file(&draft, &path).map_err(cannot)?;
+            Ok(ReadReport {
+                seconds: started.elapsed().as_secs_f64(),
+                ..of_tables(tables)
+            })
         })
     }
 }

@@ -25,7 +25,7 @@ use geoclaim_table::{Destination, Losses};
 
 use crate::{
     ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,
-    base::worker::Worker,
+    base::{boxed::BoxedJob, worker::Worker},
     read::{OpenedRead, PropertyForm},
     release::straight_rows,
     topics::blocking,
@@ -123,46 +123,50 @@ impl ReadJob {
 impl OpenedRead {
     /// Reads and sorts all features. For another destination than a GeoPackage, they get straight edges. `crs` is the
     /// system that it was opened with.
-    async fn sorted(
+    #[inline(never)]
+    fn sorted(
         self,
         order: RowOrder,
         destination: Destination,
         crs: Option<TargetCrs>,
         progress: &StateProgress,
-    ) -> Result<(ExportTable, ReadReport), Fault> {
-        let is_exact = destination == Destination::GeoPackage;
-        let form = self
-            .table
-            .as_ref()
-            .map_or(PropertyForm::Text, PropertyForm::of);
-        let columns = self
-            .table
-            .as_ref()
-            .map(|it| it.columns())
-            .unwrap_or_default();
-        let description = self.description().await?;
-        let released = self.table.clone();
-        let shape = self.table.as_ref().map(|it| it.schema.clone());
-        let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
-        let shared = Arc::clone(&sorter);
-        let losses = self.losses(destination);
-        let straight = shape.clone().filter(|_| !is_exact);
-        let take = move |rows| match &straight {
-            Some(shape) => shared.push(straight_rows(rows, shape)?),
-            None => shared.push(rows),
-        };
-        let report = self.rows(Arc::new(take)).await?;
-        let mut table = blocking(move || sorter.finish()).await?;
-        let of_stream = ReferenceSystem::of_code(crs.and_then(TargetCrs::code).unwrap_or(WGS_84));
-        table.describe(
-            shape.as_ref().map_or(of_stream, |it| it.system.clone()),
-            losses,
-        );
-        table.describe_shape(shape.is_some_and(|it| it.lacks_geometry), description);
-        if let Some(released) = &released {
-            table.describe_ids(released);
-        }
-        Ok((table, report))
+    ) -> BoxedJob<'_, (ExportTable, ReadReport)> {
+        Box::pin(async move {
+            let is_exact = destination == Destination::GeoPackage;
+            let form = self
+                .table
+                .as_ref()
+                .map_or(PropertyForm::Text, PropertyForm::of);
+            let columns = self
+                .table
+                .as_ref()
+                .map(|it| it.columns())
+                .unwrap_or_default();
+            let description = self.description().await?;
+            let released = self.table.clone();
+            let shape = self.table.as_ref().map(|it| it.schema.clone());
+            let sorter = Arc::new(TableSorter::new(order, form, columns, progress.spool()));
+            let shared = Arc::clone(&sorter);
+            let losses = self.losses(destination);
+            let straight = shape.clone().filter(|_| !is_exact);
+            let take = move |rows| match &straight {
+                Some(shape) => shared.push(straight_rows(rows, shape)?),
+                None => shared.push(rows),
+            };
+            let report = self.rows(Arc::new(take)).await?;
+            let mut table = blocking(move || sorter.finish()).await?;
+            let of_stream =
+                ReferenceSystem::of_code(crs.and_then(TargetCrs::code).unwrap_or(WGS_84));
+            table.describe(
+                shape.as_ref().map_or(of_stream, |it| it.system.clone()),
+                losses,
+            );
+            table.describe_shape(shape.is_some_and(|it| it.lacks_geometry), description);
+            if let Some(released) = &released {
+                table.describe_ids(released);
+            }
+            Ok((table, report))
+        })
     }
 }
 

@@ -16,6 +16,7 @@ use crate::{
     ReadJob, ReadReport, TargetCrs,
     base::{
         address::DatasetAddress,
+        boxed::BoxedJob,
         selection::{TableChoice, TableSelection},
         stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
     },
@@ -151,38 +152,49 @@ impl TablePartition {
         store: Option<&str>,
         settings: ConsumeSettings,
     ) -> Result<(ExportTable, ReadReport), Fault> {
-        settings.validate()?;
-        self.check_usable(store.is_some())?;
-        let url = store.unwrap_or(&self.store);
-        let (store, traffic) = store::open_source(url, None)?;
-        let files = ReleaseFiles::of(&store, &self.dataset);
-        let mut release = self.pinned(&files, url).await?;
-        // Each partition would download them again.
-        for table in &mut release.tables {
-            table.description = None;
-        }
-        let job = ReadJob::of_store(url, Some(&self.dataset)).settings(settings);
-        let progress = job.progress();
-        let found = FoundState::Dataset(files.clone(), Box::new(release), traffic);
-        let mut opened = self.selection.opened(job, (store, found))?;
-        opened.slice = self.slice.clone();
-        let columns = opened.table.as_ref().map(|it| it.columns());
-        let crs = Some(self.selection.crs());
-        let read =
-            Box::pin(opened.sorted(RowOrder::Id, Destination::GeoJson, crs, &progress)).await;
-        // A sweep in the meantime explains missing files.
-        if !read.as_ref().is_ok_and(|it| it.1.unreadable == 0)
-            && let Err(fault) = self.pinned(&files, url).await
-            && fault.kind == FaultKind::Missing
-        {
-            return Err(fault);
-        }
-        let (mut table, mut report) = read?;
-        table
-            .schema
-            .retype(&columns.unwrap_or_default(), &self.needs);
-        report.losses = table.losses_in_parquet().sentences();
-        Ok((table, report))
+        self.boxed_read(store, settings).await
+    }
+
+    #[inline(never)]
+    fn boxed_read<'a>(
+        &'a self,
+        store: Option<&'a str>,
+        settings: ConsumeSettings,
+    ) -> BoxedJob<'a, (ExportTable, ReadReport)> {
+        Box::pin(async move {
+            settings.validate()?;
+            self.check_usable(store.is_some())?;
+            let url = store.unwrap_or(&self.store);
+            let (store, traffic) = store::open_source(url, None)?;
+            let files = ReleaseFiles::of(&store, &self.dataset);
+            let mut release = self.pinned(&files, url).await?;
+            // Each partition would download them again.
+            for table in &mut release.tables {
+                table.description = None;
+            }
+            let job = ReadJob::of_store(url, Some(&self.dataset)).settings(settings);
+            let progress = job.progress();
+            let found = FoundState::Dataset(files.clone(), Box::new(release), traffic);
+            let mut opened = self.selection.opened(job, (store, found))?;
+            opened.slice = self.slice.clone();
+            let columns = opened.table.as_ref().map(|it| it.columns());
+            let crs = Some(self.selection.crs());
+            let read =
+                Box::pin(opened.sorted(RowOrder::Id, Destination::GeoJson, crs, &progress)).await;
+            // A sweep in the meantime explains missing files.
+            if !read.as_ref().is_ok_and(|it| it.1.unreadable == 0)
+                && let Err(fault) = self.pinned(&files, url).await
+                && fault.kind == FaultKind::Missing
+            {
+                return Err(fault);
+            }
+            let (mut table, mut report) = read?;
+            table
+                .schema
+                .retype(&columns.unwrap_or_default(), &self.needs);
+            report.losses = table.losses_in_parquet().sentences();
+            Ok((table, report))
+        })
     }
 
     fn check_usable(&self, has_store: bool) -> Result<(), Fault> {

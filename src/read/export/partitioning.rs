@@ -17,7 +17,7 @@ use super::{
     partition::{PartitionSelection, TablePartition},
 };
 use crate::{
-    ReadJob, ReadReport, StateProgress,
+    JobFuture, ReadJob, ReadReport, StateProgress,
     base::worker::Worker,
     parts::{manifest::PartFile, near::is_part_near},
     read::{
@@ -77,49 +77,53 @@ impl ReadJob {
     ///
     /// # Errors
     /// Returns an error if the store cannot be read, has no such dataset, or has no URL that a worker could open.
-    pub async fn partitions(
-        mut self,
-        rows: Option<NonZeroU64>,
-    ) -> Result<Vec<TablePartition>, Fault> {
-        self.settings.validate()?;
-        let (url, _, held) = self.origin.address();
-        if held.is_some() {
-            let detail = "cannot make partitions: only this process can reach the store; name it by its URL or its directory";
-            return Err(Fault::configuration(detail).about(Setting::Store));
-        }
-        let (url, needs_token) = (lasting_url(url), has_token(url));
-        let found = self.open(&mut ReadReport::default()).await;
-        let (store, FoundState::Dataset(files, release, traffic)) =
-            found.map_err(awaiting_mirror)?
-        else {
-            return Err(no_releases());
-        };
-        let planner = PartitionPlanner {
-            selection: PartitionSelection::of(&self),
-            store,
-            files,
-            release,
-            traffic,
-            settings: self.settings,
-            progress: self.progress,
-        };
-        let (slices, needs) = tokio::select! {
-            plan = Box::pin(planner.plan(rows)) => plan.map_err(awaiting_mirror)?,
-            outage = planner.traffic.outage() => return Err(outage),
-        };
-        let dataset = planner.files.0.folder.filename().unwrap_or_default();
-        let partition = |slice| TablePartition {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            store: url.clone(),
-            needs_token,
-            dataset: dataset.to_owned(),
-            release: planner.release.number,
-            manifest: planner.release.digest.clone(),
-            selection: planner.selection.clone(),
-            needs: needs.clone(),
-            slice,
-        };
-        Ok(slices.into_iter().map(partition).collect())
+    pub async fn partitions(self, rows: Option<NonZeroU64>) -> Result<Vec<TablePartition>, Fault> {
+        self.boxed_partitions(rows).await
+    }
+
+    #[inline(never)]
+    fn boxed_partitions(mut self, rows: Option<NonZeroU64>) -> JobFuture<Vec<TablePartition>> {
+        Box::pin(async move {
+            self.settings.validate()?;
+            let (url, _, held) = self.origin.address();
+            if held.is_some() {
+                let detail = "cannot make partitions: only this process can reach the store; name it by its URL or its directory";
+                return Err(Fault::configuration(detail).about(Setting::Store));
+            }
+            let (url, needs_token) = (lasting_url(url), has_token(url));
+            let found = self.open(&mut ReadReport::default()).await;
+            let (store, FoundState::Dataset(files, release, traffic)) =
+                found.map_err(awaiting_mirror)?
+            else {
+                return Err(no_releases());
+            };
+            let planner = PartitionPlanner {
+                selection: PartitionSelection::of(&self),
+                store,
+                files,
+                release,
+                traffic,
+                settings: self.settings,
+                progress: self.progress,
+            };
+            let (slices, needs) = tokio::select! {
+                plan = Box::pin(planner.plan(rows)) => plan.map_err(awaiting_mirror)?,
+                outage = planner.traffic.outage() => return Err(outage),
+            };
+            let dataset = planner.files.0.folder.filename().unwrap_or_default();
+            let partition = |slice| TablePartition {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                store: url.clone(),
+                needs_token,
+                dataset: dataset.to_owned(),
+                release: planner.release.number,
+                manifest: planner.release.digest.clone(),
+                selection: planner.selection.clone(),
+                needs: needs.clone(),
+                slice,
+            };
+            Ok(slices.into_iter().map(partition).collect())
+        })
     }
 }
 

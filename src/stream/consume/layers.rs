@@ -7,6 +7,7 @@ use geoclaim_consumer::sink::{Sink, StoredOwner};
 use serde::Serialize;
 
 use crate::{
+    base::boxed::BoxedJob,
     sink::{SinkContext, SinkOptions, SinkUrl},
     stream::copy::KnownOwner,
 };
@@ -51,20 +52,23 @@ impl ConsumedLayer {
         Ok(all)
     }
 
-    async fn of_layer(url: &SinkUrl, name: &str) -> Result<Vec<Self>, Fault> {
-        let sink = read(url, name, "").await?;
-        let owners = match sink.replica().and_then(|it| it.bookkeeping()) {
-            Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
-            None => Ok(Vec::new()),
-        };
-        let mut all = Vec::new();
-        for owner in sink.close().await.and(owners)? {
-            // A sink shows the status and the bookmarks of only its own consumer.
-            let sink = read(url, name, &owner.key().consumer).await?;
-            let described = Self::of(&*sink, name, &owner).await;
-            all.extend(sink.close().await.and(described)?);
-        }
-        Ok(all)
+    #[inline(never)]
+    fn of_layer<'a>(url: &'a SinkUrl, name: &'a str) -> BoxedJob<'a, Vec<Self>> {
+        Box::pin(async move {
+            let sink = read(url, name, "").await?;
+            let owners = match sink.replica().and_then(|it| it.bookkeeping()) {
+                Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
+                None => Ok(Vec::new()),
+            };
+            let mut all = Vec::new();
+            for owner in sink.close().await.and(owners)? {
+                // A sink shows the status and the bookmarks of only its own consumer.
+                let sink = read(url, name, &owner.key().consumer).await?;
+                let described = Self::of(&*sink, name, &owner).await;
+                all.extend(sink.close().await.and(described)?);
+            }
+            Ok(all)
+        })
     }
 
     async fn of(sink: &dyn Sink, layer: &str, owner: &KnownOwner) -> Result<Option<Self>, Fault> {

@@ -54,9 +54,12 @@ impl ConsumeJob {
     /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker, the store or the
     /// database does not answer.
     pub async fn open(self) -> Result<OpenConsume, Fault> {
-        // The nested futures would use up the recursion limit of the caller's crate.
-        let opening: crate::JobFuture<_> = Box::pin(self.open_all());
-        opening.await
+        self.boxed_open().await
+    }
+
+    #[inline(never)]
+    fn boxed_open(self) -> crate::JobFuture<OpenConsume> {
+        Box::pin(self.open_all())
     }
 
     async fn open_all(mut self) -> Result<OpenConsume, Fault> {

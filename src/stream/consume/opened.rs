@@ -8,6 +8,10 @@ use super::{
     run::SinkJob,
     status::{ConsumeStatus, Consumed},
 };
+use crate::{
+    JobFuture,
+    base::boxed::{Shutdown, forward_shutdown},
+};
 
 /// Consume job whose topics, store and sink are open. Made by
 /// [`ConsumeJob::open`](super::ConsumeJob::open).
@@ -36,10 +40,15 @@ impl OpenConsume {
     /// # Errors
     /// The errors of [`Consumer::run_until`](crate::Consumer::run_until).
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
+        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Consumed> {
         match self.0 {
-            OpenJob::Sink(job) => Box::pin(job.run_until(shutdown)).await,
+            OpenJob::Sink(job) => Box::pin(job.run_until(shutdown)),
             #[cfg(feature = "kafka")]
-            OpenJob::Router(job) => Box::pin(job.run_until(shutdown)).await,
+            OpenJob::Router(job) => Box::pin(job.run_until(shutdown)),
         }
     }
 }

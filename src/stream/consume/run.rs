@@ -79,7 +79,7 @@ impl SinkJob {
         };
         let ended = tokio::select! {
             // Without optimisation, each level above would copy the large future onto its stack.
-            // With its type, the check for `Send` in the caller's crate would exceed the recursion limit.
+            // With its type, the check for `Send` would come close to the recursion limit.
             ended = self.run_to_true_end(&control).boxed() => ended,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},

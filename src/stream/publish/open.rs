@@ -25,7 +25,7 @@ use super::{
     run::{PublishParts, PublishWork},
 };
 use crate::{
-    CopyGap, Notice, StateProgress,
+    CopyGap, JobFuture, Notice, StateProgress,
     notice::NoticeList,
     state::{CurrentState, span},
 };
@@ -48,107 +48,116 @@ impl PublishJob {
     /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker or the store does not
     /// answer.
     pub async fn open(self) -> Result<OpenPublish, Fault> {
-        self.check()?;
-        let mut settings = self.resolved_settings()?;
-        settings.validate(None)?;
-        let connection = &self.connection;
-        let is_local = connection.place().is_local();
-        let notices = NoticeList::new(connection.notice_handler());
-        if !is_local && !connection.store_url().contains("://") {
-            let directory = connection.store_url().to_owned();
-            notices.give(Notice::LocalStore { directory });
-        }
-        let has_sources = matches!(self.input, JobInput::Sources(_));
-        let mut run = self.named_run();
-        let is_again = has_sources && (run.is_some() || is_local || self.deletes_missing);
-        let PublishTarget {
-            writer,
-            store,
-            state,
-            uses_state,
-        } = match self.is_dry_run {
-            true => self.dry_target().await?,
-            false => self.target(&settings, is_again, &notices).await?,
-        };
-        if let Some(state) = state.as_ref().filter(|_| is_local && run.is_none()) {
-            run = Some(format!("local-{}", state.span.id));
-        }
-        let mode = GateMode {
-            compares: is_again || self.is_dry_run,
-            is_whole: self.deletes_missing,
-            keeps_ids: self.event_properties.id.is_some(),
-            resends: self.resends,
-            is_dry_run: self.is_dry_run,
-        };
-        let progress = StateProgress::default().in_spool(&settings.spool);
-        let gate = (uses_state && has_sources)
-            .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
-        let makes_patches =
-            self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
-        let patched = state.clone().filter(|_| makes_patches);
-        let (bases, finder) = patched
-            .map(|state| StateBases::new(state, &settings.spool))
-            .unzip();
-        let work = match self.input {
-            JobInput::Sources(sources) if self.deletes_missing && !self.accepts_row_security => {
-                PublishWork::Sources(super::SourceList::new(
-                    sources.map(crate::Source::with_all_rows),
-                ))
+        self.boxed_open().await
+    }
+
+    #[inline(never)]
+    fn boxed_open(self) -> JobFuture<OpenPublish> {
+        Box::pin(async move {
+            self.check()?;
+            let mut settings = self.resolved_settings()?;
+            settings.validate(None)?;
+            let connection = &self.connection;
+            let is_local = connection.place().is_local();
+            let notices = NoticeList::new(connection.notice_handler());
+            if !is_local && !connection.store_url().contains("://") {
+                let directory = connection.store_url().to_owned();
+                notices.give(Notice::LocalStore { directory });
             }
-            JobInput::Sources(sources) => PublishWork::Sources(sources),
-            JobInput::Feed(events) => PublishWork::Feed(events),
-            JobInput::Nothing => PublishWork::Sources(SourceList::new(std::iter::empty())),
-            #[cfg(feature = "kafka")]
-            JobInput::Topic(source) => {
-                let opened = source.open(connection, writer.topic().max_record_bytes);
-                PublishWork::Topic(Box::new(opened.await?))
+            let has_sources = matches!(self.input, JobInput::Sources(_));
+            let mut run = self.named_run();
+            let is_again = has_sources && (run.is_some() || is_local || self.deletes_missing);
+            let PublishTarget {
+                writer,
+                store,
+                state,
+                uses_state,
+            } = match self.is_dry_run {
+                true => self.dry_target().await?,
+                false => self.target(&settings, is_again, &notices).await?,
+            };
+            if let Some(state) = state.as_ref().filter(|_| is_local && run.is_none()) {
+                run = Some(format!("local-{}", state.span.id));
             }
-        };
-        let history = match &run {
-            Some(run) if has_sources && !uses_state => {
-                plain::history(connection, &store, run).await?
-            }
-            _ => RunHistory::new(&settings.run),
-        };
-        settings.run = run.unwrap_or(settings.run);
-        let mut named = self.deleted;
-        named.sort_by(|a, b| a.0.cmp(&b.0));
-        named.dedup();
-        let deletions = Deletions {
-            connection: connection.clone(),
-            store: Arc::clone(&store),
-            writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
-            form: settings.form,
-            named,
-            state: state.clone().filter(|_| uses_state),
-            progress: progress.clone(),
-            is_dry_run: self.is_dry_run,
-            limit: self.delete_limit,
-            notices,
-        };
-        let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
-            .settings(settings)
-            .order(self.order)
-            .event_properties(self.event_properties)
-            .history(history)
-            .without_registration();
-        let publisher = match &gate {
-            Some(gate) => publisher.gate(Arc::clone(gate) as _),
-            None => publisher,
-        };
-        let publisher = match bases {
-            Some(bases) => publisher.patches_from(Arc::new(bases)),
-            None => publisher,
-        };
-        let parts = PublishParts {
-            finder,
-            deletions,
-            gate,
-            state: state.filter(|_| uses_state),
-            takes_turn: self.deletes_missing && !self.is_dry_run,
-            progress,
-        };
-        OpenPublish::new(publisher, work, parts, self.on_problem)
+            let mode = GateMode {
+                compares: is_again || self.is_dry_run,
+                is_whole: self.deletes_missing,
+                keeps_ids: self.event_properties.id.is_some(),
+                resends: self.resends,
+                is_dry_run: self.is_dry_run,
+            };
+            let progress = StateProgress::default().in_spool(&settings.spool);
+            let gate = (uses_state && has_sources)
+                .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
+            let makes_patches =
+                self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
+            let patched = state.clone().filter(|_| makes_patches);
+            let (bases, finder) = patched
+                .map(|state| StateBases::new(state, &settings.spool))
+                .unzip();
+            let work = match self.input {
+                JobInput::Sources(sources)
+                    if self.deletes_missing && !self.accepts_row_security =>
+                {
+                    PublishWork::Sources(super::SourceList::new(
+                        sources.map(crate::Source::with_all_rows),
+                    ))
+                }
+                JobInput::Sources(sources) => PublishWork::Sources(sources),
+                JobInput::Feed(events) => PublishWork::Feed(events),
+                JobInput::Nothing => PublishWork::Sources(SourceList::new(std::iter::empty())),
+                #[cfg(feature = "kafka")]
+                JobInput::Topic(source) => {
+                    let opened = source.open(connection, writer.topic().max_record_bytes);
+                    PublishWork::Topic(Box::new(opened.await?))
+                }
+            };
+            let history = match &run {
+                Some(run) if has_sources && !uses_state => {
+                    plain::history(connection, &store, run).await?
+                }
+                _ => RunHistory::new(&settings.run),
+            };
+            settings.run = run.unwrap_or(settings.run);
+            let mut named = self.deleted;
+            named.sort_by(|a, b| a.0.cmp(&b.0));
+            named.dedup();
+            let deletions = Deletions {
+                connection: connection.clone(),
+                store: Arc::clone(&store),
+                writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
+                form: settings.form,
+                named,
+                state: state.clone().filter(|_| uses_state),
+                progress: progress.clone(),
+                is_dry_run: self.is_dry_run,
+                limit: self.delete_limit,
+                notices,
+            };
+            let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
+                .settings(settings)
+                .order(self.order)
+                .event_properties(self.event_properties)
+                .history(history)
+                .without_registration();
+            let publisher = match &gate {
+                Some(gate) => publisher.gate(Arc::clone(gate) as _),
+                None => publisher,
+            };
+            let publisher = match bases {
+                Some(bases) => publisher.patches_from(Arc::new(bases)),
+                None => publisher,
+            };
+            let parts = PublishParts {
+                finder,
+                deletions,
+                gate,
+                state: state.filter(|_| uses_state),
+                takes_turn: self.deletes_missing && !self.is_dry_run,
+                progress,
+            };
+            OpenPublish::new(publisher, work, parts, self.on_problem)
+        })
     }
 
     /// Opens the topic and the store. Lets a topic that the job may have created keep a state.

@@ -25,9 +25,12 @@ use super::{
     ChangeCounts, SourceList, bases::BaseFinder, changes::ChangeGate, deletions::Deletions,
 };
 use crate::{
-    Notice, StateProgress,
-    base::ProblemHandler,
+    JobFuture, Notice, StateProgress,
     base::turn::Turn,
+    base::{
+        ProblemHandler,
+        boxed::{Shutdown, forward_shutdown},
+    },
     maintenance::Upkeep,
     notice::{InputSameness, NoticeList},
     state::CurrentState,
@@ -197,23 +200,30 @@ impl OpenPublish {
     ///   not all of it was published, or they exceed the limit.
     /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
-        let shutdown = shutdown.shared();
-        let Deletions {
-            connection,
-            store,
-            notices,
-            ..
-        } = &self.parts.deletions;
-        let turn = match self.parts.takes_turn {
-            true => tokio::select! {
-                biased;
-                turn = Turn::take(connection, store, notices) => turn?,
-                () = shutdown.clone() => return Ok(self.status.interrupted()),
-            },
-            false => Turn::Free,
-        };
-        // Without optimisation, each level above would copy the large future onto its stack.
-        turn.during(Box::pin(self.run(shutdown))).await
+        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Published> {
+        Box::pin(async move {
+            let shutdown = shutdown.shared();
+            let Deletions {
+                connection,
+                store,
+                notices,
+                ..
+            } = &self.parts.deletions;
+            let turn = match self.parts.takes_turn {
+                true => tokio::select! {
+                    biased;
+                    turn = Turn::take(connection, store, notices) => turn?,
+                    () = shutdown.clone() => return Ok(self.status.interrupted()),
+                },
+                false => Turn::Free,
+            };
+            // Without optimisation, each level above would copy the large future onto its stack.
+            turn.during(Box::pin(self.run(shutdown))).await
+        })
     }
 
     async fn run(mut self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {

@@ -38,6 +38,7 @@ use geoclaim_common::{
     envelope::Content,
     limits,
     store::{self, Store},
+    task,
 };
 use geoclaim_geometry::geojson::BodyCrs;
 use parking_lot::Mutex;
@@ -291,11 +292,9 @@ impl ObjectSink {
         let max_bytes = self.max_clipped_bytes;
         // If the overlay panics, the body is refused and the process continues.
         let work = move || clip(&body, &area.within(&bbox_of(&body)?), simplify, max_bytes);
-        let made = tokio::task::spawn_blocking(work)
-            .await
-            .unwrap_or_else(|error| {
-                Err(format!("cannot clip the body: the overlay failed: {error}"))
-            });
+        let made = task::spawn_blocking(work).await.unwrap_or_else(|error| {
+            Err(format!("cannot clip the body: the overlay failed: {error}"))
+        });
         let output = sealed(job, &self.parameters, made);
         // A large output keeps its core permit until it is written. This limits memory.
         let _core = (output.pieces.len() > LARGE_BYTES).then_some(core);

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, Setting, store::Validators};
+use geoclaim_common::{Fault, Setting, store::Validators, task};
 use tempfile::TempDir;
 use url::Url;
 
@@ -70,7 +70,7 @@ impl WebRequest {
         let request = self.clone();
         let path = folder.path().to_owned();
         let fetch = move || request.fetch_until(&path, known.as_ref(), dropped);
-        let fetched = tokio::task::spawn_blocking(fetch).await;
+        let fetched = task::spawn_blocking(fetch).await;
         let file = fetched.map_err(|error| self.stopped(&error))??;
         Ok(file.map(|file| self.downloaded(folder, file)))
     }
