@@ -7,13 +7,13 @@ _list:
 demo *ARGS:
     cargo demo {{ARGS}}
 
-# Run the tests that need no server
+# Run the core of the tests, or those that a filter names
 test *ARGS:
-    tests/run --quick {{ARGS}}
-
-# Run the tests against the real components, which are installed first
-test-all *ARGS:
     tests/run {{ARGS}}
+
+# Run all tests against the real components, which are installed first
+test-all *ARGS:
+    tests/run --all {{ARGS}}
 
 # Check formatting, lints, names and licenses
 check:

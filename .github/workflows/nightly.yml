@@ -25,6 +25,7 @@ jobs:
           - tests/long/soak
           - tests/long/sweep-soak
           - tests/checks/platforms
+          - tests/run --quick --locked
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container: { image: "rust:bookworm", options: --init --shm-size 2g }

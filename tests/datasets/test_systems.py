@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 import duckdb
 import geopandas
 import geoparquet_validator
-import pyogrio
 import pyproj
 import pytest
 import shapely
@@ -166,6 +165,7 @@ def test_postgis_names_its_systems_by_its_own_numbers(program, file):
     assert database.geometry_column("shapes") == ("GEOMETRY", 0)
 
 
+@pytest.mark.newest_gdal
 def test_an_export_in_a_projected_system_opens_everywhere(program):
     program.push(write_gpkg(points((2_600_000, 1_200_000)) | {2: Shape(3, "", []), 3: None}, 2056), *STORE)
     program.run("export", "out.parquet", "--to-crs=source", *STORE)
@@ -174,8 +174,7 @@ def test_an_export_in_a_projected_system_opens_everywhere(program):
     outcomes = geoparquet_validator.check("out.parquet")["outcomes"]
     assert not [it for it in outcomes if it["status"] == "fail" and "distribution" not in it["id"]]
     assert any(it["status"] == "pass" and "crs" in it["id"] for it in outcomes)
-    if "Parquet" in pyogrio.list_drivers():
-        assert pyogrio.read_info("out.parquet")["crs"] == "EPSG:2056"
+    assert tool("gdalsrsinfo", "-o", "epsg", "out.parquet").strip() == "EPSG:2056"
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import pytest
 import shapely
 
+import psql
 from dataset import WEST, lake, parcel
 from diffs import neighbours
 from program import PATIENCE, changes, tool, wait_until
@@ -128,6 +129,7 @@ def test_a_pull_of_many_large_geometries_opens_at_most_three_connections(lakes, 
             name = copy.url.rsplit("/", 1)[1]
             return int(tool("psql", "-XAtc", f"{sql} WHERE datname = '{name}'", os.environ["TEST_POSTGRES"]))
 
+        psql.disconnect()
         wait_until(lambda: ask("SELECT count(*) FROM pg_stat_activity") == 0)
         return ask("SELECT sessions FROM pg_stat_database")
 

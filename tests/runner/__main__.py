@@ -1,6 +1,6 @@
-"""Runs the cases of pytest for `tests/run`: python -m cases quick|all [ARGUMENTS of Rust's test harness]
+"""Runs the cases of pytest for `tests/run`: python -m runner quick|servers [ARGUMENTS of Rust's test harness]
 
-TEST_PROGRAM names the program. Each group of cases has its own processes of pytest, and all run at the same time.
+Standard input lists the files, and TEST_PROGRAM names the program. Several processes of pytest run at the same time.
 """
 
 import os
@@ -8,6 +8,7 @@ import site
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -16,15 +17,9 @@ from .filters import FOLDERS, ROOT, Filters
 
 SERVERS = "postgis or s3 or kafka or nginx"
 
-# The subject and the marks of each group.
-QUICK_GROUPS = [("datasets", f"not ({SERVERS})"), ("input", f"not ({SERVERS})")]
-SERVER_GROUPS = [("datasets", SERVERS), ("input", SERVERS), ("python", "")]
-
-# The cases of releases that need no server take longest, so each level divides them among this many processes.
-SHARES = {"quick": 3, "all": 2}
-
-# The same for those with servers. They mostly wait, so one process would still run long after all other tests.
-SERVER_SHARES = 3
+# Subjects with the same fixtures can share a process. The numbers are the processes for the cases without servers, and for
+# those with servers, which mostly wait.
+GROUPS = [(["datasets", "docs", "streams"], 3, 3), (["input"], 1, 1)]
 
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
@@ -45,7 +40,7 @@ def install_wheel(folder: Path) -> Path:
     return python
 
 
-def run_group(subject: str, marks: str, arguments: list[str], share: str) -> bool:
+def run_group(subject: str, files: list[Path], marks: str, share: str, arguments: list[str]) -> bool:
     """Runs a group, and prints its output at once. Returns whether no case has failed."""
     with tempfile.TemporaryDirectory(prefix="geoclaim-cases-") as name:
         folder, python = Path(name), Path(sys.executable)
@@ -69,9 +64,9 @@ def run_group(subject: str, marks: str, arguments: list[str], share: str) -> boo
             options.append("--capture=no")
         if subject == "datasets":
             modules.append(str(ROOT / "tests/support"))
-            options += ["-p", "fixtures", str(FOLDERS["docs"]), str(FOLDERS["streams"])]
+            options += ["-p", "fixtures"]
         variables["PYTHONPATH"] = os.pathsep.join(modules)
-        ended = run([python, "-m", "pytest", *options, FOLDERS[subject]], variables, folder)
+        ended = run([python, "-m", "pytest", *options, *files], variables, folder)
     # Status 5 means that the filters choose no case.
     if ended.returncode != 5:
         print(ended.stdout, flush=True)
@@ -80,16 +75,25 @@ def run_group(subject: str, marks: str, arguments: list[str], share: str) -> boo
     return ended.returncode in (0, 5)
 
 
+def plan(level: str, chosen: list[Path]) -> Iterator[tuple[str, list[Path], str, str]]:
+    """Yields the first subject, the files, the marks and the share of each process."""
+    for subjects, without_servers, with_servers in GROUPS:
+        files = [file for file in chosen if any(file.parent == FOLDERS[it] for it in subjects)]
+        processes = {f"not ({SERVERS})": without_servers}
+        if level != "quick":
+            processes[SERVERS] = with_servers
+        for marks, most in processes.items():
+            count = min(most, len(files))
+            yield from ((subjects[0], files, marks, f"{it}/{count}") for it in range(count))
+    files = [file for file in chosen if file.parent == FOLDERS["python"]]
+    if files and level != "quick":
+        yield "python", files, "", "0/1"
+
+
 def main(level: str, *arguments: str) -> int:
-    filters = Filters(list(arguments))
-    groups = QUICK_GROUPS + (SERVER_GROUPS if level == "all" else [])
-    groups = [group for group in groups if group[0] != "python" or filters.may_choose_in("python")]
-    runs = []
-    divided = {QUICK_GROUPS[0]: SHARES[level], SERVER_GROUPS[0]: SERVER_SHARES}
-    with ThreadPoolExecutor(len(groups) + sum(divided.values())) as threads:
-        for subject, marks in groups:
-            shares = divided.get((subject, marks), 1)
-            runs += [threads.submit(run_group, subject, marks, list(arguments), f"{it}/{shares}") for it in range(shares)]
+    processes = list(plan(level, [ROOT / line for line in sys.stdin.read().splitlines()]))
+    with ThreadPoolExecutor(len(processes) or 1) as threads:
+        runs = [threads.submit(run_group, *process, list(arguments)) for process in processes]
     return 0 if all(it.result() for it in runs) else 1
 
 

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-import subprocess
+import socket
 from functools import cache
 from pathlib import Path
 
@@ -44,23 +44,15 @@ def with_newest_gdal() -> dict[str, str]:
     return {"PATH": f"{programs}:{os.environ['PATH']}"}
 
 
+@cache
 def variables_of(component: str) -> dict[str, str]:
-    """Returns the environment variables that name a component of `tests/examples/component.rs`."""
-    _, lines = start(component)
-    if lines[-1] != "ready":
+    """Returns the environment variables of a shared component. `tests/src/components/shared.rs` describes the request."""
+    if "TEST_SERVERS_PORT" not in os.environ:
+        raise UnavailableError(f"{component}: TEST_SERVERS_PORT is not set; run the case with tests/run")
+    with socket.create_connection(("127.0.0.1", int(os.environ["TEST_SERVERS_PORT"]))) as connection:
+        connection.sendall(f"{component}\n".encode())
+        with connection.makefile() as answer:
+            lines = answer.read().splitlines()
+    if lines[-1:] != ["ready"]:
         raise UnavailableError(f"{component}: {' | '.join(lines)}")
     return dict(line.split("=", 1) for line in lines[:-1])
-
-
-@cache
-def start(component: str) -> tuple["subprocess.Popen[str]", list[str]]:
-    """Returns the starter with its output. The cache keeps its input open, so the component runs until this process ends."""
-    program = Path(os.environ["TEST_PROGRAM"]).with_name("examples") / "component"
-    pipe = subprocess.PIPE
-    starter = subprocess.Popen([program, component], stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True)
-    lines = []
-    for line in starter.stdout or []:
-        lines.append(line.rstrip("\n"))
-        if lines[-1] == "ready":
-            break
-    return starter, lines or ["its starter has ended without a word"]

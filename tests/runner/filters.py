@@ -1,14 +1,15 @@
 """The arguments of Rust's test harness that choose tests, applied to the cases of pytest."""
 
 import argparse
-import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
 # Each folder of cases, by the subject with which their names begin.
 FOLDERS = {
-    "releases": ROOT / "tests/support",
+    "datasets": ROOT / "tests/datasets",
+    "docs": ROOT / "tests/docs",
+    "streams": ROOT / "tests/streams",
     "windows": ROOT / "tests/windows",
     "input": ROOT / "tests/input",
     "python": ROOT / "python/tests",
@@ -38,24 +39,12 @@ class Filters:
         """Returns whether the case with these names runs."""
 
         def matches(word: str) -> bool:
-            return any(word == name if self.is_exact else word in name for name in names)
+            if self.is_exact:
+                return word in names
+            # `tests/run` has chosen the files without knowing the parameters, so those count only after a bracket.
+            return any(word in (name if "[" in word else name.partition("[")[0]) for name in names)
 
         return (not self.words or any(map(matches, self.words))) and not any(map(matches, self.skipped))
-
-    def may_choose_in(self, subject: str) -> bool:
-        """Guesses from the sources, because collecting the cases of the Python module needs its wheel. May wrongly say yes."""
-        folder = FOLDERS[subject]
-        text = "".join(f"{subject} {file.relative_to(ROOT)} {file.read_text()}" for file in folder.glob("*.py"))
-        starts = [f"{subject}::", *(f"{name}::" for file in folder.glob("*.py") for name in [file.stem, file.name])]
-
-        def may_match(word: str) -> bool:
-            # The parameters in brackets can be computed.
-            name = word.partition("[")[0]
-            before, separator, _ = name.partition("::")
-            has_wrong_start = separator and "test_" not in name and not any(it.endswith(before + separator) for it in starts)
-            return not has_wrong_start and all(part in text for part in re.findall(r"[A-Za-z]\w*", name))
-
-        return not self.words or any(map(may_match, self.words))
 
 
 def name_of(file: Path, case: str) -> str:

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::components::{self, process::is_release};
@@ -42,47 +43,45 @@ pub fn dies_at() -> &'static Path {
 
 /// Returns the path of an example, or of the program.
 ///
-/// `cargo test` does not build the programs of other packages, so the first call asks Cargo for
-/// them. After `tests/run` has built them, that compiles nothing.
+/// `cargo test` does not build the programs of other packages, so the first call with a name asks
+/// Cargo for that one. If `tests/run` has built it, that compiles nothing.
 ///
 /// # Panics
 /// If the build fails.
 pub fn example(name: &str) -> &'static Path {
-    static BUILT: [OnceLock<BTreeMap<String, PathBuf>>; 2] = [const { OnceLock::new() }; 2];
-    // A benchmark needs only the program, and optimising the others takes minutes.
-    let needs_all = !is_release() || !matches!(name, "geoclaim" | "dies-at");
-    &BUILT[usize::from(needs_all)].get_or_init(|| build(needs_all))[name]
+    // The build of one program must not delay a running test that needs another.
+    static BUILT: Mutex<BTreeMap<String, &OnceLock<PathBuf>>> = Mutex::new(BTreeMap::new());
+    let new_cell = || &*Box::leak(Box::default());
+    let cell = *BUILT.lock().entry(name.to_owned()).or_insert_with(new_cell);
+    cell.get_or_init(|| build(name))
 }
 
-/// Builds the programs that the tests run. Returns their paths by name.
-fn build(needs_all: bool) -> BTreeMap<String, PathBuf> {
+fn build(name: &str) -> PathBuf {
     let mut cargo = Command::new(option_env!("CARGO").unwrap_or("cargo"));
-    // With the whole workspace and an example, the dependencies have the features that they have in
-    // `cargo test --workspace`, so nothing is built twice.
+    let kind = if name == "geoclaim" {
+        "--bin"
+    } else {
+        "--example"
+    };
+    // With the same packages, the dependencies have the same features, so nothing is built twice.
     cargo
         .args(["build", "--message-format=json-render-diagnostics"])
         .args(PACKAGES.split_whitespace())
-        .args(["--bin", "geoclaim"])
+        .args([kind, name])
         .current_dir(components::workspace());
-    match needs_all {
-        true => cargo.arg("--examples"),
-        false => cargo.args(["--example", "dies-at"]),
-    };
     if is_release() {
         cargo.arg("--release");
     }
     without_test_variables(&mut cargo);
     let output = cargo.stderr(Stdio::inherit()).output().expect("cargo runs");
-    assert!(output.status.success(), "cannot build the programs");
+    assert!(output.status.success(), "cannot build {name}");
     let messages = String::from_utf8_lossy(&output.stdout).into_owned();
-    let programs = messages
+    messages
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())
-        .filter_map(|message| {
-            let name = message["target"]["name"].as_str()?.to_owned();
-            Some((name, PathBuf::from(message["executable"].as_str()?)))
-        });
-    programs.collect()
+        .filter(|message| message["target"]["name"] == name)
+        .find_map(|message| message["executable"].as_str().map(PathBuf::from))
+        .expect("Cargo names the program")
 }
 
 /// Removes variables that only test programs have. They would make Cargo build some dependencies

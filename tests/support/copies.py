@@ -5,13 +5,13 @@ import functools
 import json
 import os
 import sqlite3
-import subprocess
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
 import shapely
 
+import psql
 from program import PATIENCE, tool
 
 
@@ -117,13 +117,13 @@ class PostGis:
         return self.url
 
     def psql(self, sql):
-        return ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-c", "SET TimeZone = 'UTC'", "-c", sql, self.url]
+        return psql.command(self.url, sql)
 
     def execute(self, sql):
-        return tool(*self.psql(sql))
+        return psql.execute(self.url, sql)
 
     def query(self, sql):
-        lines = self.execute(f"SELECT row_to_json(found) FROM ({sql}) found").splitlines()
+        lines = psql.select(self.url, f"SELECT row_to_json(found) FROM ({sql}) found").splitlines()
         return [tuple(json.loads(line).values()) for line in lines]
 
     def read(self, layer):
@@ -133,11 +133,12 @@ class PostGis:
              WHERE attrelid = '"{layer}"'::regclass AND attnum > 0 AND NOT attisdropped AND attname <> 'geom'),
             (SELECT json_agg(found ORDER BY found::text) FROM
              (SELECT to_jsonb(t) || jsonb_build_object('geom', encode(ST_AsBinary(geom), 'hex')) found FROM "{layer}" t) t))"""
-        run = subprocess.run(self.psql(sql), capture_output=True, text=True, timeout=PATIENCE)
-        if f'relation "{layer}" does not exist' in run.stderr:
-            return None
-        assert run.returncode == 0, run.stderr
-        columns, rows = json.loads(run.stdout)
+        try:
+            columns, rows = json.loads(psql.select(self.url, f"{sql}; COMMIT"))
+        except AssertionError as error:
+            if f'relation "{layer}" does not exist' in str(error):
+                return None
+            raise
         convert = {name: {"jsonb": canonical, "double precision": float}.get(kind) for name, kind in columns.items()}
         convert["geom"] = shapely.from_wkb
         typed = lambda name, value: convert[name](value) if convert[name] and value is not None else value  # noqa: E731

@@ -1,6 +1,7 @@
 """A topic in Kafka with a router, its regional topics, and copies of them."""
 
 import contextlib
+import functools
 import hashlib
 import json
 import os
@@ -41,6 +42,11 @@ def deletion(name, event, **members):
     return {"bbox": None, "feature_id": name, "event_id": event, "deleted": True, **members}
 
 
+@functools.cache
+def admin_of(brokers):
+    return AdminClient({"bootstrap.servers": brokers})
+
+
 class RoutedTopic:
     """A new topic with a state, whose store is a folder. It is written as by a foreign publisher."""
 
@@ -59,7 +65,7 @@ class RoutedTopic:
         return self
 
     def admin(self):
-        return AdminClient({"bootstrap.servers": self.brokers})
+        return admin_of(self.brokers)
 
     def create_plain(self, topic, settings=None):
         admin = self.admin()
@@ -169,16 +175,20 @@ class RoutedTopic:
     def positions(self):
         """Returns the first offset of each partition, that of the routers, and the end."""
         with self.client() as client:
-            committed = client.committed([TopicPartition(self.name, it) for it in range(PARTITIONS)], PATIENCE)
-            bounds = [client.get_watermark_offsets(it, PATIENCE) for it in committed]
-            return [(start, max(it.offset, 0), end) for it, (start, end) in zip(committed, bounds, strict=True)]
+            return self.positions_from(client)
+
+    def positions_from(self, client):
+        committed = client.committed([TopicPartition(self.name, it) for it in range(PARTITIONS)], PATIENCE)
+        bounds = [client.get_watermark_offsets(it, PATIENCE) for it in committed]
+        return [(start, max(it.offset, 0), end) for it, (start, end) in zip(committed, bounds, strict=True)]
 
     def wait_for(self, *routers):
         def is_routed():
             assert not any(it.has_ended() for it in routers), [it.output(1) for it in routers]
-            return all(at == end for _, at, end in self.positions())
+            return all(at == end for _, at, end in self.positions_from(client))
 
-        wait_until(is_routed, 0.2)
+        with self.client() as client:
+            wait_until(is_routed, 0.2)
 
     def wait_until_said(self, router, words):
         wait_until(lambda: router.has_ended() or words in router.output(1))

@@ -16,7 +16,7 @@ use super::broker::{
 use super::folder::Folder;
 use super::process::Signal;
 use super::service::{Service, start_on_free_ports};
-use super::{Unavailable, cache, wire};
+use super::{Unavailable, cache, shared, wire};
 
 /// Environment variable with `HOST:PORT` of a running broker, which replaces the shared one. The
 /// broker must be new, because tests leave their topics, and must not demand TLS or SASL.
@@ -37,16 +37,16 @@ const REPLICATED: [(&str, &str); 6] = [
 /// It is killed and its data is removed when this value is dropped or the process ends.
 #[derive(Debug)]
 pub struct Kafka {
-    /// `None` for a broker of the user. In this order, the broker ends before its data goes.
+    /// `None` for a broker of another process. In this order, the broker ends before its data goes.
     own: Option<(Service, Folder)>,
     bootstrap: String,
 }
 
 /// Why a test cannot stop a broker, or read its files.
-const NOT_OWN: &str = "the tests have not started this broker";
+const NOT_OWN: &str = "this process has not started this broker";
 
 impl Kafka {
-    /// Returns the broker that all tests of this process share. The first call starts it, unless
+    /// Returns the broker that all tests of this run share. The first call starts it, unless
     /// [`BROKERS_VARIABLE`] names one.
     ///
     /// Each test must use its own names for topics and groups.
@@ -59,16 +59,30 @@ impl Kafka {
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Kafka, Unavailable>> = OnceLock::new();
         SHARED
-            .get_or_init(|| match std::env::var(BROKERS_VARIABLE) {
-                Ok(bootstrap) if wire::answers(&bootstrap) => Ok(Self {
-                    own: None,
-                    bootstrap,
-                }),
-                Ok(bootstrap) => Err(Unavailable(format!("kafka: no answer from {bootstrap}"))),
-                Err(_) => Self::start_with(&[super::broker::RARE_HEARTBEATS]),
+            .get_or_init(|| match shared::variable_of("kafka", "TEST_BROKERS")? {
+                Some(bootstrap) => Self::running_at(bootstrap),
+                None => Self::start_shared(),
             })
             .as_ref()
             .map_err(Clone::clone)
+    }
+
+    #[cfg(feature = "servers")]
+    pub(super) fn start_shared() -> Result<Self, Unavailable> {
+        match std::env::var(BROKERS_VARIABLE) {
+            Ok(bootstrap) => Self::running_at(bootstrap),
+            Err(_) => Self::start_with(&[super::broker::RARE_HEARTBEATS]),
+        }
+    }
+
+    fn running_at(bootstrap: String) -> Result<Self, Unavailable> {
+        if !wire::answers(&bootstrap) {
+            return Err(Unavailable(format!("kafka: no answer from {bootstrap}")));
+        }
+        Ok(Self {
+            own: None,
+            bootstrap,
+        })
     }
 
     /// Starts a separate broker, which the test may stop.
@@ -242,6 +256,25 @@ impl Kafka {
                 return Err(io::Error::other(format!(
                     "topic {name}: some partitions have no leader after 10 s"
                 )));
+            }
+            thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
+    /// Deletes all groups and topics.
+    ///
+    /// # Errors
+    ///
+    /// If another process has started the broker, or if a group still has members.
+    pub fn empty(&self) -> io::Result<()> {
+        self.own.as_ref().ok_or(io::Error::other(NOT_OWN))?;
+        wire::delete_groups(&self.bootstrap)?;
+        wire::delete_topics(&self.bootstrap)?;
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while !wire::topics(&self.bootstrap, None)?.is_empty() {
+            if Instant::now() > deadline {
+                return Err(io::Error::other("deleted topics still exist after 10 s"));
             }
             thread::sleep(Duration::from_millis(10));
         }

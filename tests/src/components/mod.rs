@@ -13,13 +13,13 @@
 //! # }
 //! ```
 //!
-//! Every component listens on loopback and keeps its files in its own folder. It ends with the test
-//! process, even if that is killed: see [`process`].
+//! Every component listens on loopback and keeps its files in its own folder. It ends with the process
+//! that started it, even if that is killed: see [`process`].
 //!
 //! Without the feature `servers`, no server can be started. The compiler therefore finds each test
 //! that needs one and lacks `#[cfg(feature = "servers")]`.
 //!
-//! The files that `tests/examples/services.rs` includes use only the standard library.
+//! The files that `tests/examples/services` includes use only the standard library.
 
 #[cfg(feature = "servers")]
 pub mod azurite;
@@ -38,12 +38,14 @@ pub mod postgres;
 pub mod process;
 #[cfg(feature = "servers")]
 pub mod prometheus;
+mod psql;
 #[cfg(feature = "servers")]
 mod s3_client;
 pub mod seaweedfs;
 #[cfg(feature = "servers")]
 pub mod secure_kafka;
 mod service;
+mod shared;
 mod unavailable;
 mod while_used;
 mod wire;

@@ -23,7 +23,9 @@ use super::{
     folder::Folder,
     ports,
     process::Signal,
+    psql,
     service::{Service, start_on_free_ports},
+    shared,
 };
 
 /// User that runs the cluster if the tests run as root.
@@ -46,15 +48,13 @@ log_min_messages = warning
 /// query, which takes less time than loading PostGIS or LLVM.
 #[cfg(feature = "servers")]
 const SHARED_SETTINGS: &str = "
+max_connections = 300
 fsync = off
 full_page_writes = off
 autovacuum = off
 jit = off
 shared_preload_libraries = 'postgis-3'
 ";
-
-/// Name of the database that has only the extension PostGIS.
-const TEMPLATE: &str = "template_postgis";
 
 /// Additional settings of a cluster with TLS.
 const TLS_SETTINGS: &str = "
@@ -74,15 +74,14 @@ hostssl all all      127.0.0.1/32 scram-sha-256
 /// It is killed and its data is removed when this value is dropped or the process ends.
 #[derive(Debug)]
 pub struct Postgres {
-    // Declared before the folder: fields drop in order, so the server ends before its data goes.
-    service: Service,
-    _folder: Folder,
+    /// `None` for a cluster of another process. In this order, the server ends before its data goes.
+    own: Option<(Service, Folder)>,
     port: u16,
     has_template: Mutex<bool>,
 }
 
 impl Postgres {
-    /// Returns the cluster that all tests of this process share. The first call starts it.
+    /// Returns the cluster that all tests of this run share. The first call starts it.
     ///
     /// Each test must use its own database. A benchmark gets the settings of [`Postgres::start`].
     ///
@@ -92,15 +91,25 @@ impl Postgres {
     #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Postgres, Unavailable>> = OnceLock::new();
-        let settings = if super::process::is_release() {
-            ""
-        } else {
-            SHARED_SETTINGS
-        };
         SHARED
-            .get_or_init(|| start_on_free_ports(|| Self::try_start(&[], settings)))
+            .get_or_init(
+                || match shared::variable_of("postgres", "TEST_POSTGRES_PORT")? {
+                    Some(port) => Ok(Self {
+                        own: None,
+                        port: port.parse().expect("a port"),
+                        has_template: Mutex::new(false),
+                    }),
+                    None if super::process::is_release() => Self::start(),
+                    None => Self::start_shared(),
+                },
+            )
             .as_ref()
             .map_err(Clone::clone)
+    }
+
+    #[cfg(feature = "servers")]
+    pub(super) fn start_shared() -> Result<Self, Unavailable> {
+        start_on_free_ports(|| Self::try_start(&[], SHARED_SETTINGS))
     }
 
     /// Starts a separate cluster, which the test may stop.
@@ -174,8 +183,7 @@ impl Postgres {
         })?;
         service.start(|| answers(port))?;
         Ok(Self {
-            service,
-            _folder: folder,
+            own: Some((service, folder)),
             port,
             has_template: Mutex::new(false),
         })
@@ -209,13 +217,14 @@ impl Postgres {
             .has_template
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+        let template = format!("template_postgis_{}", std::process::id());
         if !*has_template {
-            self.query("postgres", &format!("CREATE DATABASE {TEMPLATE}"))?;
-            self.query(TEMPLATE, "CREATE EXTENSION postgis")?;
+            self.query("postgres", &format!("CREATE DATABASE {template}"))?;
+            self.query(&template, "CREATE EXTENSION postgis")?;
             *has_template = true;
         }
         drop(has_template);
-        self.create_database_with(&format!("TEMPLATE {TEMPLATE} STRATEGY FILE_COPY"))
+        self.create_database_with(&format!("TEMPLATE {template} STRATEGY FILE_COPY"))
     }
 
     fn create_database_with(&self, options: &str) -> io::Result<String> {
@@ -236,18 +245,33 @@ impl Postgres {
     /// # Errors
     /// If `psql` fails. The error contains its standard error.
     pub fn query(&self, database: &str, sql: &str) -> io::Result<String> {
-        let mut psql = Command::new("psql");
-        psql.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", sql])
-            .arg(self.url(database));
-        let output = psql.output()?;
-        if !output.status.success() {
-            return Err(io::Error::other(
-                String::from_utf8_lossy(&output.stderr).into_owned(),
-            ));
+        // A test can stop a cluster of its own, and other statements can change their session.
+        if self.own.is_none() && sql.starts_with("SELECT ") && !sql.contains(';') {
+            psql::select(&self.url(database), sql)
+        } else {
+            psql::execute(&self.url(database), sql)
         }
-        Ok(String::from_utf8_lossy(&output.stdout)
-            .trim_end()
-            .to_owned())
+    }
+
+    /// Drops all databases and roles that a new cluster lacks.
+    ///
+    /// # Errors
+    /// If the cluster refuses.
+    pub fn empty(&self) -> io::Result<()> {
+        // The objects of `initdb` have ids below 16384.
+        for listing in [
+            "SELECT format('DROP DATABASE %I (FORCE)', datname) FROM pg_database WHERE oid >= 16384",
+            "SELECT format('DROP ROLE %I', rolname) FROM pg_roles WHERE oid >= 16384",
+        ] {
+            for statement in self.query("postgres", listing)?.lines() {
+                self.query("postgres", statement)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn service(&mut self) -> &mut Service {
+        &mut self.own.as_mut().expect("a cluster of this process").0
     }
 
     /// Stops the cluster in PostgreSQL's `immediate` mode: without a checkpoint and without closing
@@ -256,8 +280,8 @@ impl Postgres {
     /// # Errors
     /// If the cluster is not running, or does not stop within ten seconds.
     pub fn stop_immediately(&mut self) -> io::Result<()> {
-        self.service.signal(Signal::Quit)?;
-        self.service.wait_until_gone(Duration::from_secs(10))
+        self.service().signal(Signal::Quit)?;
+        self.service().wait_until_gone(Duration::from_secs(10))
     }
 
     /// Restarts the cluster with the same data and port, and waits until it accepts connections.
@@ -266,7 +290,7 @@ impl Postgres {
     /// If the cluster does not start.
     pub fn restart(&mut self) -> Result<(), Unavailable> {
         let port = self.port;
-        self.service.start(|| answers(port))
+        self.service().start(|| answers(port))
     }
 }
 

@@ -14,7 +14,7 @@ use super::folder::Folder;
 use super::minio::Minio;
 use super::process::Signal;
 use super::service::{Service, start_on_free_ports};
-use super::{CertificateFiles, Unavailable, cache, http, ports};
+use super::{CertificateFiles, Unavailable, cache, http, ports, shared};
 
 /// Environment variable. With the value `minio`, [`SeaweedFs::start`] starts MinIO instead.
 pub const STORE_VARIABLE: &str = "GEOCLAIM_TEST_STORE";
@@ -39,7 +39,7 @@ const ARGUMENTS: [&str; 15] = [
     "-master.peers=none",
     "-master.telemetry=false",
     "-master.volumeSizeLimitMB=64",
-    "-volume.max=200",
+    "-volume.max=400",
     "-volume.minFreeSpace=1",
     "-volume.preStopSeconds=0",
     "-s3.iam=false",
@@ -55,21 +55,23 @@ const PARTS: [&str; 4] = ["master", "volume", "filer", "s3"];
 /// Bucket for the object that checks whether the store can write.
 const PROBE_BUCKET: &str = "geoclaim-probe";
 
+/// Why a test cannot stop a store, or read its log.
+const NOT_OWN: &str = "this process has not started this store";
+
 /// A running store.
 ///
 /// It is killed and its data is removed when this value is dropped or the process ends.
 #[derive(Debug)]
 pub struct SeaweedFs {
-    // Declared before the folder: fields drop in order, so the store ends before its data goes.
-    service: Service,
-    _folder: Folder,
+    /// `None` for a store of another process. In this order, the store ends before its data goes.
+    own: Option<(Service, Folder)>,
     address: String,
     tls_port: u16,
     minio: Option<Minio>,
 }
 
 impl SeaweedFs {
-    /// Returns the store that all tests of this process share. The first call starts it.
+    /// Returns the store that all tests of this run share. The first call starts it.
     ///
     /// Each test must use its own bucket.
     ///
@@ -81,9 +83,26 @@ impl SeaweedFs {
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<SeaweedFs, Unavailable>> = OnceLock::new();
         SHARED
-            .get_or_init(Self::start)
+            .get_or_init(Self::find_or_start)
             .as_ref()
             .map_err(Clone::clone)
+    }
+
+    #[cfg(feature = "servers")]
+    fn find_or_start() -> Result<Self, Unavailable> {
+        // Only the process that has started MinIO has the settings of its client.
+        if std::env::var_os(STORE_VARIABLE).is_some() {
+            return Self::start();
+        }
+        let Some(endpoint) = shared::variable_of("seaweedfs", "AWS_ENDPOINT")? else {
+            return Self::start();
+        };
+        Ok(Self {
+            own: None,
+            address: endpoint.replace("http://", ""),
+            tls_port: 0,
+            minio: None,
+        })
     }
 
     /// Starts a separate store, which the test may stop.
@@ -141,8 +160,7 @@ impl SeaweedFs {
             minio.create_account(name, policy).map_err(because)?;
         }
         Ok(Self {
-            service,
-            _folder: folder,
+            own: Some((service, folder)),
             address,
             tls_port: 0,
             minio: Some(minio),
@@ -209,8 +227,7 @@ impl SeaweedFs {
         let mut service = Service::new("seaweedfs", command, path.join("weed.log"), scratch);
         service.start(|| can_write(&address))?;
         Ok(Self {
-            service,
-            _folder: folder,
+            own: Some((service, folder)),
             address,
             tls_port,
             minio: None,
@@ -247,7 +264,7 @@ impl SeaweedFs {
 
     /// Returns the store's log file, which continues across restarts.
     pub fn log(&self) -> &Path {
-        self.service.log()
+        self.own.as_ref().expect(NOT_OWN).0.log()
     }
 
     /// Creates a bucket. The name needs at least three lowercase letters, digits and hyphens.
@@ -312,9 +329,30 @@ impl SeaweedFs {
         )
     }
 
+    /// Deletes all buckets with their objects.
+    ///
+    /// # Errors
+    ///
+    /// If the store refuses.
+    pub fn empty(&self) -> io::Result<()> {
+        let request =
+            |method: &str, bucket: &str| match self.ask(method, &format!("/{bucket}"), b"")? {
+                (200 | 204, answer) => Ok(answer),
+                (_, answer) => Err(io::Error::other(answer)),
+            };
+        for rest in request("GET", "")?.split("<Name>").skip(1) {
+            request("DELETE", rest.split('<').next().unwrap_or(rest))?;
+        }
+        Ok(())
+    }
+
+    fn service(&mut self) -> &mut Service {
+        &mut self.own.as_mut().expect(NOT_OWN).0
+    }
+
     /// Kills the store (SIGKILL) and keeps its data. Does nothing if it is not running.
     pub fn stop_hard(&mut self) {
-        self.service.stop_hard();
+        self.service().stop_hard();
     }
 
     /// Restarts the store with the same data and ports, and waits until it can write. Kills it
@@ -324,7 +362,8 @@ impl SeaweedFs {
     ///
     /// If the store does not start.
     pub fn restart(&mut self) -> Result<(), Unavailable> {
-        self.service.start(|| match &self.minio {
+        let (service, _) = self.own.as_mut().expect(NOT_OWN);
+        service.start(|| match &self.minio {
             Some(minio) => minio.is_ready(),
             None => can_write(&self.address),
         })
@@ -336,7 +375,7 @@ impl SeaweedFs {
     ///
     /// If the store is not running.
     pub fn pause(&mut self) -> io::Result<()> {
-        self.service.signal(Signal::Stop)
+        self.service().signal(Signal::Stop)
     }
 
     /// Resumes a frozen store (SIGCONT).
@@ -345,7 +384,7 @@ impl SeaweedFs {
     ///
     /// If the store is not running.
     pub fn resume(&mut self) -> io::Result<()> {
-        self.service.signal(Signal::Continue)
+        self.service().signal(Signal::Continue)
     }
 }
 

@@ -4,6 +4,7 @@
 //! depend on the code under test. The requests follow Apache Kafka's protocol guide, in the oldest
 //! versions that Kafka 4.x supports.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -16,6 +17,18 @@ const API_VERSIONS: Api = Api {
 const CREATE_TOPICS: Api = Api {
     key: 19,
     version: 2,
+};
+const DELETE_TOPICS: Api = Api {
+    key: 20,
+    version: 1,
+};
+const LIST_GROUPS: Api = Api {
+    key: 16,
+    version: 0,
+};
+const DELETE_GROUPS: Api = Api {
+    key: 42,
+    version: 0,
 };
 
 const CORRELATION_ID: i32 = 7;
@@ -73,9 +86,16 @@ pub(super) fn create_topic(
 
 /// Returns the number of partitions with a leader, or 0 if the broker does not know the topic yet.
 pub(super) fn partitions_with_leader(broker: &str, topic: &str) -> io::Result<usize> {
+    Ok(topics(broker, Some(topic))?.values().sum())
+}
+
+/// Returns that number for one topic, or for all that are not internal.
+pub(super) fn topics(broker: &str, only: Option<&str>) -> io::Result<BTreeMap<String, usize>> {
     let mut body = Vec::new();
-    put_length(&mut body, 1);
-    put_string(&mut body, topic);
+    match only {
+        Some(topic) => put_strings(&mut body, &[topic.to_owned()]),
+        None => body.extend((-1_i32).to_be_bytes()),
+    }
     let reply = call(broker, METADATA, &body, TIMEOUT)?;
     let mut reply = ReplyReader(&reply);
     for _broker in 0..reply.i32()? {
@@ -85,22 +105,70 @@ pub(super) fn partitions_with_leader(broker: &str, topic: &str) -> io::Result<us
         let _rack = reply.string()?;
     }
     let _controller = reply.i32()?;
-    let _topics = reply.i32()?;
-    let error = reply.i16()?;
-    let _name = reply.string()?;
-    let _internal = reply.take(1)?;
-    let mut led = 0;
-    for _partition in 0..reply.i32()? {
-        let partition_error = reply.i16()?;
-        let _index = reply.i32()?;
-        let leader = reply.i32()?;
-        for _list in ["replicas", "in sync"] {
-            let nodes = usize::try_from(reply.i32()?).unwrap_or_default();
-            reply.take(4 * nodes)?;
+    let mut topics = BTreeMap::new();
+    for _topic in 0..reply.i32()? {
+        let error = reply.i16()?;
+        let name = reply.string()?;
+        let is_internal = reply.take(1)? != [0];
+        let mut led = 0;
+        for _partition in 0..reply.i32()? {
+            let partition_error = reply.i16()?;
+            let _index = reply.i32()?;
+            let leader = reply.i32()?;
+            for _list in ["replicas", "in sync"] {
+                let nodes = usize::try_from(reply.i32()?).unwrap_or_default();
+                reply.take(4 * nodes)?;
+            }
+            led += usize::from(error == 0 && partition_error == 0 && leader >= 0);
         }
-        led += usize::from(error == 0 && partition_error == 0 && leader >= 0);
+        if !is_internal {
+            topics.insert(name, led);
+        }
     }
-    Ok(led)
+    Ok(topics)
+}
+
+/// Deletes all topics that are not internal.
+pub(super) fn delete_topics(broker: &str) -> io::Result<()> {
+    let mut body = Vec::new();
+    put_strings(
+        &mut body,
+        &Vec::from_iter(topics(broker, None)?.into_keys()),
+    );
+    body.extend(10_000_i32.to_be_bytes()); // timeout on the broker, in milliseconds
+    check_deletions(&call(broker, DELETE_TOPICS, &body, TIMEOUT)?)
+}
+
+/// Deletes all groups with their offsets.
+pub(super) fn delete_groups(broker: &str) -> io::Result<()> {
+    let reply = call(broker, LIST_GROUPS, &[], TIMEOUT)?;
+    let mut reply = ReplyReader(&reply);
+    if reply.i16()? != 0 {
+        return Err(io::Error::other("cannot list the groups"));
+    }
+    let mut groups = Vec::new();
+    for _group in 0..reply.i32()? {
+        groups.push(reply.string()?);
+        let _protocol = reply.string()?;
+    }
+    let mut body = Vec::new();
+    put_strings(&mut body, &groups);
+    check_deletions(&call(broker, DELETE_GROUPS, &body, TIMEOUT)?)
+}
+
+fn check_deletions(reply: &[u8]) -> io::Result<()> {
+    let mut reply = ReplyReader(reply);
+    let _throttle_ms = reply.i32()?;
+    for _deletion in 0..reply.i32()? {
+        let name = reply.string()?;
+        let code = reply.i16()?;
+        if code != 0 {
+            return Err(io::Error::other(format!(
+                "cannot delete {name}: error {code}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Sends a request on a new connection and returns the response without its header.
@@ -138,6 +206,13 @@ fn put_length(to: &mut Vec<u8>, length: usize) {
 fn put_string(to: &mut Vec<u8>, text: &str) {
     to.extend(i16::try_from(text.len()).unwrap_or(i16::MAX).to_be_bytes());
     to.extend(text.as_bytes());
+}
+
+fn put_strings(to: &mut Vec<u8>, texts: &[String]) {
+    put_length(to, texts.len());
+    for text in texts {
+        put_string(to, text);
+    }
 }
 
 fn malformed() -> io::Error {

@@ -20,3 +20,5 @@ mod redrive;
 mod repeated_events;
 #[cfg(feature = "servers")]
 mod replay;
+#[cfg(feature = "servers")]
+mod router;

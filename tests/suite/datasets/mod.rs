@@ -1,3 +1,4 @@
-//! The map of a release. The other tests of `push` and `pull` are in `tests/datasets`.
+//! Datasets. Most tests of `push` and `pull` are the cases of pytest in `tests/datasets`.
 
 mod map;
+mod postgis;

@@ -44,7 +44,7 @@ fn the_commands_of_the_readme_work() {
     let first = blocks[0].lines().filter_map(|line| line.split("  ").next());
     assert_eq!(Vec::from_iter(first), ["cargo demo", "tests/run"]);
     assert!(page("tests/checks/smallest-program").contains("\ncargo demo "));
-    assert!(page(".ci/run").contains("'tests' tests/run"));
+    assert!(page(".ci/run").contains("'core tests' tests/run\n"));
 
     // A reader has servers and their variables only for the blocks that name no directory.
     let (mut local, shared): (Vec<_>, Vec<_>) = blocks[1..]

@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 use futures_util::TryStreamExt as _;
 use geoclaim::{
+    kafka::GroupReader,
     object_store::{ObjectStore as _, ObjectStoreExt as _},
     store::Store,
 };
@@ -88,10 +89,10 @@ impl IngestService {
     pub fn wait_for_commits(&self) {
         let data = &self.site.data;
         let kafka = data.place().kafka().unwrap();
+        let group = GroupReader::open(kafka, data.topic_name(), data.topic_name()).unwrap();
         wait_until("the group has committed all events", || {
-            let progress =
-                geoclaim::kafka::group_progress(kafka, data.topic_name(), data.topic_name());
-            progress.is_ok_and(|it| it.unread + it.missed == 0)
+            let positions = group.positions();
+            positions.is_ok_and(|all| all.values().all(|it| it.next == it.end && it.missed == 0))
         });
     }
 

@@ -1,7 +1,7 @@
 //! Tests of the attribute columns: GDAL and PostgreSQL see the properties of features as typed
 //! columns.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command};
 
 use geoclaim_tests::{
     binary::{self, FinishedRun},
@@ -208,14 +208,7 @@ fn a_file_can_be_copied_while_its_consumer_is_idle() {
             .unwrap();
         String::from_utf8_lossy(&info.stdout).contains("Feature Count: 2")
     };
-    let waited = (0..100).find(|_| {
-        std::thread::sleep(Duration::from_millis(100));
-        is_whole()
-    });
-    assert!(
-        waited.is_some(),
-        "the copy must have both features within ten seconds"
-    );
+    consumer.wait_until("the copy has both features", is_whole);
     consumer.signal("TERM");
     assert_eq!(consumer.wait().code(), 0);
 }

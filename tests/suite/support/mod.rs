@@ -224,7 +224,7 @@ pub fn assert_adds_up(report: &ConsumeReport) {
     );
 }
 
-/// Apache Kafka and SeaweedFS, shared by all tests of this process.
+/// Apache Kafka and SeaweedFS, shared by all tests of this run.
 pub struct Components {
     pub kafka: &'static Kafka,
     pub store: &'static SeaweedFs,
