@@ -5,7 +5,7 @@ use geoclaim_copies::AsideRequest;
 use serde::Serialize;
 
 use super::PullJob;
-use crate::{JobFuture, topics::blocking};
+use crate::topics::blocking;
 
 /// A value from a column of the user, which a copy keeps until its feature returns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -45,27 +45,24 @@ impl PullJob {
         self.set_aside(true).await
     }
 
-    #[inline(never)]
-    fn set_aside(self, purges: bool) -> JobFuture<Vec<SetAsideValue>> {
-        Box::pin(async move {
-            let cells = blocking(move || {
-                let is_meant = |layer: &str, topic: &str| {
-                    self.topic.as_ref().is_none_or(|it| it == topic)
-                        && self.layer.as_ref().is_none_or(|it| self.covers(it, layer))
-                };
-                self.place()?.set_aside(AsideRequest {
-                    is_meant: &is_meant,
-                    purges,
-                })
-            });
-            let value = |(layer, id, column, value)| SetAsideValue {
-                layer,
-                id,
-                column,
-                value,
+    async fn set_aside(self, purges: bool) -> Result<Vec<SetAsideValue>, Fault> {
+        let cells = blocking(move || {
+            let is_meant = |layer: &str, topic: &str| {
+                self.topic.as_ref().is_none_or(|it| it == topic)
+                    && self.layer.as_ref().is_none_or(|it| self.covers(it, layer))
             };
-            Ok(cells.await?.into_iter().map(value).collect())
-        })
+            self.place()?.set_aside(AsideRequest {
+                is_meant: &is_meant,
+                purges,
+            })
+        });
+        let value = |(layer, id, column, value)| SetAsideValue {
+            layer,
+            id,
+            column,
+            value,
+        };
+        Ok(cells.await?.into_iter().map(value).collect())
     }
 
     /// Returns whether a name or a pattern stands for a layer.

@@ -5,7 +5,6 @@ use geoclaim_copies::{PostgisServer, TablePlace, TableStatus};
 
 use super::{PullJob, note::CopyNote};
 use crate::{
-    base::boxed::BoxedJob,
     release::{no_dataset, released},
     sink::SinkUrl,
     topics::blocking,
@@ -31,12 +30,12 @@ impl PullJob {
         }
     }
 
-    #[inline(never)]
-    pub(super) fn statuses(&self, layers: Option<Vec<String>>) -> BoxedJob<'_, Vec<TableStatus>> {
-        Box::pin(async move {
-            let place = self.place()?;
-            blocking(move || place.statuses(layers.as_deref())).await
-        })
+    pub(super) async fn statuses(
+        &self,
+        layers: Option<Vec<String>>,
+    ) -> Result<Vec<TableStatus>, Fault> {
+        let place = self.place()?;
+        blocking(move || place.statuses(layers.as_deref())).await
     }
 
     /// Gives a notice if a pull has made an empty layer, or has deleted its last rows.
