@@ -22,9 +22,13 @@ offer_servers() {
   if "$wants_kept" && lock_kept_servers; then
     variables=$(services "$kept_servers" up --for-tests)
     eval "$variables"
-    { echo empty >&3 && grep -qx ready <&3; } 3<>"/dev/tcp/127.0.0.1/${TEST_SERVERS_PORT:?}"
+    if ! { echo empty >&3 && grep -qx ready <&3; } 3<>"/dev/tcp/127.0.0.1/${TEST_SERVERS_PORT:?}"; then
+      echo "cannot empty the kept servers: see $kept_servers/log; stop them with tests/run --stop-servers" >&2
+      return 1
+    fi
     echo 'the servers stay for later runs; stop them with tests/run --stop-servers'
   else
+    if "$2"; then echo 'the servers of this run will not be kept: another run has the kept ones, or a variable chooses others'; fi
     own_servers=$1
     variables=$(services "$own_servers" up --for-tests $$)
     eval "$variables"

@@ -49,7 +49,7 @@ pub fn dies_at() -> &'static Path {
 /// # Panics
 /// If the build fails.
 pub fn example(name: &str) -> &'static Path {
-    // The build of one program must not delay a running test that needs another.
+    // The build of one program must not delay a running test that uses one that it already has.
     static BUILT: Mutex<BTreeMap<String, &OnceLock<PathBuf>>> = Mutex::new(BTreeMap::new());
     let new_cell = || &*Box::leak(Box::default());
     let cell = *BUILT.lock().entry(name.to_owned()).or_insert_with(new_cell);

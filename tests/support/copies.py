@@ -128,13 +128,14 @@ class PostGis:
 
     def read(self, layer):
         """Returns None if the layer does not exist. Values of `jsonb` are text, as in a GeoPackage."""
-        sql = f"""BEGIN; LOCK "{layer}" IN ACCESS SHARE MODE; SELECT json_build_array(
+        # The statements of one request share a transaction.
+        sql = f"""LOCK "{layer}" IN ACCESS SHARE MODE; SELECT json_build_array(
             (SELECT json_object_agg(attname, format_type(atttypid, atttypmod) ORDER BY attnum) FROM pg_attribute
              WHERE attrelid = '"{layer}"'::regclass AND attnum > 0 AND NOT attisdropped AND attname <> 'geom'),
             (SELECT json_agg(found ORDER BY found::text) FROM
              (SELECT to_jsonb(t) || jsonb_build_object('geom', encode(ST_AsBinary(geom), 'hex')) found FROM "{layer}" t) t))"""
         try:
-            columns, rows = json.loads(psql.select(self.url, f"{sql}; COMMIT"))
+            columns, rows = json.loads(psql.select(self.url, sql))
         except AssertionError as error:
             if f'relation "{layer}" does not exist' in str(error):
                 return None
