@@ -32,7 +32,11 @@ def topics(*names: str) -> None:
     import confluent_kafka as kafka
     from confluent_kafka.admin import AdminClient
 
-    brokers = {"bootstrap.servers": os.environ["GEOCLAIM_BROKERS"]}
+    sys.path.append(str(Path(__file__).parents[1] / "support"))
+    from group_offsets import metadata_of
+
+    address = os.environ["GEOCLAIM_BROKERS"]
+    brokers = {"bootstrap.servers": address}
     admin = AdminClient(brokers)
     reader = kafka.Consumer({**brokers, "group.id": "record", "enable.auto.commit": False, "enable.partition.eof": True})
 
@@ -43,7 +47,8 @@ def topics(*names: str) -> None:
         reader.assign([kafka.TopicPartition(topic, partition, 0)])
         while not (record := reader.poll()).error():
             headers = [[name, text(value)] for name, value in record.headers() or []]
-            yield {"time": record.timestamp()[1], "key": text(record.key()), "value": text(record.value()), "headers": headers}
+            content = {"key": text(record.key()), "value": text(record.value()), "headers": headers}
+            yield {"offset": record.offset(), "time": record.timestamp()[1], **content}
 
     def offsets(topic: str, group: str) -> dict[int, int]:
         found = admin.list_consumer_group_offsets([kafka.ConsumerGroupTopicPartitions(group)])[group].result()
@@ -53,10 +58,13 @@ def topics(*names: str) -> None:
     for name in names:
         topic = admin.describe_topics(kafka.TopicCollection([name]))[name].result()
         halves = topic.topic_id.get_most_significant_bits(), topic.topic_id.get_least_significant_bits()
+        committed = {group: found for group in groups if (found := offsets(name, group))}
         line = {
             "name": name,
             "id": "".join(f"{half % 2**64:016x}" for half in halves),
-            "groups": {group: found for group in groups if (found := offsets(name, group))},
+            "groups": committed,
+            "metadata": {group: {it: metadata_of(address, group, name, it) for it in committed[group]} for group in committed},
+            "ends": [reader.get_watermark_offsets(kafka.TopicPartition(name, it.id))[1] for it in topic.partitions],
             "partitions": [list(records(name, partition.id)) for partition in topic.partitions],
         }
         print(json.dumps(line))

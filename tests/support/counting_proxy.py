@@ -59,10 +59,15 @@ class CountingProxy(socketserver.ThreadingTCPServer):
             self.forward(broker, client, self.answers)
             asking.join()
 
+    def passed(self, frame, is_request):
+        """Returns the frame that the other side gets."""
+        return frame
+
     def forward(self, source, target, sizes):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             for frame in frames(source):
+                frame = self.passed(frame, is_request=sizes is self.requests)
                 if self.outage_from and self.outage_from in frame:
                     self.is_down = True
                 if self.is_down:

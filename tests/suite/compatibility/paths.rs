@@ -36,8 +36,8 @@ use geoclaim::geometry::geojson::{
 };
 use geoclaim::geometry::hilbert::{self as _, PLACE_BITS as _, place as _};
 use geoclaim::geometry::limits::{
-    self as _, COLLECTION_DEPTH as _, COVER_BYTES as _, JSON_DEPTH as _, LONGITUDE_DEGREES as _,
-    ORDINATE_MAGNITUDE as _,
+    self as _, COLLECTION_DEPTH as _, COVER_BYTES as _, GEODESIC_POSITIONS as _, JSON_DEPTH as _,
+    LONGITUDE_DEGREES as _, ORDINATE_MAGNITUDE as _,
 };
 use geoclaim::geometry::reproject::{
     self as _, ACCURACY_METRES as _, TOLERANCE_DEGREES as _, Transform as _, code as _,
@@ -61,6 +61,7 @@ use geoclaim::lease::{
     PostgresLeases as _, SqliteLeases as _, StoreLeases as _, batch as _, while_renewed as _,
 };
 use geoclaim::schema::{self as _, ColumnType as _, Schema as _, SchemaColumn as _};
+use geoclaim::sink::attributes::{self as _, quoted as _};
 use geoclaim::sink::clipping::{self as _, ClippingSink as _};
 use geoclaim::sink::gpkg::rusqlite::{self as _};
 use geoclaim::sink::gpkg::{
@@ -94,11 +95,12 @@ use geoclaim::store::layout::{
 };
 use geoclaim::store::{
     self as _, Bucket as _, DamagedBodies as _, InputBucket as _, LONGEST_URL as _, Lifecycle as _,
-    SavedFile as _, Store as _, StoreClock as _, Traffic as _, Upload as _, Validators as _,
-    WebInput as _, check as _, check_access as _, check_creates as _, check_updates as _,
-    download as _, exists as _, fault_of as _, found as _, has_token as _, is_remote as _,
-    lasting_url as _, mark_damaged as _, open as _, open_existing as _, open_source as _,
-    open_without_retries as _, read as _, refuses_only as _, unmark_damaged as _, update as _,
+    Patience as _, SavedFile as _, Setback as _, Store as _, StoreClock as _, Traffic as _,
+    Upload as _, Validators as _, WebFailure as _, WebInput as _, check as _, check_access as _,
+    check_creates as _, check_updates as _, download as _, exists as _, fault_of as _, found as _,
+    has_token as _, is_own_key as _, is_own_path as _, is_remote as _, lasting_url as _,
+    mark_damaged as _, open as _, open_existing as _, open_source as _, open_without_retries as _,
+    own_staging_files as _, read as _, refuses_only as _, unmark_damaged as _, update as _,
     without_token as _,
 };
 use geoclaim::stream::file::{self as _, FileTopic as _, FileWriter as _};
@@ -117,26 +119,31 @@ use geoclaim::topics::{
 };
 use geoclaim::{
     self as _, About as _, AreaSet as _, BodyBytes as _, BodyCache as _, ChangeBatch as _,
-    ChangeBatches as _, ChangeCounts as _, Clock as _, Compression as _, Connection as _,
-    ConsumeJob as _, ConsumeReport as _, ConsumeSettings as _, ConsumeStatus as _, Consumed as _,
-    ConsumedLayer as _, Consumer as _, ConsumerBuilder as _, Content as _, CopyGap as _,
-    DatasetDownload as _, DatasetStatus as _, DeadLetters as _, DecimalMark as _, DeleteLimit as _,
-    DiffJob as _, DownloadFormat as _, Envelope as _, EnvelopeForm as _, EventOrder as _,
-    ExportFormat as _, ExportTable as _, Fault as _, FaultKind as _, FeatureChange as _,
-    FeatureFilter as _, FeatureStream as _, FeedReceipt as _, FeedSender as _, FileOptions as _,
-    GroupLag as _, IdRule as _, InputNote as _, JobFuture as _, KeepReleases as _,
-    LayerOwners as _, LayerStatus as _, NewFeature as _, NoteKind as _, Notice as _,
-    Omissions as _, OpenAudit as _, OpenConsume as _, OpenPublish as _, OpenSweep as _,
+    ChangeBatches as _, ChangeCounts as _, CheckedDataset as _, Clock as _, Compression as _,
+    Connection as _, ConsumeJob as _, ConsumeOrder as _, ConsumeReport as _, ConsumeSettings as _,
+    ConsumeStatus as _, Consumed as _, ConsumedLayer as _, Consumer as _, ConsumerBuilder as _,
+    Content as _, CopyGap as _, DamagedFile as _, DatasetCheck as _, DatasetDownload as _,
+    DatasetStatus as _, DeadLetters as _, DecimalMark as _, DeleteLimit as _, DiffDetail as _,
+    DiffJob as _, DownloadFormat as _, Envelope as _, EnvelopeForm as _, EventMetadata as _,
+    EventOrder as _, ExportFormat as _, ExportTable as _, Fault as _, FaultKind as _,
+    FeatureChange as _, FeatureDiff as _, FeatureDiffKind as _, FeatureFilter as _,
+    FeatureLog as _, FeatureStream as _, FeatureVersion as _, FeedReceipt as _, FeedSender as _,
+    FieldValue as _, FileFlaw as _, FileOptions as _, FileRemedy as _, GroupLag as _, IdRule as _,
+    InputNote as _, JobFuture as _, KeepReleases as _, LayerOwners as _, LayerStatus as _,
+    LogJob as _, NewFeature as _, NoteKind as _, Notice as _, Omissions as _, OpenAudit as _,
+    OpenConsume as _, OpenPublish as _, OpenSweep as _, PatchCounts as _, PatchReport as _,
     Problem as _, ProblemKind as _, PublishJob as _, PublishReport as _, PublishSettings as _,
     PublishStatus as _, Published as _, Publisher as _, PublisherBuilder as _, PullJob as _,
     Pulled as _, PushJob as _, PushPreview as _, Pushed as _, ReadJob as _, ReadReport as _,
-    Referrers as _, RegionFeature as _, ReleaseChoice as _, ReleaseSummary as _, ReleaseSweep as _,
-    RowOrder as _, RunHistory as _, SelectionHandle as _, Setting as _, Shortfall as _,
-    SinkOwner as _, SnapshotJob as _, SnapshotReport as _, Source as _, SourceTopic as _,
-    Spool as _, StateProgress as _, StoreStatus as _, SweepStatus as _, Swept as _,
-    SweptDataset as _, SweptReleases as _, TableBuilder as _, TableDiff as _, TargetCrs as _,
-    Timestamp as _, Verified as _, VerifyJob as _, async_trait as _, bytes as _, common as _,
-    consumer as _, geo_types as _, geojson as _, geometry as _, object_store as _, producer as _,
+    Referrers as _, RegionEvent as _, RegionFeature as _, ReleaseChoice as _, ReleaseCursor as _,
+    ReleaseDate as _, ReleaseSummary as _, ReleaseSweep as _, RouterStatus as _, RowOrder as _,
+    RunHistory as _, SelectionHandle as _, SendHandler as _, SetAsideValue as _, Setting as _,
+    Shortfall as _, SinkOwner as _, SnapshotJob as _, SnapshotReport as _, Source as _,
+    SourceTopic as _, Spool as _, StateProgress as _, StoreStatus as _, SweepStatus as _,
+    Swept as _, SweptDataset as _, SweptReleases as _, TableBuilder as _, TableDiff as _,
+    TablePartition as _, TargetCrs as _, Timestamp as _, ValueChange as _, Verified as _,
+    VerifyJob as _, VersionChange as _, async_trait as _, bytes as _, common as _, consumer as _,
+    geo_types as _, geojson as _, geometry as _, object_store as _, producer as _,
     read_area_set as _, read_areas as _, read_areas_where as _, reload_areas as _, serde_json as _,
     url as _,
 };
@@ -191,14 +198,15 @@ use geoclaim_common::lease::{
 use geoclaim_common::limits::{
     self as _, BODY_BYTES as _, CLAIM_RECORD_BYTES as _, COLLECTION_DEPTH as _,
     CONSUME_IN_FLIGHT_BYTES as _, COVER_BYTES as _, CRS_BYTES as _, CSV_CELLS as _,
-    ERROR_TEXT_BYTES as _, EVENT_ID_BYTES as _, EXPANSION_BYTES as _, FEATURE_ID_BYTES as _,
-    GEODESIC_POSITIONS as _, GET_IN_RANGES_BYTES as _, HEADER_FRAMING_BYTES as _,
-    INLINE_RECORD_BYTES as _, JSON_DEPTH as _, LETTER_HEADER_BYTES as _, LONGITUDE_DEGREES as _,
-    LOOK_FIRST_BYTES as _, MEMORY_SLACK_BYTES as _, ORDINATE_MAGNITUDE as _, PART_BYTES as _,
-    PIECES_AHEAD as _, PROPERTIES_BYTES as _, PUBLISH_IN_FLIGHT_BYTES as _,
-    PUT_IN_PARTS_BYTES as _, RANGE_BYTES as _, RANGES_AT_ONCE as _, RECEIVE_BYTES as _,
-    RECORD_FRAMING_BYTES as _, RECORD_OVERHEAD_BYTES as _, SPLIT_WORK_BYTES as _, SPOOL_BYTES as _,
-    SPOOL_FROM_BYTES as _, SPOOLED_COST_BYTES as _, STRANGERS_IN_A_ROW as _,
+    DOWNLOAD_BYTES as _, ERROR_TEXT_BYTES as _, EVENT_ID_BYTES as _, EXPANSION_BYTES as _,
+    FEATURE_ID_BYTES as _, GEODESIC_POSITIONS as _, GET_IN_RANGES_BYTES as _,
+    HEADER_FRAMING_BYTES as _, INLINE_RECORD_BYTES as _, JSON_DEPTH as _, LETTER_HEADER_BYTES as _,
+    LONGITUDE_DEGREES as _, LOOK_FIRST_BYTES as _, MEMORY_SLACK_BYTES as _,
+    ORDINATE_MAGNITUDE as _, PART_BYTES as _, PIECES_AHEAD as _, PROPERTIES_BYTES as _,
+    PUBLISH_IN_FLIGHT_BYTES as _, PUT_IN_PARTS_BYTES as _, RANGE_BYTES as _, RANGES_AT_ONCE as _,
+    RECEIVE_BYTES as _, RECORD_FRAMING_BYTES as _, RECORD_OVERHEAD_BYTES as _,
+    SPLIT_WORK_BYTES as _, SPOOL_BYTES as _, SPOOL_FROM_BYTES as _, SPOOLED_COST_BYTES as _,
+    STRANGERS_IN_A_ROW as _,
 };
 use geoclaim_common::lock::{self as _, FileLock as _};
 use geoclaim_common::retention::{
@@ -241,14 +249,16 @@ use geoclaim_common::stream::{
     TailStart as _, Ticket as _, TicketResult as _, TopicProperties as _, Watermark as _,
 };
 use geoclaim_common::telemetry::metrics::{
-    self as _, APPLY_DURATION as _, AREA_EVENTS as _, CHUNK_FAILURES as _, COPY_INCOMPLETE as _,
-    DELIVERY_DURATION as _, EVENT_DELAY as _, EVENTS as _, EXPIRED as _, FETCH_DURATION as _,
-    FETCHED_BODIES as _, FETCHED_BYTES as _, IN_FLIGHT_BYTES as _, IN_FLIGHT_EVENTS as _,
-    KAFKA_CONNECTED_BROKERS as _, KAFKA_QUEUED_RECORDS as _, KAFKA_RECEIVED_BYTES as _,
-    KAFKA_REQUEST_ERRORS as _, KAFKA_REQUESTS as _, KAFKA_ROUND_TRIP as _, KAFKA_SENT_BYTES as _,
-    LAG as _, METRICS as _, Metric as _, MetricKind as _, OLDEST_EVENT_AGE as _,
-    PARTLY_FETCHED_BODIES as _, PUBLISHED as _, PUT_DURATION as _, REBALANCES as _, RETRIES as _,
-    SAVED_BYTES as _, STORED_BYTES as _, describe as _,
+    self as _, APPLY_DURATION as _, AREA_EVENTS as _, BYTES_SAVED_BY_PATCHES as _,
+    CHUNK_FAILURES as _, COPY_INCOMPLETE as _, DELIVERY_DURATION as _, EVENT_DELAY as _,
+    EVENTS as _, EXPIRED as _, FAILED_PATCHES as _, FETCH_DURATION as _, FETCHED_BODIES as _,
+    FETCHED_BYTES as _, IN_FLIGHT_BYTES as _, IN_FLIGHT_EVENTS as _, KAFKA_CONNECTED_BROKERS as _,
+    KAFKA_QUEUED_RECORDS as _, KAFKA_RECEIVED_BYTES as _, KAFKA_REQUEST_ERRORS as _,
+    KAFKA_REQUESTS as _, KAFKA_ROUND_TRIP as _, KAFKA_SENT_BYTES as _, LAG as _, METRICS as _,
+    Metric as _, MetricKind as _, OLDEST_EVENT_AGE as _, PARTLY_FETCHED_BODIES as _,
+    PATCHED_BODIES as _, PATCHES_WITHOUT_BASE as _, PUBLISHED as _,
+    PUBLISHED_PATCH_SAVED_BYTES as _, PUBLISHED_PATCHES as _, PUT_DURATION as _, REBALANCES as _,
+    RETRIES as _, SAVED_BYTES as _, STORED_BYTES as _, describe as _,
 };
 use geoclaim_common::telemetry::trace::{
     self as _, TARGET as _, fail as _, identify as _, inject as _, process as _, publish as _,
@@ -306,6 +316,7 @@ use geoclaim_consumer::resolve::{
     self as _, BodyBudgets as _, BodyBytes as _, BodyCache as _, BodyReservation as _,
     ClippedBody as _, FetchFailure as _, FetchedBody as _, PartialBody as _, Resolver as _,
 };
+use geoclaim_consumer::sink::attributes::{self as _, quoted as _};
 use geoclaim_consumer::sink::clipping::{self as _, ClippingSink as _};
 use geoclaim_consumer::sink::gpkg::{
     self as _, GeoPackageHook as _, GeoPackageSink as _, LAYER as _, gpkg_geometry as _,
@@ -332,9 +343,9 @@ use geoclaim_consumer::sink::{
     Replica as _, RowDifference as _, Sink as _,
 };
 use geoclaim_consumer::{
-    self as _, Bookmarks as _, ConsumeCounters as _, ConsumeReport as _, ConsumeSettings as _,
-    Consumer as _, ConsumerBuilder as _, DeadLetters as _, Omissions as _, Outcome as _,
-    tombstone_event_id as _,
+    self as _, Bookmarks as _, ConsumeCounters as _, ConsumeOrder as _, ConsumeReport as _,
+    ConsumeSettings as _, Consumer as _, ConsumerBuilder as _, DeadLetters as _, Omissions as _,
+    Outcome as _, PatchCounts as _, tombstone_event_id as _,
 };
 use geoclaim_producer::audit::{
     self as _, Audit as _, AuditSettings as _, BodyCounters as _, BodySelection as _, Finding as _,
@@ -359,31 +370,36 @@ use geoclaim_producer::parquet::{
 use geoclaim_producer::publish::from_topic::{self as _, FeatureTopic as _};
 use geoclaim_producer::publish::{
     self as _, DRAIN as _, EventGate as _, EventOrder as _, GateDecision as _, HashedBody as _,
-    PreparedRecord as _, Problem as _, ProblemKind as _, PublishCounters as _, PublishReport as _,
-    PublishSettings as _, Publisher as _, PublisherBuilder as _, Source as _, at as _,
-    is_compressed as _, prepare as _, prepare_measured as _,
+    PatchCounters as _, PatchReport as _, PreparedRecord as _, Problem as _, ProblemKind as _,
+    PublishCounters as _, PublishReport as _, PublishSettings as _, Publisher as _,
+    PublisherBuilder as _, Source as _, at as _, is_compressed as _, prepare as _,
+    prepare_measured as _,
 };
 use geoclaim_producer::put::{
     self as _, PutOutcome as _, PutReceipt as _, PutSettings as _, Putter as _,
 };
 use geoclaim_producer::read::{
-    self as _, EventUnit as _, InputBody as _, InputNote as _, InputNotes as _, NoteKind as _,
-    RawBody as _, ReadOptions as _, ReadProblem as _, Reader as _, SourceLocation as _,
-    file_start as _, is_compressed as _, other_format as _, with_conversion as _,
+    self as _, CrsRule as _, EventUnit as _, InputBody as _, InputNote as _, InputNotes as _,
+    NoteKind as _, RawBody as _, ReadOptions as _, ReadProblem as _, Reader as _,
+    SourceLocation as _, at as _, file_start as _, is_compressed as _, other_format as _,
+    with_conversion as _,
 };
 use geoclaim_producer::sizes::{self as _, SizeReport as _, Sizes as _};
 use geoclaim_producer::source::{
-    self as _, DecimalMark as _, FileOptions as _, LAYER_SEPARATOR as _, Source as _,
-    SourceBodies as _, is_compressed as _, split_layer as _,
+    self as _, DecimalMark as _, DescriptionNeed as _, EarlierData as _, EarlierKey as _,
+    FileOptions as _, IdColumns as _, IdCopies as _, IdSpelling as _, InputRole as _,
+    InputRun as _, InputSize as _, LAYER_SEPARATOR as _, Source as _, SourceBodies as _,
+    TableSet as _, WebDownload as _, WebRequest as _, WrittenLayer as _, advice_for_pages as _,
+    is_address as _, is_compressed as _, is_database as _, split_layer as _,
 };
 use geoclaim_producer::sweep::{
     self as _, ArchiveLog as _, BodyReference as _, Janitor as _, JanitorReport as _,
     Leftover as _, ReferenceLog as _, Sweep as _, SweepCounters as _, SweepReport as _,
-    SweepSettings as _, TopicLog as _,
+    SweepSettings as _, SweptPatches as _, TopicLog as _,
 };
 use geoclaim_producer::{
-    self as _, EventOrder as _, IdRule as _, Problem as _, ProblemKind as _, PublishCounters as _,
-    PublishReport as _, PublishSettings as _, Publisher as _, PublisherBuilder as _,
-    RunHistory as _, Source as _, Sweep as _, SweepReport as _, SweepSettings as _,
-    geojson_of_wkb as _,
+    self as _, EventMetadata as _, EventOrder as _, IdRule as _, PatchReport as _, Problem as _,
+    ProblemKind as _, PublishCounters as _, PublishReport as _, PublishSettings as _,
+    Publisher as _, PublisherBuilder as _, RunHistory as _, Source as _, Sweep as _,
+    SweepReport as _, SweepSettings as _, geojson_of_wkb as _,
 };
