@@ -2,12 +2,14 @@
 
 import contextlib
 import itertools
+import signal
 import time
 from dataclasses import dataclass, field
 from random import Random
 
 import shapely
 
+from counting_proxy import CountingProxy
 from program import wait_until
 from regional import SHORT_SESSION, RoutedTopic, deletion, upsert
 
@@ -18,6 +20,22 @@ AREAS = {
     "middle": shapely.Polygon([(2, 2), (9, 3), (5, 9)]),
 }
 FEATURES = 60
+# Key of the request of Kafka that commits a transaction.
+END_TRANSACTION = 26
+
+
+class CommitLimit(CountingProxy):
+    """Passes some commits of transactions, and goes down at the next."""
+
+    def __init__(self, broker, commits):
+        super().__init__(broker)
+        self.commits = commits
+
+    def passed(self, frame, is_request):
+        if is_request and int.from_bytes(frame[4:6]) == END_TRANSACTION:
+            self.commits -= 1
+            self.is_down = self.commits < 0
+        return frame
 
 
 @dataclass
@@ -51,6 +69,7 @@ class RouterHistory:
 
     def play(self):
         steps = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
+        steps += [self.freeze_routers, self.kill_during_takeover]
         self.random.shuffle(steps)
         self.change(150)
         self.route()
@@ -94,13 +113,26 @@ class RouterHistory:
         self.world.route()
         self.compare()
 
-    def kill_routers(self):
+    @contextlib.contextmanager
+    def two_routers(self):
+        """Yields them, and a function that starts one again. At the end, both must work and stop without an error."""
         with contextlib.ExitStack() as stack:
 
             def start(member):
                 return stack.enter_context(self.world.program.start(*self.world.router(member), *SHORT_SESSION))
 
             routers = [start(0), start(1)]
+            yield routers, start
+            self.change()
+            self.world.wait_for(*routers)
+            self.compare()
+            for router in routers:
+                router.process.terminate()
+            for router in routers:
+                router.end()
+
+    def kill_routers(self):
+        with self.two_routers() as (routers, start):
             for member in self.random.sample([0, 1], 2):
                 self.change()
                 self.world.wait_for(*routers)
@@ -111,13 +143,46 @@ class RouterHistory:
                 routers[member].end(-9)
                 self.change()
                 routers[member] = start(member)
-            self.change()
-            self.world.wait_for(*routers)
-            self.compare()
-            for router in routers:
-                router.process.terminate()
-            for router in routers:
-                router.end()
+
+    def wait_for_members(self, count, routers):
+        wait_until(lambda: any(it.has_ended() for it in routers) or self.world.working_members() == count, 0.2)
+        assert not any(it.has_ended() for it in routers), [it.output(1) for it in routers]
+
+    def freeze_routers(self):
+        """Each router in turn stands still beyond its session timeout, and then continues: one idle, and one at work."""
+        with self.two_routers() as (routers, _):
+            for router, is_idle in zip(routers, self.random.sample([True, False], 2), strict=True):
+                self.wait_for_members(2, routers)
+                self.change()
+                self.world.wait_for(*routers)
+                if not is_idle:
+                    self.change(200)
+                    time.sleep(self.random.uniform(0, 0.06))
+                router.process.send_signal(signal.SIGSTOP)
+                self.change()
+                self.wait_for_members(1, routers)
+                self.change()
+                # An open transaction would hold the successor up for a minute.
+                if is_idle:
+                    self.world.wait_for(*routers)
+                router.process.send_signal(signal.SIGCONT)
+            self.wait_for_members(2, routers)
+
+    def kill_during_takeover(self):
+        """A router dies in the resync for a moved border, before its first or its second commit. The border may move back."""
+        world = self.world
+        self.change(15)
+        world.areas["west"] = shapely.box(2, -1, self.random.uniform(8, 11), 12)
+        with (
+            CommitLimit(world.brokers, self.random.randrange(2)) as proxy,
+            world.program.start(*world.router(), proxy.option, *SHORT_SESSION) as router,
+        ):
+            wait_until(lambda: proxy.is_down or router.has_ended())
+            router.process.kill()
+            router.end(-9)
+        world.areas["west"] = self.random.choice([world.areas["west"], AREAS["west"]])
+        self.change(15)
+        self.route()
 
     def add_area(self):
         self.change()
