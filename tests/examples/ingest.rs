@@ -4,8 +4,16 @@
 //! ingest closure|sink|effect|lines AREAS_FILE [--until-end] [--unordered]    appends each change to the file `table`
 //! ingest source                                                              publishes the events of standard input
 //! ```
+//!
+//! With `--hang-after=N`, a handler appends N changes. At the next one, it prints `hangs` and never returns.
 
-use std::{env, fs, io::Write as _, sync::Arc, time::Duration};
+use std::{
+    env, fs,
+    io::{self, Write},
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
 
 use geoclaim::{
     Connection, ConsumeSettings, EventMetadata, Fault, NewFeature, PublishSettings, RegionFeature,
@@ -20,26 +28,49 @@ use geoclaim::{
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
+/// Number of changes that the table still takes from this process.
+static CHANGES_LEFT: Mutex<u64> = Mutex::new(u64::MAX);
+
 /// The table that the members of a group share, as a list of its changes.
 #[derive(Debug)]
 struct SharedTable;
 
 impl SharedTable {
-    fn open() -> fs::File {
-        fs::File::options().append(true).open("table").unwrap()
+    fn append_line(line: &[u8]) {
+        let mut left = CHANGES_LEFT.lock().unwrap();
+        if *left == 0 {
+            println!("hangs");
+            loop {
+                thread::park();
+            }
+        }
+        *left -= 1;
+        let mut table = fs::File::options().append(true).open("table").unwrap();
+        table.write_all(line).unwrap();
     }
 
     fn append(feature: &RegionFeature, event_id: &str) {
         let mut line = serde_json::json!(feature.to_geojson().unwrap());
         line["event_id"] = event_id.into();
-        Self::open()
-            .write_all(format!("{line}\n").as_bytes())
-            .unwrap();
+        Self::append_line(format!("{line}\n").as_bytes());
     }
 
     fn append_change(change: &Change) {
         let feature = RegionFeature::of_change(change, &Spool::default()).unwrap();
         Self::append(&feature, &change.event_id);
+    }
+}
+
+impl Write for SharedTable {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        lines
+            .split_inclusive(|byte| *byte == b'\n')
+            .for_each(Self::append_line);
+        Ok(lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -79,7 +110,7 @@ async fn send_events(topic: &Connection) -> Result<(), Fault> {
         ..PublishSettings::default()
     };
     let job = tokio::spawn(job.create_topic(4).settings(settings).into_future());
-    for line in std::io::stdin().lines() {
+    for line in io::stdin().lines() {
         let event: Value = serde_json::from_str(&line.unwrap()).unwrap();
         let mut metadata = EventMetadata::new().id(event["event_id"].as_str().unwrap());
         if let Some(version) = event["version"].as_i64() {
@@ -125,9 +156,13 @@ async fn main() -> Result<(), Fault> {
                 Arc::new(intents),
             ))
         }
-        _ => topic.consume_lines(SharedTable::open()),
+        _ => topic.consume_lines(SharedTable),
     };
     for option in &args[3..] {
+        if let Some(count) = option.strip_prefix("--hang-after=") {
+            *CHANGES_LEFT.lock().unwrap() = count.parse().unwrap();
+            continue;
+        }
         job = match &**option {
             "--until-end" => job.until_end(),
             _ => job.ordered(false),

@@ -1,4 +1,4 @@
-//! Seeded histories of a group with two members. `tests/long/handler-histories` runs more of them.
+//! Seeded histories of a group with two members. `tests/long/histories` runs more of them.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::{
 use crate::support::{
     Components,
     release::{Strip, WEST},
-    setting,
+    seeds,
     site::wait_until,
 };
 
@@ -27,6 +27,12 @@ enum Incident {
     Move,
     /// Both are killed, and start with other areas.
     MoveAfterKill,
+    /// A member is killed while its takeover delivers a move. The border may then move again.
+    KillInTakeover,
+    /// A member stands still beyond its session timeout while the features change, and then continues.
+    Freeze,
+    /// The same, while the border moves.
+    MoveWhileFrozen,
     /// Another group fails at each stored body, and redrives its dead letters later.
     Redrive,
     /// The snapshot of the running members is deleted.
@@ -76,6 +82,54 @@ impl GroupHistory {
         self.members.clear();
     }
 
+    fn kill_in_takeover(&mut self, member: usize) {
+        let before = self.strip;
+        self.choose_other_strip();
+        let after = std::mem::replace(&mut self.strip, before);
+        while self.features_moved(after) < 2 {
+            self.publish();
+        }
+        // The group has no unread record, so each further change comes from the takeover.
+        self.check();
+        self.stop_both("TERM");
+        let moved = self.features_moved(after);
+        let delivered = 1 + self.source.random.below(moved - 1);
+        self.strip = after;
+        self.service.select(member, after);
+        self.members
+            .push(self.service.hanging_member(member, delivered));
+        self.stop(0, "KILL");
+        self.members.clear();
+        match self.source.random.below(3) {
+            0 => self.strip = before,
+            1 => self.choose_other_strip(),
+            _ => {}
+        }
+        self.start_both();
+        self.check();
+    }
+
+    /// Returns the number of features that enter or leave with another strip.
+    fn features_moved(&self, other: Strip) -> u64 {
+        let ids = |strip| BTreeSet::from_iter(self.source.table.rows(strip, false).into_keys());
+        (&ids(self.strip) ^ &ids(other)).len() as u64
+    }
+
+    /// The manual allows a member that was cut off to overwrite a later change of its successor. So
+    /// the member is idle when it freezes, and `meanwhile` may change each feature only once.
+    fn freeze(&mut self, member: usize, meanwhile: fn(&mut Self)) {
+        self.service.wait_for_members(2);
+        self.publish();
+        self.check();
+        self.members[member].signal("STOP");
+        meanwhile(self);
+        self.service.wait_for_members(1);
+        self.check();
+        self.members[member].signal("CONT");
+        self.service.wait_for_members(2);
+        self.check();
+    }
+
     async fn suffer(&mut self, incident: Incident) {
         let member = self.source.random.below(2) as usize;
         self.publish();
@@ -104,6 +158,15 @@ impl GroupHistory {
                 self.choose_other_strip();
                 self.start_both();
             }
+            Incident::KillInTakeover => self.kill_in_takeover(member),
+            Incident::Freeze => self.freeze(member, |history| {
+                history.service.publish(&history.source.change_all());
+            }),
+            Incident::MoveWhileFrozen => self.freeze(member, |history| {
+                history.choose_other_strip();
+                history.service.select(0, history.strip);
+                history.service.select(1, history.strip);
+            }),
             Incident::Redrive => {
                 let group = self.service.site.data.topic_name();
                 let other = format!(
@@ -159,14 +222,13 @@ impl Drop for GroupHistory {
     }
 }
 
-/// Runs histories with each incident once, in a random order.
+/// Runs histories with each incident once, in a random order. The two with a frozen member take turns.
 async fn assert_ends_right(handler: &'static str, variant: usize) {
     use Incident::*;
     let Some(real) = Components::get() else {
         return;
     };
-    let first = setting("GEOCLAIM_FIRST_HISTORY", 0);
-    for seed in first..first + setting("GEOCLAIM_HANDLER_HISTORIES", 1) {
+    for seed in seeds(1) {
         let mut history = GroupHistory {
             service: IngestService::new(&real, handler, &format!("handler-{handler}-{seed}")),
             source: EventSource::new((4 * seed + variant) as u64),
@@ -176,7 +238,18 @@ async fn assert_ends_right(handler: &'static str, variant: usize) {
         history.publish();
         history.start_both();
         history.check();
-        let mut incidents = [Restart, Kill, Move, MoveAfterKill, Redrive, Sweep, Trim];
+        let freeze = [Freeze, MoveWhileFrozen][(seed + variant) % 2];
+        let mut incidents = [
+            Restart,
+            Kill,
+            Move,
+            MoveAfterKill,
+            KillInTakeover,
+            freeze,
+            Redrive,
+            Sweep,
+            Trim,
+        ];
         incidents.sort_by_cached_key(|_| history.source.random.number());
         for incident in incidents {
             println!("{handler}, seed {seed}: {incident:?}");

@@ -86,6 +86,29 @@ impl IngestService {
         self.start(binary::example("ingest"), &args)
     }
 
+    /// Starts a member, and waits until it hangs in its handler after some changes.
+    pub fn hanging_member(&self, member: usize, changes: u64) -> RunningProcess {
+        let areas = format!("{member}.json");
+        let option = format!("--hang-after={changes}");
+        let running = self.start(binary::example("ingest"), &[self.handler, &areas, &option]);
+        running.wait_until("the handler hangs", || running.stdout().contains("hangs"));
+        running
+    }
+
+    pub fn wait_for_members(&self, count: usize) {
+        let data = &self.site.data;
+        let kafka = data.place().kafka().unwrap();
+        wait_until(&format!("the group has {count} members"), || {
+            // Each look opens a connection.
+            std::thread::sleep(std::time::Duration::from_millis(200));
+            let state = geoclaim::kafka::group_state(kafka, data.topic_name());
+            state
+                .ok()
+                .flatten()
+                .is_some_and(|it| it.members == count && !it.is_rebalancing)
+        });
+    }
+
     pub fn wait_for_commits(&self) {
         let data = &self.site.data;
         let kafka = data.place().kafka().unwrap();

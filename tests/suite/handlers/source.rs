@@ -38,6 +38,17 @@ impl EventSource {
     /// Moves or deletes a feature, and returns the event.
     pub fn change(&mut self) -> Value {
         let number = self.random.below(FEATURES) as usize;
+        self.change_of(number)
+    }
+
+    /// Moves or deletes each feature once.
+    pub fn change_all(&mut self) -> Vec<Value> {
+        (0..FEATURES as usize)
+            .map(|number| self.change_of(number))
+            .collect()
+    }
+
+    fn change_of(&mut self, number: usize) -> Value {
         let id = id(number);
         let edit = self.log.len() as u64 + 1;
         let line = Some(self.line(edit)).filter(|_| !self.random.one_in(5));

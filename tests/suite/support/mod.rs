@@ -55,6 +55,15 @@ pub fn setting(name: &str, usual: usize) -> usize {
         .unwrap_or(usual)
 }
 
+/// Returns the seeds that `tests/long/histories` has drawn, or else the first `usual` numbers.
+pub fn seeds(usual: usize) -> std::ops::Range<usize> {
+    let Ok(drawn) = std::env::var("GEOCLAIM_HISTORY_SEEDS") else {
+        return 0..usual;
+    };
+    let (first, end) = drawn.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
 /// Returns an empty in-memory store.
 pub fn memory() -> Store {
     Arc::new(object_store::memory::InMemory::new())
