@@ -23,7 +23,7 @@ use serde_json::json;
 use super::rows;
 use crate::support::{
     release::INLINE_BYTES,
-    setting,
+    seeds,
     site::{Site, wait_until},
 };
 
@@ -397,10 +397,13 @@ async fn feed_with_kills(seed: u64) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_equals_the_source_of_a_feed_with_slow_uploads_and_kills() {
     let mut reordered = 0;
-    for seed in 0..setting("GEOCLAIM_FEED_HISTORIES", 6) {
+    for seed in seeds(6) {
         reordered += feed_with_kills(seed as u64).await;
     }
-    assert!(reordered > 0, "no event has passed another");
+    assert!(
+        reordered > 0 || seeds(6).len() < 6,
+        "no event has passed another"
+    );
 }
 
 #[test]

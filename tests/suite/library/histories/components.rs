@@ -12,7 +12,7 @@ use super::{oracle::Oracle, source::Editor};
 use crate::support::{
     Components,
     release::{INLINE_BYTES, area, postgis_rows},
-    setting,
+    seeds,
     site::{Site, wait_until},
 };
 
@@ -27,13 +27,17 @@ enum Accident {
 
 #[test]
 fn two_members_keep_postgis_equal_through_trims_added_partitions_and_a_recreated_topic() {
+    seeds(1).for_each(play);
+}
+
+fn play(seed: usize) {
     let (Some(real), Some(postgres)) = (Components::get(), require("postgres", Postgres::shared()))
     else {
         return;
     };
-    let site = Site::with_bucket(&real, "history-components");
+    let site = Site::with_bucket(&real, &format!("history-components-{seed}"));
     let database = postgres.create_database().unwrap();
-    let random = &mut Random::new(setting("GEOCLAIM_FIRST_HISTORY", 0) as u64);
+    let random = &mut Random::new(seed as u64);
     let mut oracle = Oracle::new(random);
     let publish = |oracle: &mut Oracle, random: &mut Random| {
         let before = oracle.rows();

@@ -28,17 +28,22 @@ impl RunningJob {
 
 impl History {
     pub(super) fn job(&mut self) -> ConsumeJob {
-        let (areas, is_clipping) = (self.oracle.areas, self.oracle.is_clipping);
-        self.tell(format!("areas {areas:?}, clip: {is_clipping}"));
-        let mut settings = ConsumeSettings::default();
-        settings.retry.fresh_window = Duration::ZERO;
-        let mut job = self.site.job("c.gpkg").settings(settings);
+        let mut job = self.site.job("c.gpkg");
         if let Some(group) = &self.group {
             job = job.group(group);
         }
         if self.marks {
             job = job.on_left(OnLeft::Mark);
         }
+        self.with_selection(job)
+    }
+
+    pub(super) fn with_selection(&mut self, job: ConsumeJob) -> ConsumeJob {
+        let (areas, is_clipping) = (self.oracle.areas, self.oracle.is_clipping);
+        self.tell(format!("areas {areas:?}, clip: {is_clipping}"));
+        let mut settings = ConsumeSettings::default();
+        settings.retry.fresh_window = Duration::ZERO;
+        let mut job = job.settings(settings);
         if let Some(filter) = self.oracle.filter() {
             self.tell(format!("where {filter}"));
             job = job.filter(filter.parse().unwrap());

@@ -1,11 +1,12 @@
 //! Random histories of a dataset and its regional copy. After each run to the end of the topic, the
 //! copy must equal the last published state within its areas, or the result must say that it may not.
 //!
-//! `tests/long/copy-histories` runs more of them.
+//! The same holds for the table of a handler. `tests/long/histories` runs more of them.
 
 #[cfg(feature = "servers")]
 mod components;
 mod consuming;
+mod handling;
 mod losses;
 mod mistakes;
 mod oracle;
@@ -15,17 +16,28 @@ mod restoring;
 mod source;
 mod steps;
 
-use std::{future::poll_fn, panic::AssertUnwindSafe, pin::pin, task::Poll};
+use std::{future::poll_fn, ops::Range, panic::AssertUnwindSafe, pin::pin, task::Poll};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use geoclaim::EventOrder;
 use geoclaim_tests::random::Random;
 
-use crate::support::{directory::DirectoryArchive, setting, site::Site};
+use crate::support::{directory::DirectoryArchive, seeds, site::Site};
+use handling::CachingHandler;
 use oracle::{DatasetTruth, Oracle};
 use source::Editor;
 
+/// What follows the topic.
+#[derive(Clone, Copy, PartialEq)]
+enum HistorySubject {
+    Copy,
+    /// A handler with a cache. The publishers store patches.
+    Handler,
+}
+
 struct History {
+    subject: HistorySubject,
+    handler: CachingHandler,
     random: Random,
     site: Site,
     oracle: Oracle,
@@ -77,10 +89,18 @@ impl History {
     }
 }
 
-/// Runs a history. Returns its numbers of complete and incomplete runs, or `None` if it has failed.
-async fn check(seed: usize, steps: usize, site: Site) -> Option<[usize; 2]> {
+/// Runs a history. Returns its numbers of complete runs, incomplete runs and applied patches, or
+/// `None` if it has failed.
+async fn check(
+    subject: HistorySubject,
+    seed: usize,
+    steps: usize,
+    site: Site,
+) -> Option<[usize; 3]> {
     let mut random = Random::new(seed as u64);
     let mut history = History {
+        subject,
+        handler: CachingHandler::default(),
         oracle: Oracle::new(&mut random),
         editor: Editor {
             top_version: random.one_in(3).then_some(0),
@@ -100,34 +120,51 @@ async fn check(seed: usize, steps: usize, site: Site) -> Option<[usize; 2]> {
         let story = history.story.join("\n");
         println!("seed {seed} fails (marks: {marks}, named group: {names_group}):\n{story}");
     }
-    ended.ok().map(|()| history.results)
+    let [complete, incomplete] = history.results;
+    ended
+        .ok()
+        .map(|()| [complete, incomplete, history.handler.patches])
 }
 
-/// Runs `count` histories, many at a time, because they often wait.
-async fn check_all(count: usize, steps: usize, site: fn(usize) -> Site) -> [usize; 2] {
-    let first = setting("GEOCLAIM_FIRST_HISTORY", 0);
-    let history = |seed| tokio::spawn(async move { (seed, check(seed, steps, site(seed)).await) });
-    let mut histories = stream::iter(first..first + count)
-        .map(history)
-        .buffer_unordered(24);
-    let (mut failed, mut sums) = (Vec::new(), [0; 2]);
+/// Runs many histories at a time, because they often wait.
+async fn check_all(
+    subject: HistorySubject,
+    seeds: Range<usize>,
+    steps: usize,
+    site: fn(usize) -> Site,
+) -> [usize; 3] {
+    let count = seeds.len();
+    let history =
+        |seed| tokio::spawn(async move { (seed, check(subject, seed, steps, site(seed)).await) });
+    let mut histories = stream::iter(seeds).map(history).buffer_unordered(24);
+    let (mut failed, mut sums) = (Vec::new(), [0; 3]);
     while let Some(ended) = histories.next().await {
         match ended.unwrap() {
-            (_, Some(results)) => sums = [0, 1].map(|at| sums[at] + results[at]),
+            (_, Some(results)) => sums = [0, 1, 2].map(|at| sums[at] + results[at]),
             (seed, None) => failed.push(seed),
         }
     }
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
-    let [complete, incomplete] = sums;
-    println!("{count} histories: {complete} complete runs, {incomplete} incomplete ones");
+    let [complete, incomplete, patches] = sums;
+    println!(
+        "{count} histories: {complete} complete runs, {incomplete} incomplete ones, {patches} patches"
+    );
+    assert!(complete >= count);
     sums
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_local_topic_equals_the_last_published_state() {
-    let count = setting("GEOCLAIM_HISTORIES", 24);
-    let [complete, incomplete] = check_all(count, 24, |_| Site::local_in("data")).await;
-    assert!(complete >= count && (incomplete > 0 || count < 24));
+    let site = |_| Site::local_in("data");
+    let [_, incomplete, _] = check_all(HistorySubject::Copy, seeds(24), 24, site).await;
+    assert!(incomplete > 0 || seeds(24).len() < 24);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_with_patches_on_a_local_topic_ends_with_the_last_published_state() {
+    let site = |_| Site::local_in("data");
+    let [_, _, patches] = check_all(HistorySubject::Handler, seeds(12), 24, site).await;
+    assert!(patches > 0 || seeds(12).len() < 12);
 }
 
 #[cfg(feature = "servers")]
@@ -137,6 +174,5 @@ async fn a_copy_of_a_kafka_topic_equals_the_last_published_state() {
         return;
     }
     let site = |seed| Site::kafka(&format!("history-{seed}")).unwrap();
-    let count = setting("GEOCLAIM_KAFKA_HISTORIES", 3);
-    assert!(check_all(count, 16, site).await[0] >= count);
+    check_all(HistorySubject::Copy, seeds(3), 16, site).await;
 }

@@ -9,7 +9,7 @@ use geoclaim::{
 };
 use geoclaim_tests::faulty::{Behaviour, FaultyStore, Operation};
 
-use super::{History, kill, pick, source::IDS};
+use super::{History, HistorySubject, kill, pick, source::IDS};
 use crate::support::release::{INLINE_BYTES, Line, Release};
 
 impl History {
@@ -56,6 +56,10 @@ impl History {
                 version_property: is_versioned.then(|| "edit".into()),
                 ..PublishSettings::default()
             });
+        let job = match self.subject {
+            HistorySubject::Copy => job,
+            HistorySubject::Handler => job.patches(),
+        };
         let job = run.into_iter().fold(job, PublishJob::run);
         if resends { job.resend() } else { job }
     }
@@ -84,10 +88,25 @@ impl History {
     /// Publishes a few events, in which a feature can repeat. On Kafka and without a run name, they
     /// are a feed.
     pub(super) async fn publish_some(&mut self) {
+        self.publish_events(&IDS, |line| line).await;
+    }
+
+    /// Publishes a few versions of two stored features within the areas. They differ little.
+    pub(super) async fn edit_stored(&mut self) {
+        let west = Some(self.oracle.areas.0 + 1);
+        let stored = |line| Line {
+            west,
+            is_padded: true,
+            ..line
+        };
+        self.publish_events(&IDS[..2], stored).await;
+    }
+
+    async fn publish_events(&mut self, ids: &[&'static str], adapt: impl Fn(Line) -> Line) {
         let (mut sources, is_versioned) = (Vec::new(), self.has_versions());
         for _ in 0..=self.random.below(4) {
-            let id = pick(&mut self.random, &IDS);
-            let line = self.any_line(id);
+            let id = pick(&mut self.random, ids);
+            let line = adapt(self.any_line(id));
             self.tell(format!("{id}: {line:?}"));
             sources.push(Source::bytes(id, line.text(id)));
             self.oracle.data.set(id, Some(line), is_versioned);

@@ -1,6 +1,6 @@
 //! The kinds of steps, and when a history can take each.
 
-use super::{History, kill, pick};
+use super::{History, HistorySubject, kill, pick};
 
 /// Kinds of steps, and how often each is chosen.
 const STEPS: [(Step, usize); 33] = [
@@ -39,10 +39,34 @@ const STEPS: [(Step, usize); 33] = [
     (Step::KillAndRestore, 1),
 ];
 
+/// The same for a handler. It lacks the accidents after which a handler must start over.
+const HANDLER_STEPS: [(Step, usize); 19] = [
+    (Step::PublishAll, 4),
+    (Step::PublishSome, 3),
+    (Step::EditStored, 8),
+    (Step::Delete, 1),
+    (Step::Feed, 2),
+    (Step::Repeat, 3),
+    (Step::KillPublisher, 2),
+    (Step::Snapshot, 3),
+    (Step::KillSnapshot, 1),
+    (Step::Trim, 4),
+    (Step::LoseBodies, 1),
+    (Step::DamagePatches, 1),
+    (Step::LoseCache, 1),
+    (Step::Redrive, 2),
+    (Step::MoveDirectory, 1),
+    (Step::Consume, 10),
+    (Step::Interrupt, 5),
+    (Step::ChangeAreas, 4),
+    (Step::ChangeClipping, 1),
+];
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     PublishAll,
     PublishSome,
+    EditStored,
     Delete,
     /// Appends events of another producer.
     Feed,
@@ -58,6 +82,8 @@ enum Step {
     Recreate,
     AddPartition,
     LoseBodies,
+    DamagePatches,
+    LoseCache,
     LoseStore,
     /// Restores the bodies, and may redrive the dead letters.
     Redrive,
@@ -91,9 +117,11 @@ impl History {
         self.story.push(format!("{step:?}"));
         let (is_local, has_copy) = (self.is_local(), self.site.path("c.gpkg").exists());
         let (is_whole, is_intact) = (self.oracle.data.is_whole, self.oracle.data.is_intact());
+        let is_handler = self.subject == HistorySubject::Handler;
         match step {
             Step::PublishAll => self.publish_all().await,
             Step::PublishSome => self.publish_some().await,
+            Step::EditStored => self.edit_stored().await,
             Step::Delete => self.delete().await,
             Step::Feed => self.feed().await,
             Step::Repeat => self.repeat().await,
@@ -110,6 +138,8 @@ impl History {
             #[cfg(feature = "servers")]
             Step::AddPartition if !is_local => self.site.add_partitions(1),
             Step::LoseBodies => self.lose_bodies(),
+            Step::DamagePatches => self.damage_patches(),
+            Step::LoseCache => self.lose_cache(),
             // Only the store knows that a Kafka topic was recreated.
             Step::LoseStore if is_local || is_whole => self.lose_store().await,
             Step::Redrive => self.redrive().await,
@@ -119,10 +149,12 @@ impl History {
             Step::RestoreDirectory if is_local => self.restore_directory(false).await,
             Step::RestoreOverDirectory if is_local => self.restore_directory(true).await,
             Step::MoveDirectory if is_local => self.move_directory(),
+            Step::Consume if is_handler => self.handle().await,
             Step::Consume => self.consume(false).await,
             Step::WrongOption if is_intact => self.run_with_wrong_option().await,
             Step::Follow if is_intact => self.follow().await,
             Step::Replay => self.consume(true).await,
+            Step::Interrupt if is_handler => self.kill_handler().await,
             Step::Interrupt => self.interrupt().await,
             Step::Verify if self.has_layer("c.gpkg") => drop(self.verify().await),
             Step::Repair if has_copy && self.oracle.can_be_copied() => self.repair().await,
@@ -145,7 +177,13 @@ impl History {
 
     /// Takes `count` random steps, and then checks that the copy can be healed.
     pub(super) async fn run(&mut self, count: usize) {
-        let steps = STEPS.iter().flat_map(|(step, times)| vec![*step; *times]);
+        let weighted: &[_] = match self.subject {
+            HistorySubject::Copy => &STEPS,
+            HistorySubject::Handler => &HANDLER_STEPS,
+        };
+        let steps = weighted
+            .iter()
+            .flat_map(|(step, times)| vec![*step; *times]);
         let steps: Vec<Step> = steps.collect();
         self.take(Step::PublishAll).await;
         for _ in 0..count {
@@ -162,6 +200,9 @@ impl History {
             self.publish_all_with(false).await;
             self.take(Step::Consume).await;
         }
-        assert!(self.verify().await);
+        match self.subject {
+            HistorySubject::Copy => assert!(self.verify().await),
+            HistorySubject::Handler => self.assert_handler_is_done().await,
+        }
     }
 }
