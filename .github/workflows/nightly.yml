@@ -14,11 +14,11 @@ jobs:
       fail-fast: false
       matrix:
         script:
-          - tests/long/copy-histories
           - tests/long/crash-matrix
           - tests/long/epsg-codes check
           - tests/long/filter-cases
           - tests/long/fuzz-run
+          - tests/long/histories 120
           - tests/long/input-tables
           - tests/long/minio
           - tests/long/slow-line

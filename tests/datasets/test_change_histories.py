@@ -15,6 +15,7 @@ import shapely
 from copies import GeoPackage
 from places import TOPIC, Directory, Local
 from program import changes
+from seeds import seeds
 
 COLUMNS = {"id": pyarrow.int64(), "code": pyarrow.string(), "area": pyarrow.float64(), "day": pyarrow.date32()}
 GEO = {"version": "1.1.0", "primary_column": "geometry", "columns": {"geometry": {"encoding": "WKB", "geometry_types": []}}}
@@ -134,7 +135,7 @@ class History:
         self.assert_in(GeoPackage(name).read(TOPIC).by("id"), area)
 
 
-@pytest.mark.parametrize("seed", [0, 1])
+@pytest.mark.parametrize("seed", seeds(2))
 def test_changes_give_the_checksums_and_the_copies_of_whole_tables(program, seed):
     history = History(program, seed)
     for step in range(1, 45):

@@ -10,9 +10,10 @@ import pyarrow.parquet
 import pytest
 import zstandard
 
-from custody_history import WEIGHTS, CustodyHistory
+from custody_history import WEIGHTS, CustodyHistory, play
 from oracles import MARKER, Secrets
 from register import KEYS
+from seeds import seeds
 from town import Database
 
 # The keys of the tables, and the steps.
@@ -38,6 +39,12 @@ def test_the_routes_have_each_step_and_each_key():
 def test_nothing_withheld_is_released_and_no_foreign_file_or_note_is_lost(route, program, file):
     keys, steps = ROUTES[route]
     CustodyHistory(route, program, [file]).play(steps.split(), keys)
+
+
+@pytest.mark.postgis
+@pytest.mark.parametrize("seed", seeds(1))
+def test_nor_after_random_steps(seed, tmp_path):
+    play(seed, tmp_path)
 
 
 @pytest.mark.postgis

@@ -1,10 +1,11 @@
-"""A few of the histories with several tables that `tests/long/release-histories` runs. Each has every kind of step."""
+"""A few of the histories with several tables that `tests/long/histories` runs. A shuffled one has every kind of step."""
 
 from random import Random
 
 import pytest
 
-from database_history import WEIGHTS, DatabaseHistory
+from database_history import WEIGHTS, DatabaseHistory, play
+from seeds import seeds
 from town import Database
 
 
@@ -16,6 +17,12 @@ def shuffled(seed):
 @pytest.mark.parametrize("seed", range(2))
 def test_a_copy_is_the_offered_release_whatever_tables_came_and_went(seed, program, file):
     DatabaseHistory(seed, program, [file]).play(shuffled(seed))
+
+
+@pytest.mark.postgis
+@pytest.mark.parametrize("seed", seeds(1))
+def test_so_are_two_copies_after_random_steps(seed, tmp_path):
+    play(seed, tmp_path)
 
 
 @pytest.mark.postgis

@@ -1,4 +1,4 @@
-"""A few of the histories that `tests/long/release-histories` runs, and a shorter one with Kafka, S3 and PostGIS."""
+"""A few of the histories that `tests/long/histories` runs, and a shorter one with Kafka, S3 and PostGIS."""
 
 import pytest
 
@@ -6,9 +6,10 @@ import mishaps
 from copies import GeoPackage, PostGis
 from history import History
 from places import Bucket, Directory
+from seeds import seeds
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6))
 def test_a_copy_is_the_offered_release_whatever_happened_before(seed, tmp_path):
     mishaps.play(seed, tmp_path)
 

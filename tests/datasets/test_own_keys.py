@@ -11,6 +11,7 @@ from copies import GeoPackage, PostGis
 from dataset import parcel
 from places import TOPIC, Directory
 from program import changes, tool
+from seeds import seeds
 
 postgis = pytest.mark.postgis
 
@@ -28,7 +29,7 @@ def annotated(source, copy, *options):
     return user
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_the_values_of_a_user_stay_with_their_features_in_a_random_history(program, copy, seed):
     Annotations(seed, program, copy).play()
 

@@ -1,21 +1,17 @@
-"""`tests/long/patch-histories` plays more of these."""
-
-import os
+"""`tests/long/histories` plays more of these."""
 
 import pytest
 
 from patch_history import PatchHistory, RoutedPatchHistory
-
-FIRST_SEED = int(os.environ.get("GEOCLAIM_TEST_PATCH_FIRST_SEED", "0"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("GEOCLAIM_TEST_PATCH_HISTORIES", "1")))
+from seeds import seeds
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(1))
 def test_each_copy_equals_its_source_without_a_dead_letter(program, seed):
     PatchHistory(program, seed).play()
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(1))
 def test_each_copy_behind_a_router_equals_its_source_without_a_dead_letter(program, seed):
     RoutedPatchHistory(program, seed).play()

@@ -1,10 +1,9 @@
-"""Histories of a user who builds on a copy, while the key of the source changes: annotations.py COUNT FIRST_SEED
+"""Histories of a user who builds on a copy, while the key of the source changes.
 
 Each parcel has a name that never changes and is never its id. So the name tells whether a value has kept its feature.
 """
 
 import json
-import sys
 from decimal import Decimal
 from random import Random
 
@@ -12,9 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet
 import shapely
 
-import mishaps
 from copies import GeoPackage, PostGis
-from program import Program
 
 PLACE = ["--store=store", "--topic=parcels"]
 TYPES = {
@@ -197,11 +194,3 @@ class Annotations:
                 error.add_note(f"step {at} of {steps}; key: {self.source.numbering}, {self.source.column}, {self.source.type}")
                 raise
         self.program.run("verify", "--sink", self.copy)
-
-
-def play(seed, folder):
-    Annotations(seed, Program(folder), GeoPackage(f"{folder}/copy.gpkg")).play()
-
-
-if __name__ == "__main__":
-    sys.exit(mishaps.main(*map(int, sys.argv[1:]), play))

@@ -1,4 +1,4 @@
-"""Random histories that put private values, foreign files and a user's notes at risk: custody_history.py COUNT FIRST_SEED
+"""Random histories that put private values, foreign files and a user's notes at risk.
 
 The store is a web site. The publisher withholds columns and tables, has bad nights, and does what each refusal advises.
 With TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth also its source.
@@ -6,14 +6,12 @@ With TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth a
 
 import os
 import shutil
-import sys
 from copy import deepcopy
 from dataclasses import replace
 from random import Random
 
 from copies import GeoPackage
 from custody import ORACLES, Custody
-from mishaps import main
 from oracles import MARKED_LONGITUDE, MARKER, NOTE, age, change
 from program import Program
 from register import CONNECTIONS, KEYS, Register, Sheet
@@ -349,13 +347,9 @@ class CustodyHistory(Custody):
 
 
 def play(seed, folder):
-    databases = [Database() for it in [4, 8] if "TEST_POSTGRES" in os.environ and seed % it == 0]
+    databases = [Database() for it in [4, 8] if seed % it == 0]
     copies = databases[:1] or [GeoPackage(f"{folder}/copy.gpkg")]
     history = CustodyHistory(seed, Program(folder), copies, *databases[1:])
     history.play(Random(seed).choices(list(WEIGHTS), list(WEIGHTS.values()), k=12))
     for it in databases:
         it.drop()
-
-
-if __name__ == "__main__":
-    sys.exit(main(*map(int, sys.argv[1:]), play))

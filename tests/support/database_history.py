@@ -1,4 +1,4 @@
-"""Random histories of a dataset with several tables: database_history.py COUNT FIRST_SEED
+"""Random histories of a dataset with several tables.
 
 After a pull that exits with 0, a copy is its selection of the release that the store offers. After any other end, it is wholly
 that, or wholly as it was. A seed decides the steps. Only the point at which a kill arrives differs between runs. With
@@ -7,9 +7,7 @@ TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth also i
 """
 
 import json
-import os
 import re
-import sys
 import time
 from copy import deepcopy
 from dataclasses import dataclass, replace
@@ -18,7 +16,6 @@ from random import Random
 import shapely
 
 from copies import GeoPackage
-from mishaps import main
 from oracles import MARKER, NOTE, ForeignFiles, Notes, Secrets, age, change, without_note
 from program import Program
 from town import NORTH, Database, Relation, Town, aoi, area, difference, layers_of, place_of, quoted, write
@@ -323,14 +320,10 @@ class DatabaseHistory:
 
 
 def play(seed, folder):
-    program, has_server = Program(folder), "TEST_POSTGRES" in os.environ
+    program = Program(folder)
     copies = [GeoPackage(program.folder / f"{it}.gpkg") for it in "ab"]
-    databases = [Database() for it in [4, 8] if has_server and seed % it == 0]
+    databases = [Database() for it in [4, 8] if seed % it == 0]
     history = DatabaseHistory(seed, program, [*databases[:1], *copies][:2], *databases[1:])
     history.play(Random(seed).choices(list(WEIGHTS), list(WEIGHTS.values()), k=16))
     for it in databases:
         it.drop()
-
-
-if __name__ == "__main__":
-    sys.exit(main(*map(int, sys.argv[1:]), play))

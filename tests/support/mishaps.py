@@ -1,9 +1,6 @@
-"""Histories in directories, which are also moved and restored: mishaps.py COUNT FIRST_SEED"""
+"""Histories in directories, which are also moved and restored."""
 
 import shutil
-import sys
-import tempfile
-import traceback
 from copy import deepcopy
 from dataclasses import replace
 from random import Random
@@ -124,20 +121,3 @@ class Mishaps(Choices):
 def play(seed, folder):
     steps = Random(seed).choices(list(WEIGHTS), list(WEIGHTS.values()), k=18)
     Mishaps(seed, Program(folder)).play(steps)
-
-
-def main(count, first, play=play):
-    failed = []
-    for seed in range(first, first + count):
-        with tempfile.TemporaryDirectory() as folder:
-            try:
-                play(seed, folder)
-            except Exception:  # noqa: BLE001
-                failed.append(seed)
-                print(f"seed {seed}: {traceback.format_exc(limit=-4)}", flush=True)
-    print(f"{count - len(failed)} of {count} histories passed" + (f"; these seeds failed: {failed}" if failed else ""))
-    return bool(failed)
-
-
-if __name__ == "__main__":
-    sys.exit(main(*map(int, sys.argv[1:])))
