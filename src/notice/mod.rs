@@ -314,13 +314,13 @@ pub enum Notice {
     /// The output topic has lost records, so the consumer passes on a deletion for every event outside
     /// its areas.
     ForgetfulOutput,
-    /// The consumer cannot note in the store with which areas it writes its output topic.
+    /// The consumer cannot save in the store with which areas it writes its output topic.
     #[non_exhaustive]
     UnwatchedOutput {
         /// Error of the store.
         cause: String,
     },
-    /// A job whose sink cannot be compared cannot note its group in the store.
+    /// A job whose sink cannot be compared cannot save the checkpoint of its group in the store.
     #[non_exhaustive]
     UnnotedGroup {
         /// Error of the store.

@@ -23,7 +23,7 @@ impl ReadJob {
     ) -> Result<(), Fault> {
         if let Some(areas) = &self.areas {
             route.check("read", areas).await?;
-            route.check_renewed(areas).await?;
+            route.check_resynced(areas).await?;
             route.check_offsets(offsets, advice)?;
         }
         let growth = route.growth(self.areas.as_deref()).await?;

@@ -43,11 +43,11 @@ pub(crate) struct RouteRecord {
     pub(crate) topic_id: String,
     /// The rings of each polygon of the area, in WGS 84.
     pub(crate) polygons: Vec<PolygonRings>,
-    /// The smaller areas that the topic has had, until its renewal ends. It has all features only
+    /// The smaller areas that the topic has had, until its resync ends. It has all features only
     /// where each of them overlaps the area. A new topic has had an empty one.
     #[serde(default)]
     pub(crate) earlier_areas: Vec<Vec<PolygonRings>>,
-    /// The end of each partition after the last renewal that has enlarged the topic.
+    /// The end of each partition after the last resync that has enlarged the topic.
     #[serde(default)]
     pub(crate) enlarged_at: BTreeMap<i32, i64>,
 }
@@ -86,8 +86,8 @@ impl RouteRecord {
         self
     }
 
-    /// Returns the record of a topic whose renewal has ended at some offsets.
-    pub(crate) fn renewed(self, ends: BTreeMap<i32, i64>) -> Self {
+    /// Returns the record of a topic whose resync has ended at some offsets.
+    pub(crate) fn resynced(self, ends: BTreeMap<i32, i64>) -> Self {
         Self {
             earlier_areas: Vec::new(),
             enlarged_at: ends,
@@ -100,9 +100,9 @@ impl RouteRecord {
         !self.earlier_areas.is_empty()
     }
 
-    /// Returns whether both have the same router and area, however far the renewal is.
+    /// Returns whether both have the same router and area, however far the resync is.
     pub(crate) fn has_same_route(&self, other: &Self) -> bool {
-        let route = |it: &Self| it.clone().renewed(BTreeMap::new());
+        let route = |it: &Self| it.clone().resynced(BTreeMap::new());
         route(self) == route(other)
     }
 
@@ -220,7 +220,7 @@ impl TopicRoute {
         )))
     }
 
-    /// Returns why the topic lacks features of some areas within the routed one, if its renewal has
+    /// Returns why the topic lacks features of some areas within the routed one, if its resync has
     /// not ended. `None` stands for the whole routed area.
     pub(crate) async fn growth(&self, areas: Option<&AreaSet>) -> Result<Option<String>, Fault> {
         if !self.record.is_growing() {
@@ -241,7 +241,7 @@ impl TopicRoute {
     }
 
     /// Refuses to read areas whose features the router has yet to send.
-    pub(crate) async fn check_renewed(&self, areas: &AreaSet) -> Result<(), Fault> {
+    pub(crate) async fn check_resynced(&self, areas: &AreaSet) -> Result<(), Fault> {
         match self.growth(Some(areas)).await? {
             Some(cause) => Err(Fault::unavailable(format!(
                 "cannot read the areas: {cause}; check that the router runs, and try again"

@@ -2,12 +2,12 @@
 
 use geoclaim_common::{Fault, Spool};
 
-use super::trail::GroupTrail;
+use super::tracker::GroupTracker;
 use crate::{state::CurrentState, stream::copy::CopyContext};
 
 #[derive(Debug)]
 pub(crate) struct ChangesGroup {
-    pub(crate) trail: GroupTrail,
+    pub(crate) tracker: GroupTracker,
     pub(super) topic_id: String,
     /// Place of the temporary files of the job.
     pub(super) spool: Spool,
@@ -22,6 +22,6 @@ impl ChangesGroup {
     ) -> Result<(), Fault> {
         self.topic_id.clone_from(&now.span.id);
         self.spool.clone_from(context.progress.spool());
-        self.trail.begin_changes(context, now).await
+        self.tracker.begin_changes(context, now).await
     }
 }

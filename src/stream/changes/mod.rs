@@ -2,10 +2,10 @@
 //!
 //! This is an [ordered](crate::stream::order) consume job whose sink hands each batch to the caller, and returns when that has committed it.
 
+mod checkpoint;
 mod group;
-mod note;
 mod token;
-mod trail;
+mod tracker;
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use crate::{Connection, ConsumeJob, RegionFeature, topics::blocking};
 pub(crate) use group::ChangesGroup;
 pub(crate) use token::check_token;
-pub(crate) use trail::GroupTrail;
+pub(crate) use tracker::GroupTracker;
 
 /// Changes of a region: the last one of each feature. The next batch comes after the
 /// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
@@ -70,15 +70,16 @@ impl Connection {
     /// group as they are.
     ///
     /// The caller keeps no state: the job finds out from the state of the topic which features the
-    /// group has had, and so which ones have left. In doubt, it reports a feature that the group never had.
+    /// group has had, and so which ones have left. If it cannot tell, it also reports a feature that the
+    /// group never had.
     /// Repeated events and late versions are ignored, as by the state.
     ///
-    /// The job notes a new group in the store. It refuses that group for other areas, other clipping, or a
+    /// The job records a new group in the store. It refuses that group for other areas, other clipping, or a
     /// recreated topic.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
         let shared = Arc::new(Mutex::new(ChangesGroup {
-            trail: GroupTrail::new(self.clone(), group),
+            tracker: GroupTracker::new(self.clone(), group),
             topic_id: String::new(),
             spool: Spool::default(),
         }));
@@ -119,7 +120,7 @@ impl Sink for BatchSink {
         let mut group = self.group.lock().await;
         let token = token::token_of(&group.topic_id, &batch);
         let spool = group.spool.clone();
-        group.trail.note_batch().await;
+        group.tracker.save_first_batch().await;
         drop(group);
         let features = blocking(move || last_changes(&batch, &spool)).await?;
         let (commit, committed) = oneshot::channel();

@@ -1,6 +1,6 @@
 //! Token: names a record that the caller has applied, so that a later job can look for it.
 //!
-//! The offsets and the note of a group are lost or set back together with a local directory. Only the
+//! The offsets and the checkpoint of a group are lost or set back together with a local directory. Only the
 //! caller can keep what tells the new directory from the old one.
 
 use geoclaim_common::{Fault, Setting};

@@ -66,11 +66,11 @@ impl RunStart {
             sink = SinkFacts::Output { is_outdated };
         }
         let looks_new = !self.has_offsets() && self.bookmarks.is_none();
-        let has_lost = match (&parts.job.changes, &parts.trail) {
+        let has_lost = match (&parts.job.changes, &parts.tracker) {
             (Some(changes), _) if looks_new => {
-                changes.lock().await.trail.lacks_forgotten(&self.state)
+                changes.lock().await.tracker.lacks_forgotten(&self.state)
             }
-            (_, Some(trail)) if looks_new => trail.lock().await.lacks_forgotten(&self.state),
+            (_, Some(tracker)) if looks_new => tracker.lock().await.lacks_forgotten(&self.state),
             _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
             _ => can_lose && self.state.has_forgotten(&missed),
         };
@@ -129,7 +129,7 @@ impl RunStart {
         others: Option<&mut OtherBookmarks>,
     ) -> Result<Facts, Fault> {
         let moment = others.as_ref().map_or(Occasion::End, |_| Occasion::Running);
-        let is_ordered = parts.notes.is_some();
+        let is_ordered = parts.checkpoints.is_some();
         let has_begun =
             (parts.copy.is_some() || is_ordered) && state.is_kept() && !self.state.is_kept();
         let is_output_old =

@@ -30,8 +30,8 @@ use crate::stream::{
 /// Time between two looks of a running consumer at its topic.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Time between two notes of the offsets of a running job, which may be killed before its last one.
-const NOTING_INTERVAL: Duration = Duration::from_secs(30);
+/// Time between two checkpoints of the offsets of a running job, which may be killed before its last one.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time between two prunings of the ledger.
 const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -59,14 +59,14 @@ impl<'a> EngineRun<'a> {
     async fn watch(&self, order: Option<&OrderedRun>) -> Step {
         let Self { parts, start, .. } = *self;
         let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
-        let (mut pruned, mut noted) = (None::<Stopwatch>, Stopwatch::start());
+        let (mut pruned, mut saved) = (None::<Stopwatch>, Stopwatch::start());
         let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
         loop {
             #[cfg(feature = "kafka")]
             parts.route.watch(&state, &self.control.selection).await;
             let look = async {
-                // Another member removes its note when it ends.
-                if start.is_noted(parts) {
+                // Another member removes its stamp when it ends.
+                if start.is_stamped(parts) {
                     parts.open_run().await?;
                 }
                 let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
@@ -87,9 +87,9 @@ impl<'a> EngineRun<'a> {
                 parts.prune_ledger(&state).await;
                 pruned = Some(Stopwatch::start());
             }
-            if noted.elapsed() > NOTING_INTERVAL {
-                parts.note_offsets().await;
-                noted = Stopwatch::start();
+            if saved.elapsed() > CHECKPOINT_INTERVAL {
+                parts.save_offsets().await;
+                saved = Stopwatch::start();
             }
             tokio::select! {
                 kind = comparisons.difference() => return Step::Load(kind),
@@ -138,7 +138,7 @@ impl<'a> EngineRun<'a> {
         let status = &self.parts.status;
         let has_records = self.start.positions.values().any(|at| at.next < at.end);
         if has_records
-            && self.start.is_noted(self.parts)
+            && self.start.is_stamped(self.parts)
             && !self.parts.outlive(self.parts.open_run().await).await?
         {
             return Ok(Some(Step::Restart));

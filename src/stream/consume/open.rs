@@ -25,7 +25,7 @@ use crate::{
     notice::NoticeList,
     sink::{SinkContext, SinkUrl},
     state::CurrentState,
-    stream::{changes::GroupTrail, copy::CopyContext},
+    stream::{changes::GroupTracker, copy::CopyContext},
 };
 
 /// Time that a replay waits at the end of the topic before it stops. During this time, the regular
@@ -94,7 +94,7 @@ impl ConsumeJob {
         if let Some(handler) = &self.handler {
             handler.spool.lock().clone_from(&self.settings.spool);
         }
-        let notes = self.open_ordering(&context, &state, &group).await;
+        let checkpoints = self.open_ordering(&context, &state, &group).await;
         if let Some(rewind) = &input.rewind
             && self.begins_anew()
             && self.replay.is_none()
@@ -129,12 +129,12 @@ impl ConsumeJob {
         };
         let copy = context.open_copy(&status.name, &state.span.id, self.layer_address(), true);
         let copy = copy.await?.map(|open| open.copy);
-        let needs_trail = copy.is_none() && self.can_miss_deletions();
+        let needs_tracker = copy.is_none() && self.can_miss_deletions();
         let parts = JobParts {
             copy,
-            notes,
-            trail: needs_trail
-                .then(|| GroupTrail::new(self.connection.clone(), &status.group).into()),
+            checkpoints,
+            tracker: needs_tracker
+                .then(|| GroupTracker::new(self.connection.clone(), &status.group).into()),
             #[cfg(feature = "kafka")]
             output: match &self.url {
                 Some(SinkUrl::Topic(topic)) => Some(crate::stream::copy::Output::new(

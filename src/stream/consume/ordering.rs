@@ -9,7 +9,7 @@ use crate::{
     state::CurrentState,
     stream::{
         copy::CopyContext,
-        order::{GroupPast, NoteStore, OrderedRun},
+        order::{CheckpointStore, GroupPast, OrderedRun},
     },
 };
 
@@ -21,14 +21,14 @@ impl ConsumeJob {
             && self.connection.place().is_local()
     }
 
-    /// Returns the notes of the group, if the job applies the rule. Gives a notice if the sink can end wrong
+    /// Returns the checkpoints of the group, if the job applies the rule. Gives a notice if the sink can end wrong
     /// although the caller has not chosen that.
     pub(super) async fn open_ordering(
         &self,
         context: &CopyContext,
         state: &CurrentState,
         group: &str,
-    ) -> Option<Arc<NoteStore>> {
+    ) -> Option<Arc<CheckpointStore>> {
         let sink = &context.sink;
         let is_built_in = self
             .url
@@ -65,31 +65,33 @@ impl ConsumeJob {
         }
         sink.trust_ordering();
         let continues = self.replay.is_none() && !self.begins_anew();
-        Some(Arc::new(NoteStore::new(context, state, group, continues)))
+        Some(Arc::new(CheckpointStore::new(
+            context, state, group, continues,
+        )))
     }
 }
 
 impl JobParts {
     /// Returns the ordering rule for the next run of the engine, if the job applies it.
     pub(super) async fn ordered_run(&self, has_state: bool) -> Option<Arc<OrderedRun>> {
-        let notes = self.notes.clone()?;
+        let checkpoints = self.checkpoints.clone()?;
         let past = self.group_past().await;
         Some(OrderedRun::new(
             self.context.clone(),
-            notes,
+            checkpoints,
             past,
             has_state,
         ))
     }
 
-    /// Returns what the note of the whole group knows.
+    /// Returns what the checkpoint of the whole group knows.
     pub(super) async fn group_past(&self) -> GroupPast {
-        match (&self.job.changes, &self.trail) {
+        match (&self.job.changes, &self.tracker) {
             _ if self.job.replay.is_some() => GroupPast::default(),
-            (Some(changes), _) => changes.lock().await.trail.past(),
-            (_, Some(trail)) => GroupPast {
+            (Some(changes), _) => changes.lock().await.tracker.past(),
+            (_, Some(tracker)) => GroupPast {
                 was_unordered: true,
-                ..trail.lock().await.past()
+                ..tracker.lock().await.past()
             },
             _ => GroupPast::default(),
         }

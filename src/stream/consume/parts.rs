@@ -14,7 +14,7 @@ use super::{
 use crate::{
     state::CurrentState,
     stream::{
-        changes::GroupTrail,
+        changes::GroupTracker,
         copy::{CopyContext, RegionalCopy},
     },
 };
@@ -33,10 +33,10 @@ pub(super) struct JobParts {
     pub(super) output: Option<crate::stream::copy::Output>,
     #[cfg(feature = "kafka")]
     pub(super) route: std::sync::Arc<super::route_watch::RouteWatch>,
-    /// `None` if the sink needs no note of its group, or keeps that itself.
-    pub(super) trail: Option<tokio::sync::Mutex<GroupTrail>>,
+    /// `None` if the sink needs no checkpoint of its group, or keeps that itself.
+    pub(super) tracker: Option<tokio::sync::Mutex<GroupTracker>>,
     /// `None` unless the job applies the ordering rule for its sink.
-    pub(super) notes: Option<std::sync::Arc<crate::stream::order::NoteStore>>,
+    pub(super) checkpoints: Option<std::sync::Arc<crate::stream::order::CheckpointStore>>,
     pub(super) status: ConsumeStatus,
     pub(super) loads: Mutex<LoadHistory>,
     /// Whether the bucket has a lifecycle rule.

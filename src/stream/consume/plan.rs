@@ -125,7 +125,7 @@ pub(super) enum Step {
     /// Move the position of the copy to the start of the log.
     Rewind,
     /// Make the output topic agree with the selection and the state.
-    Renew,
+    Resync,
     /// Apply the records of the topic.
     Follow,
     /// Stop the engine, and read all facts anew.
@@ -162,7 +162,7 @@ impl Step {
             Self::Compare(_) => "comparing the copy with the state of the topic",
             Self::PassMissed => "passing on the missed changes",
             Self::Rewind => "moving to the start of the topic",
-            Self::Renew => "updating the output topic from the state",
+            Self::Resync => "updating the output topic from the state",
             Self::Follow => "applying the events of the topic",
             Self::Restart => "finding the position of the sink",
             Self::Done => "done",
@@ -292,7 +292,7 @@ fn begin_other(facts: &Facts) -> NextStep {
         Step::Follow
     };
     match facts.state {
-        StateKind::Complete if is_outdated => Step::Renew.with(Standing::Right),
+        StateKind::Complete if is_outdated => Step::Resync.with(Standing::Right),
         // The group stays where it is, so that each run says so.
         _ if facts.missed == Missed::Deletions && facts.sink == SinkFacts::Changes => {
             Step::Done.with(Standing::Wrong(CopyGap::ForgottenDeletions))

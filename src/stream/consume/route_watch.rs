@@ -32,7 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct RouteWatch {
     status: ConsumeStatus,
-    /// Such a job stays incomplete, because a renewal sends the missing features after its end.
+    /// Such a job stays incomplete, because a resync sends the missing features after its end.
     has_end: bool,
     last: Mutex<RouteLook>,
 }

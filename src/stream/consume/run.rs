@@ -34,7 +34,7 @@ pub(super) struct SinkJob {
 /// Plans the first step of a run, and says what the sink lacks.
 async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), Fault> {
     let step = parts.decide(&start.facts(parts).await?).await?;
-    let step = parts.note_start(step).await;
+    let step = parts.save_start(step).await;
     if matches!(step, Step::Follow | Step::PassMissed) {
         start.give_notices(parts).await?;
     }
@@ -141,11 +141,11 @@ impl SinkJob {
         self.run(control).await
     }
 
-    /// Runs the job, and notes its end.
+    /// Runs the job, and records its end.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
         let ended = Box::pin(self.take_steps(control)).await;
         // A run that fails has moved its group, too.
-        self.parts.note_offsets().await;
+        self.parts.save_offsets().await;
         ended?;
         self.parts.close_run(&self.start).await;
         Ok(())
@@ -172,7 +172,7 @@ impl SinkJob {
                             Step::Done
                                 if !control.is_stopped()
                                     && (self.start.bookmarks.is_some()
-                                        || self.parts.notes.is_some())
+                                        || self.parts.checkpoints.is_some())
                                     && control.has_other_areas(&self.parts) =>
                             {
                                 Step::Restart
@@ -187,7 +187,7 @@ impl SinkJob {
                 }
                 step => {
                     let taken = self.parts.take(step, &self.start, control.stopped()).await;
-                    let leads_on = matches!(step, Step::PassMissed | Step::Renew);
+                    let leads_on = matches!(step, Step::PassMissed | Step::Resync);
                     match self.parts.outlive(taken).await? {
                         _ if control.is_stopped() => Step::Done,
                         true if leads_on => Step::Follow,

@@ -67,9 +67,9 @@ impl RunStart {
             positions: Positions::new(),
             of_group: Positions::new(),
         };
-        if let Some(trail) = parts.trail.as_ref().filter(|_| start.kind.is_kept()) {
-            let mut trail = trail.lock().await;
-            trail.begin_sink(&parts.context, &start.state).await?;
+        if let Some(tracker) = parts.tracker.as_ref().filter(|_| start.kind.is_kept()) {
+            let mut tracker = tracker.lock().await;
+            tracker.begin_sink(&parts.context, &start.state).await?;
         }
         if let Some(copy) = &parts.copy {
             let status = start.status_of(copy, parts).await?;
@@ -94,14 +94,14 @@ impl RunStart {
             }
         }
         if job.url == Some(SinkUrl::StandardOutput)
-            && parts.notes.is_none()
+            && parts.checkpoints.is_none()
             && let Some(offsets) = start.earlier_offsets(parts).await
         {
             let held = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
             parts.context.sink.assume_held(held);
         }
         // Other sinks without bookmarks would forget their features in a restart.
-        if parts.notes.is_some() && start.bookmarks.is_none() && job.replay.is_none() {
+        if parts.checkpoints.is_some() && start.bookmarks.is_none() && job.replay.is_none() {
             start.gaps = Some(Arc::new(Resumption::at(start.next())));
         }
         Ok(start)
@@ -150,9 +150,9 @@ impl RunStart {
     }
 
     /// Returns the offsets that earlier runs have reached, also if Kafka has deleted them. Returns `None` for a
-    /// new group, and for a sink without a note of its group.
+    /// new group, and for a sink without a checkpoint of its group.
     pub(super) async fn earlier_offsets(&self, parts: &JobParts) -> Option<BTreeMap<i32, i64>> {
-        let trail = parts.trail.as_ref().filter(|_| self.kind.is_kept())?;
+        let tracker = parts.tracker.as_ref().filter(|_| self.kind.is_kept())?;
         match self.has_offsets() {
             true => Some(
                 self.of_group
@@ -160,7 +160,7 @@ impl RunStart {
                     .map(|(id, at)| (*id, at.next - at.missed))
                     .collect(),
             ),
-            false => trail.lock().await.noted_offsets().cloned(),
+            false => tracker.lock().await.saved_offsets().cloned(),
         }
     }
 
@@ -170,8 +170,8 @@ impl RunStart {
         positions.map(|(id, at)| (*id, at.next)).collect()
     }
 
-    /// Returns whether the copy notes its runs and its failures, for a comparison with the state.
-    pub(super) fn is_noted(&self, parts: &JobParts) -> bool {
+    /// Returns whether the copy records its runs and its failures, for a comparison with the state.
+    pub(super) fn is_stamped(&self, parts: &JobParts) -> bool {
         self.kind.is_kept() || parts.loads.lock().had_state
     }
 
@@ -180,7 +180,7 @@ impl RunStart {
         self.gaps.as_ref().is_some_and(|gaps| gaps.has_gap())
     }
 
-    /// Returns the output topic, if it is renewed after another selection or another state.
+    /// Returns the output topic, if it is resynced after another selection or another state.
     #[cfg(feature = "kafka")]
     pub(super) fn output<'a>(
         &self,

@@ -25,7 +25,7 @@ const DAY: u64 = 86_400;
 /// Number of events that one transaction deletes from the ledger.
 const PRUNED_AT_ONCE: u32 = 5_000;
 
-/// Time for noting a clean end. Without that note, the next run compares the copy.
+/// Time for recording a clean end. Without that stamp, the next run compares the copy.
 const LAST_WRITE: Duration = Duration::from_secs(5);
 
 /// Pause after an outage that has ended a run.
@@ -66,7 +66,7 @@ impl JobParts {
                 }
                 (Step::PassMissed, ..) => self.pass_missed(start).await,
                 #[cfg(feature = "kafka")]
-                (Step::Renew, ..) => self.renew_output(start).await,
+                (Step::Resync, ..) => self.resync_output(start).await,
                 _ => Ok(()),
             }
         };
@@ -127,11 +127,11 @@ impl JobParts {
         Ok(())
     }
 
-    /// Renews the output topic, which includes the records that the group has missed.
+    /// Resyncs the output topic, which includes the records that the group has missed.
     #[cfg(feature = "kafka")]
-    async fn renew_output(&self, start: &RunStart) -> Result<(), Fault> {
+    async fn resync_output(&self, start: &RunStart) -> Result<(), Fault> {
         if let Some(output) = &self.output {
-            let mut next = output.renew(&self.context, start.next()).await?;
+            let mut next = output.resync(&self.context, start.next()).await?;
             let committed = |id: &i32| start.positions.get(id).map(|at| at.next - at.missed);
             next.retain(|id, next| committed(id) != Some(*next));
             self.commit(next).await;
@@ -164,13 +164,13 @@ impl JobParts {
         };
         #[cfg(not(feature = "kafka"))]
         let written = None;
-        if let Some(notes) = &self.notes {
+        if let Some(checkpoints) = &self.checkpoints {
             // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
             if start.gaps.is_some() {
                 return Ok(());
             }
-            notes
-                .note_missed(&self.context.selection, &missed, &self.group_past().await)
+            checkpoints
+                .save_missed(&self.context.selection, &missed, &self.group_past().await)
                 .await?;
         } else if start.kind.is_kept() {
             let state = match written {
@@ -210,7 +210,7 @@ impl JobParts {
         }
     }
 
-    /// Notes in the copy that this job writes, unless the note of another job is still there.
+    /// Records in the copy that this job writes, unless the stamp of another job is still there.
     pub(super) async fn open_run(&self) -> Result<(), Fault> {
         let Some(copy) = &self.copy else {
             return Ok(());
@@ -221,41 +221,41 @@ impl JobParts {
         open.await
     }
 
-    /// Keeps in the note of the group what later runs must know of this one, and shows what earlier runs have
+    /// Keeps in the checkpoint of the group what later runs must know of this one, and shows what earlier runs have
     /// missed. Returns the step to take.
-    pub(super) async fn note_start(&self, step: Step) -> Step {
-        let Some(trail) = &self.trail else {
+    pub(super) async fn save_start(&self, step: Step) -> Step {
+        let Some(tracker) = &self.tracker else {
             return step;
         };
-        let mut trail = trail.lock().await;
+        let mut tracker = tracker.lock().await;
         let lost = Some(CopyGap::ForgottenDeletions);
-        if self.status.gap_to_topic() == lost && !trail.note_loss().await {
+        if self.status.gap_to_topic() == lost && !tracker.save_loss().await {
             // The group stays where it is, so that each run says so.
             return Step::Done;
         }
-        if trail.has_loss() {
+        if tracker.has_loss() {
             self.status.show(lost, false);
         }
-        trail.note_batch().await;
+        tracker.save_first_batch().await;
         step
     }
 
-    /// Notes the offsets of the group in the store, unless the sink is a copy.
-    pub(super) async fn note_offsets(&self) {
-        let note = async {
-            match (&self.job.changes, &self.trail) {
-                (Some(changes), _) => changes.lock().await.trail.note_offsets().await,
-                (_, Some(trail)) => trail.lock().await.note_offsets().await,
+    /// Records the offsets of the group in the store, unless the sink is a copy.
+    pub(super) async fn save_offsets(&self) {
+        let save = async {
+            match (&self.job.changes, &self.tracker) {
+                (Some(changes), _) => changes.lock().await.tracker.save_offsets().await,
+                (_, Some(tracker)) => tracker.lock().await.save_offsets().await,
                 _ => {}
             }
         };
         // The sink can wait for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
-        drop(tokio::time::timeout(LAST_WRITE, note).await);
+        drop(tokio::time::timeout(LAST_WRITE, save).await);
     }
 
-    /// Notes in the copy that this job has ended cleanly, and after which record.
+    /// Records in the copy that this job has ended cleanly, and after which record.
     pub(super) async fn close_run(&self, start: &RunStart) {
-        let Some(copy) = self.copy.as_ref().filter(|_| start.is_noted(self)) else {
+        let Some(copy) = self.copy.as_ref().filter(|_| start.is_stamped(self)) else {
             return;
         };
         let close = async {
@@ -273,7 +273,7 @@ impl JobParts {
             close.await
         };
         if let Ok(Err(fault)) = tokio::time::timeout(LAST_WRITE, close).await {
-            telemetry::minor_failure("note the end of the run", &fault);
+            telemetry::minor_failure("record the end of the run", &fault);
         }
     }
 

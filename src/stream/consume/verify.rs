@@ -223,7 +223,7 @@ async fn checked_route(
         let detail = format!("cannot verify the copy: {cause}; give the router that area again");
         return Err(Fault::new(FaultKind::Missing, detail));
     }
-    route.check_renewed(&context.selection.areas).await?;
+    route.check_resynced(&context.selection.areas).await?;
     route.check_offsets(&state.span.ends(), "try again")?;
     Ok(Some(route))
 }

@@ -11,7 +11,7 @@
 //! - `load.rs`: the steps of a load.
 //! - `live_check.rs`: the same comparison beside a running engine, without a fence and without a repair.
 //! - `later.rs`: which differences come from events that were published during a comparison.
-//! - `relay.rs`: the same difference for a sink that has no rows to compare, such as a topic.
+//! - `resync.rs`: the same difference for a sink that has no rows to compare, such as a topic.
 //! - `output.rs`: the status of such a topic.
 
 mod context;
@@ -24,7 +24,7 @@ mod output;
 mod owners;
 mod position;
 mod reconcile;
-mod relay;
+mod resync;
 mod stamp;
 mod status;
 

@@ -12,7 +12,7 @@ use geoclaim_common::{
 };
 use object_store::{ObjectStoreExt as _, path::Path};
 
-use super::{context::CopyContext, relay::Relay};
+use super::{context::CopyContext, resync::SinkResync};
 use crate::{
     Connection, Notice,
     state::{CurrentState, StateReader},
@@ -49,7 +49,7 @@ impl Output {
         ))
     }
 
-    /// Returns whether the output must be [renewed](Self::renew). `has_read` says that the records
+    /// Returns whether the output must be [resynced](Self::resync). `has_read` says that the records
     /// from the position of the group on do not fill an empty output.
     pub(crate) async fn is_outdated(
         &self,
@@ -99,7 +99,7 @@ impl Output {
 
     /// Passes on what differs between the output and the state. Features with a record at or after
     /// `next` are left to their events. Returns the offsets at which the group continues.
-    pub(crate) async fn renew(
+    pub(crate) async fn resync(
         &self,
         context: &CopyContext,
         mut next: BTreeMap<i32, i64>,
@@ -118,7 +118,7 @@ impl Output {
         if is_recreated || !(is_ordered || state.is_log_enough()) {
             next = state.span.ends();
         }
-        let relay = Relay {
+        let resync = SinkResync {
             ranges: next.iter().map(|(id, next)| (*id, 0..*next)).collect(),
             includes_older: true,
             includes_deletions: false,
@@ -126,7 +126,7 @@ impl Output {
             renames_events: is_trimmed,
             written: Some(written),
         };
-        context.relay(region, relay).await?;
+        context.resync(region, resync).await?;
         if is_recreated && is_complete {
             let job = self.connection.snapshot().within(&context.progress);
             if let Err(fault) = job.declare_complete().run_in(&context.store, true).await {

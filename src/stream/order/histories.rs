@@ -59,7 +59,7 @@ struct EarlierEntries {
 }
 
 impl Histories {
-    /// Judges a record, and notes it if it wins. The journal must have all records before it.
+    /// Judges a record, and records it if it wins. The journal must have all records before it.
     ///
     /// A redriven record has an `original`, which has counted in its place.
     pub(super) fn judge(

@@ -69,7 +69,7 @@ impl EventJournal {
         Ok(FeatureLinks::decode(value))
     }
 
-    /// Notes that the sink may get a feature.
+    /// Records that the sink may get a feature.
     pub(super) fn mark_near(&mut self, id: &str) -> io::Result<()> {
         self.update(id, |links, _| {
             links.was_near = true;
@@ -109,7 +109,7 @@ impl EventJournal {
         })
     }
 
-    /// Notes that the last change of a feature, if it has this event, has turned out to miss the selection.
+    /// Records that the last change of a feature, if it has this event, has turned out to miss the selection.
     pub(super) fn mark_outside(&mut self, id: &str, event: EventHash) -> io::Result<()> {
         let links = self.links(id)?;
         for link in [links.last, links.base] {

@@ -5,39 +5,39 @@
 //!
 //! 1. A record is judged against the state of the topic just before it. So each member of a group comes to
 //!    the same result, also for a record that it reads again.
-//! 2. Before the committed offset of a partition, the sink has the state within the selection that the note of
-//!    that partition names. The note lists the exceptions.
+//! 2. Before the committed offset of a partition, the sink has the state within the selection that the checkpoint of
+//!    that partition names. The checkpoint lists the exceptions.
 //! 3. Only the member that has a partition passes on its features. It first *takes the partition over*: it
 //!    passes on what trimmed records, dead letters or a moved border have left out.
 //!
 //! - `journal.rs`, `histories.rs`: the ids and versions of all records, and the ruling on one.
 //! - `baseline.rs`: fills them from a snapshot and the log.
-//! - `note.rs`, `note_store.rs`, `outline.rs`: what the store keeps of a partition and of a selection.
+//! - `checkpoint.rs`, `checkpoint_store.rs`, `outline.rs`: what the store keeps of a partition and of a selection.
 //! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had before.
-//! - `run.rs`: what the threads of a run share. The source uses it through `keeper.rs`, and the engine
-//!   through `referee.rs` and `sink.rs`.
-//! - `takeover.rs`, `claim.rs`, `relay.rs`: the work beside the engine.
+//! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the engine
+//!   through `filter.rs` and `sink.rs`.
+//! - `takeover.rs`, `acquire.rs`, `resync.rs`: the work beside the engine.
 
+mod acquire;
+mod assignment;
 mod baseline;
-mod claim;
+mod checkpoint;
+mod checkpoint_store;
 mod deliveries;
+mod filter;
 mod histories;
 mod journal;
-mod keeper;
-mod note;
-mod note_store;
 mod outline;
-mod referee;
-mod relay;
 mod repeats;
+mod resync;
 mod run;
 mod sink;
 mod takeover;
 
+pub(crate) use assignment::Resumption;
+pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 #[cfg(feature = "kafka")]
 pub(crate) use journal::JournalEntry;
-pub(crate) use keeper::Resumption;
-pub(crate) use note_store::{GroupPast, NoteStore};
 pub(crate) use outline::name_of;
 pub(crate) use run::OrderedRun;
 

@@ -47,7 +47,7 @@ pub(super) struct StoredOutline {
     pub(super) exact: bool,
 }
 
-/// Returns the name of a [selection](Selection::shape) in notes.
+/// Returns the name of a [selection](Selection::shape) in checkpoints.
 pub(crate) fn name_of((areas, clips): (String, bool)) -> String {
     Digest::of(format!("{clips} {areas}").as_bytes()).to_string()
 }

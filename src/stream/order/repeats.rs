@@ -21,7 +21,7 @@ struct RepeatedRange {
     applied: AppliedOffsets,
     /// Name of the takeover, if the sink can have applied any feature that is not listed. The ids of its repeats
     /// have this name, because the sink can know those of an earlier takeover.
-    doubting_owner: Option<String>,
+    resend_as: Option<String>,
 }
 
 impl RepeatedRange {
@@ -29,9 +29,9 @@ impl RepeatedRange {
     fn repeat(&self, change: &Change) -> Option<Change> {
         let offset = change.position.offset;
         let applied = self.applied.get(&number_of(change.feature_id.as_bytes()));
-        let is_overwritten = applied.map_or(self.doubting_owner.is_some(), |it| *it < offset);
+        let is_overwritten = applied.map_or(self.resend_as.is_some(), |it| *it < offset);
         (is_overwritten && offset < self.end).then(|| Change {
-            event_id: match &self.doubting_owner {
+            event_id: match &self.resend_as {
                 Some(owner) => format!("{}@again-{owner}", change.event_id),
                 None => format!("{}@again", change.event_id),
             },
@@ -51,12 +51,12 @@ impl RepeatedRanges {
         partition: i32,
         offsets: Range<i64>,
         applied: AppliedOffsets,
-        doubting_owner: Option<String>,
+        resend_as: Option<String>,
     ) {
         let range = RepeatedRange {
             end: offsets.end,
             applied,
-            doubting_owner,
+            resend_as,
         };
         self.0.insert(partition, range);
         self.advance(partition, offsets.start);
@@ -75,20 +75,20 @@ impl RepeatedRanges {
         range.map(|it| it.applied).unwrap_or_default()
     }
 
-    pub(super) fn note_applied(&mut self, change: &Change) {
+    pub(super) fn mark_applied(&mut self, change: &Change) {
         if let Some(range) = self.0.get_mut(&change.position.partition) {
             let feature = number_of(change.feature_id.as_bytes());
             range.applied.insert(feature, change.position.offset);
         }
     }
 
-    /// Notes the effects of a batch, and returns the changes that the sink must get again, with their new ids.
+    /// Records the effects of a batch, and returns the changes that the sink must get again, with their new ids.
     pub(super) fn overwritten(&mut self, changes: &[Change], effects: &[Effect]) -> Vec<Change> {
         let mut found = HashMap::new();
         for (change, effect) in changes.iter().zip(effects) {
             match effect {
                 Effect::Applied | Effect::Left => {
-                    self.note_applied(change);
+                    self.mark_applied(change);
                     found.remove(&change.feature_id);
                 }
                 Effect::Duplicate => {
@@ -127,7 +127,7 @@ mod tests {
             kind: ChangeKind::Delete,
         };
         let repeats = ranges.overwritten(&[change], &[Effect::Duplicate]);
-        repeats.iter().for_each(|it| ranges.note_applied(it));
+        repeats.iter().for_each(|it| ranges.mark_applied(it));
         repeats.into_iter().map(|it| it.event_id).collect()
     }
 

@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 use super::{
     Offsets,
     baseline::Baseline,
+    checkpoint::PartitionCheckpoint,
+    checkpoint_store::{CheckpointStore, GroupPast},
     deliveries::Deliveries,
-    note::PartitionNote,
-    note_store::{GroupPast, NoteStore},
     outline::name_of,
     repeats::RepeatedRanges,
 };
@@ -41,13 +41,13 @@ pub(super) struct OwnedPartition {
     /// No record is skipped until those before this offset are done, because they were polled without the histories.
     pub(super) skips_from: i64,
     /// Before this offset, the sink may have any feature whose last change is unknown.
-    pub(super) doubts_before: i64,
+    pub(super) unknown_before: i64,
     /// Offset from which on the sink has had no record.
-    pub(super) horizon: i64,
+    pub(super) delivered_to: i64,
     /// Whether the group begins the partition with this takeover.
     pub(super) is_new: bool,
     /// Has no owner before the takeover has read it.
-    pub(super) note: PartitionNote,
+    pub(super) checkpoint: PartitionCheckpoint,
 }
 
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ pub(super) struct OrderState {
     pub(super) is_stalled: bool,
     /// Why the sink may be wrong in each partition that this run has given up.
     pub(super) released: BTreeMap<i32, Option<CopyGap>>,
-    /// Whether the engine of a relay has failed, which no retry repairs.
+    /// Whether the engine of a resync has failed, which no retry repairs.
     pub(super) has_engine_failed: bool,
     pub(super) is_incomplete: bool,
 }
@@ -74,7 +74,7 @@ pub(super) struct OrderState {
 #[derive(Debug)]
 pub(crate) struct OrderedRun {
     pub(super) context: CopyContext,
-    pub(super) notes: Arc<NoteStore>,
+    pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) past: GroupPast,
     /// Name of the selection.
     pub(super) selection: String,
@@ -87,28 +87,28 @@ pub(crate) struct OrderedRun {
     pub(super) failed: Notify,
     /// Held while the sink applies a batch.
     pub(super) applying: tokio::sync::Mutex<()>,
-    /// Held while notes are written, so that the latest one stays.
-    pub(super) noting: tokio::sync::Mutex<()>,
+    /// Held while checkpoints are written, so that the latest one stays.
+    pub(super) saving: tokio::sync::Mutex<()>,
 }
 
 impl OrderedRun {
     pub(crate) fn new(
         context: CopyContext,
-        notes: Arc<NoteStore>,
+        checkpoints: Arc<CheckpointStore>,
         past: GroupPast,
         has_state: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             selection: name_of(context.selection.shape()),
             context,
-            notes,
+            checkpoints,
             past,
             has_state,
             state: Mutex::default(),
             work: Notify::new(),
             failed: Notify::new(),
             applying: Default::default(),
-            noting: Default::default(),
+            saving: Default::default(),
         })
     }
 
@@ -155,21 +155,21 @@ impl OrderedRun {
 
     /// Returns whether some member has brought a partition to the selection of this run.
     pub(crate) async fn has_selection(&self, partition: i32) -> Result<bool, Fault> {
-        let note = self.notes.read(partition).await?;
-        Ok(note.is_none_or(|it| it.selection == self.selection && it.earlier.is_empty()))
+        let checkpoint = self.checkpoints.read(partition).await?;
+        Ok(checkpoint.is_none_or(|it| it.selection == self.selection && it.earlier.is_empty()))
     }
 
-    /// Stores the note of a partition, if this member still has it.
+    /// Stores the checkpoint of a partition, if this member still has it.
     pub(super) async fn save(&self, partition: i32) -> Result<(), Fault> {
-        let _noting = self.noting.lock().await;
-        let note = self
+        let _saving = self.saving.lock().await;
+        let checkpoint = self
             .state
             .lock()
             .partitions
             .get(&partition)
-            .map(|it| it.note.clone());
-        match note.filter(|it| !it.owner.is_empty()) {
-            Some(note) => self.notes.update(partition, &note).await,
+            .map(|it| it.checkpoint.clone());
+        match checkpoint.filter(|it| !it.owner.is_empty()) {
+            Some(checkpoint) => self.checkpoints.update(partition, &checkpoint).await,
             None => Ok(()),
         }
     }
@@ -177,11 +177,11 @@ impl OrderedRun {
 
 impl OwnedPartition {
     pub(super) fn gap(&self) -> Option<CopyGap> {
-        let note = &self.note;
-        if note.has_lost_log {
+        let checkpoint = &self.checkpoint;
+        if checkpoint.has_lost_log {
             return Some(CopyGap::LostRecords);
         }
-        (!note.failed.is_empty()).then_some(CopyGap::FailedFeatures)
+        (!checkpoint.failed.is_empty()).then_some(CopyGap::FailedFeatures)
     }
 }
 

@@ -73,15 +73,15 @@ impl OrderState {
     /// has the feature.
     fn may_repeat(&self, change: &Change) -> bool {
         let partition = self.partitions.get(&change.position.partition);
-        partition.is_some_and(|it| change.position.offset < it.doubts_before)
+        partition.is_some_and(|it| change.position.offset < it.unknown_before)
     }
 
     /// Returns the number of the move that gives a change its meaning, if there is one. A sink that remembers
     /// event ids would ignore such a change under the id of its event.
     fn move_of(&mut self, id: &str, offset: i64) -> Option<u64> {
         let awaited = self.deliveries.get(id)?.awaited;
-        let note = &self.partitions.get(&awaited.partition)?.note;
-        (awaited.is_move || note.is_disputed(id, offset)).then_some(note.moves)
+        let checkpoint = &self.partitions.get(&awaited.partition)?.checkpoint;
+        (awaited.is_move || checkpoint.is_ambiguous(id, offset)).then_some(checkpoint.moves)
     }
 
     fn assume_held(&mut self, id: &str) {
@@ -90,7 +90,7 @@ impl OrderState {
         }
     }
 
-    /// Notes that the sink has had a change, or has not needed it.
+    /// Records that the sink has had a change, or has not needed it.
     fn finish(&mut self, change: &Change, effect: &Effect) {
         let may_repeat = self.may_repeat(change);
         let Some(known) = self.deliveries.get(&change.feature_id) else {
@@ -102,7 +102,7 @@ impl OrderState {
         if let Some(partition) = self.partitions.get_mut(&known.awaited.partition)
             && !known.is_open()
         {
-            partition.note.failed.remove(&change.feature_id);
+            partition.checkpoint.failed.remove(&change.feature_id);
         }
     }
 }
@@ -129,7 +129,7 @@ impl OrderedSink {
             .overwritten(&changes, &effects);
         for again in overwritten {
             self.sink.apply(Arc::new(vec![again.clone()])).await?;
-            self.run.state.lock().repeats.note_applied(&again);
+            self.run.state.lock().repeats.mark_applied(&again);
         }
         Ok(effects)
     }

@@ -97,7 +97,7 @@ impl OrderedRun {
         }
     }
 
-    /// Adds parts of the index to the histories. If one is gone or damaged, notes the number of its snapshot in
+    /// Adds parts of the index to the histories. If one is gone or damaged, records the number of its snapshot in
     /// `unreadable`, and drops the histories.
     async fn read_wanted_parts(
         self: &Arc<Self>,
@@ -157,7 +157,7 @@ impl OrderedRun {
         let context = &self.context;
         let mut now = CurrentState::find(&context.connection, &context.store).await?;
         now.list.numbers.retain(|it| !unreadable.contains_key(it));
-        self.claim(&taken, &now).await?;
+        self.acquire(&taken, &now).await?;
 
         let owned = self.state.lock().partitions.clone();
         starts.extend(owned.iter().map(|(id, it)| (*id, it.done)));
@@ -172,7 +172,7 @@ impl OrderedRun {
             *next = log.start.max(log.end.min(*next));
         }
         let mut lacking = owned;
-        lacking.retain(|_, it| it.phase == TakeoverPhase::Running && it.note.needs_relay());
+        lacking.retain(|_, it| it.phase == TakeoverPhase::Running && it.checkpoint.needs_resync());
 
         let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
         let is_anew = earlier.is_none();
@@ -183,21 +183,21 @@ impl OrderedRun {
         if let Some(fault) = unreadable.get(&baseline.state.manifest.number) {
             return Err(fault.clone());
         }
-        let covered = self.set_doubts(&baseline, &now, &ends, is_anew);
-        self.store_claims(&taken).await?;
+        let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
+        self.save_acquired(&taken).await?;
         let catch_up = move |worker: &Worker| {
             baseline.add_records(&covered, worker)?;
             baseline.catch_up(&ends, worker).map(|()| baseline)
         };
         let baseline = Worker::run(&context.progress, catch_up).await?;
         if !lacking.is_empty() {
-            match self.relay(&baseline.state, &now, lacking).await {
+            match self.resync(&baseline.state, &now, lacking).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
                     unreadable.insert(baseline.state.manifest.number, fault);
                     self.work.notify_one();
                     return Ok(());
                 }
-                relayed => relayed?,
+                resynced => resynced?,
             }
         }
         self.end_takeover(baseline);
@@ -232,7 +232,7 @@ impl OrderedRun {
 
     async fn group_offsets(&self) -> Result<Offsets, Fault> {
         let connection = self.context.connection.clone();
-        let group = self.notes.group.clone();
+        let group = self.checkpoints.group.clone();
         let read = move || {
             connection
                 .place()
@@ -244,7 +244,7 @@ impl OrderedRun {
 
     /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
     /// unless the group has begun with it. Returns the records that tell it then.
-    fn set_doubts(
+    fn set_unknown_ranges(
         &self,
         baseline: &Baseline,
         now: &CurrentState,
@@ -259,15 +259,16 @@ impl OrderedRun {
             partitions.filter(|(_, it)| is_anew || it.phase == TakeoverPhase::Running)
         {
             let tail = offset_of(&baseline.histories.tail, *id);
-            let note = &mut partition.note;
+            let checkpoint = &mut partition.checkpoint;
             if std::mem::take(&mut partition.is_new) {
-                note.first_snapshot = Some(tail);
+                checkpoint.first_snapshot = Some(tail);
             }
-            let is_known = note.first_snapshot == Some(tail) && offset_of(&log, *id) <= note.began;
+            let is_known =
+                checkpoint.first_snapshot == Some(tail) && offset_of(&log, *id) <= checkpoint.began;
             if is_known && partition.done < tail {
-                covered.insert(*id, note.began..tail.min(offset_of(ends, *id)));
+                covered.insert(*id, checkpoint.began..tail.min(offset_of(ends, *id)));
             }
-            partition.doubts_before = if is_known {
+            partition.unknown_before = if is_known {
                 0
             } else if baseline.histories.is_complete {
                 tail

@@ -91,7 +91,7 @@ impl RouterRun {
                 copies: Vec::new(),
                 record,
             };
-            // A renewal stands for earlier records.
+            // A resync stands for earlier records.
             if offset >= partition.next {
                 self.judge(features, snapshots, &mut routed)?;
             }
@@ -194,7 +194,7 @@ impl RouterRun {
                 known => known.map(drop),
             };
             let Err(fault) = written else {
-                self.share.note_committed(&progress);
+                self.share.advance_to(&progress);
                 break;
             };
             failures += 1;

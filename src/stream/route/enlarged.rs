@@ -1,6 +1,6 @@
 //! Records that a new or enlarged topic has all features of its area.
 //!
-//! Each member renews only its own partitions. So each reads all [notes](super::notes) after it has
+//! Each member resyncs only its own partitions. So each reads all [checkpoints](super::checkpoint) after it has
 //! written its own, and the last one finds them complete.
 
 use std::collections::BTreeSet;
@@ -12,20 +12,22 @@ use super::regions::{RegionalTopic, RegionalTopics, RouteSource, TOPICS_AT_ONCE}
 use crate::state::{CurrentState, route::RouteRecord, span};
 
 impl RouteSource {
-    /// Updates the record of each enlarged topic that all partitions of the source have renewed.
+    /// Updates the record of each enlarged topic that all partitions of the source have resynced.
     pub(super) async fn record_enlargements(
         &self,
         regions: &RegionalTopics,
         source: &CurrentState,
     ) -> Result<(), Fault> {
-        let mut renewed = BTreeSet::from_iter(regions.numbers());
+        let mut resynced = BTreeSet::from_iter(regions.numbers());
         for partition in source.span.offsets.keys() {
-            match self.note(*partition).await? {
-                Some(note) if note.is_of(source) => renewed = &renewed - &note.outdated(regions),
+            match self.checkpoint(*partition).await? {
+                Some(checkpoint) if checkpoint.is_of(source) => {
+                    resynced = &resynced - &checkpoint.outdated(regions)
+                }
                 _ => return Ok(()),
             }
         }
-        let topics = renewed.iter().map(|it| &regions.topics[usize::from(*it)]);
+        let topics = resynced.iter().map(|it| &regions.topics[usize::from(*it)]);
         let writing = Vec::from_iter(topics.map(|it| self.record_enlargement(it)));
         stream::iter(writing)
             .buffered(TOPICS_AT_ONCE)
@@ -41,14 +43,14 @@ impl RouteSource {
         // The broker can take long, and another member can have other areas by now.
         match self.growing_record(topic).await? {
             Some(record) => {
-                let record = record.renewed(span.ends());
+                let record = record.resynced(span.ends());
                 record.write(&self.store, &topic.name).await
             }
             None => Ok(()),
         }
     }
 
-    /// Returns the stored record of a topic, if it awaits a renewal for the area of this member.
+    /// Returns the stored record of a topic, if it awaits a resync for the area of this member.
     async fn growing_record(&self, topic: &RegionalTopic) -> Result<Option<RouteRecord>, Fault> {
         let stored = match RouteRecord::read(&self.store, &topic.name).await {
             // The damaged record of one region must not stop all others.

@@ -98,8 +98,8 @@ impl FeatureRoutes {
         Ok(Ok(destinations))
     }
 
-    /// Notes what the entry of a regional topic remembers beyond the source.
-    pub(super) fn note_regional(&mut self, entry: &StateEntry) -> io::Result<()> {
+    /// Records what the entry of a regional topic remembers beyond the source.
+    pub(super) fn add_regional(&mut self, entry: &StateEntry) -> io::Result<()> {
         let source = self.get(&entry.feature_id)?.map(|(last, _)| last.history);
         self.add_past(&entry.feature_id, &entry.history(), source.as_ref())
     }

@@ -1,7 +1,7 @@
 //! Finds out whether anything but the routers of these topics has committed offsets in their group.
 //!
 //! Routers label each offset that they commit. The records before any other offset may not have
-//! been routed, so the member that gets its partition renews all topics. That cannot happen while
+//! been routed, so the member that gets its partition resyncs all topics. That cannot happen while
 //! another consumer keeps the partition, so the router then refuses to go on.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -56,7 +56,7 @@ impl Router {
 
 impl RouterRun {
     /// Completes with a refusal when another consumer commits an offset. An offset that only stays
-    /// foreign gets a warning, because the router that has its partition may be about to renew it.
+    /// foreign gets a warning, because the router that has its partition may be about to resync it.
     pub(super) async fn group_shared(&self) -> Fault {
         let mut before: Option<BTreeMap<i32, CommittedOffset>> = None;
         let mut looks = 0;

@@ -3,11 +3,11 @@
 //! Invariants:
 //!
 //! 1. Only changes that [win](geoclaim_common::order) are routed, because a region does not see the newer version elsewhere.
-//! 2. Before the committed offset of a partition, each regional topic that the note of that partition lists has the
+//! 2. Before the committed offset of a partition, each regional topic that the checkpoint of that partition lists has the
 //!    state of the source near its area. Records and offsets are committed in one transaction.
-//! 3. Only the member that has a partition routes its features. It first *takes the partition over*, and *renews* each
-//!    topic that the note does not list: it compares the states of both topics, and sends the difference.
-//! 4. An offset counts only if a router of these topics has committed it. After any other, all topics are renewed.
+//! 3. Only the member that has a partition routes its features. It first *takes the partition over*, and *resyncs* each
+//!    topic that the checkpoint does not list: it compares the states of both topics, and sends the difference.
+//! 4. An offset counts only if a router of these topics has committed it. After any other, all topics are resynced.
 //! 5. No regional topic ignores a change that wins, whatever it remembers of the feature.
 //!
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
@@ -17,18 +17,18 @@
 //! - `share.rs`: the partitions of this member.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `router.rs`: what a job has, and what one of its runs has.
-//! - `takeover.rs`, `renewal.rs`, `batch.rs`, `run.rs`: the work.
+//! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
 mod batch;
+mod checkpoint;
 mod enlarged;
 mod features;
 mod forgetting;
 mod group;
 mod names;
-mod notes;
 mod past;
 mod regions;
-mod renewal;
+mod resync;
 mod router;
 mod run;
 mod share;

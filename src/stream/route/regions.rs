@@ -28,7 +28,7 @@ use crate::{
 /// Number of topics that are opened at the same time. Each needs a client, which mostly waits.
 pub(super) const TOPICS_AT_ONCE: usize = 16;
 
-/// Additional record size of a new topic, for the longer ids of a renewal.
+/// Additional record size of a new topic, for the longer ids of a resync.
 const ADDED_BYTES: usize = 4 << 10;
 
 /// Number of an area, and of its topic.
@@ -177,7 +177,7 @@ impl RouteSource {
         if earlier.as_ref() != Some(&record) {
             // Another group can have been ahead of this one.
             if !is_empty && earlier.is_none_or(|it| it.group != self.group) {
-                self.forget_notes().await?;
+                self.delete_checkpoints().await?;
             }
             record.write(&self.store, &name).await?;
         }
@@ -235,16 +235,16 @@ impl RouteSource {
         }
     }
 
-    /// Returns the key of the [note](super::notes) of a partition.
-    pub(super) fn note_key(&self, partition: i32) -> Path {
+    /// Returns the key of the [checkpoint](super::checkpoint) of a partition.
+    pub(super) fn checkpoint_key(&self, partition: i32) -> Path {
         let topic = self.connection.topic_name();
         let names = format!("router\n{topic}\n{}\n{partition}", self.group);
         without_colon(&output_status(Digest::of(names.as_bytes())))
     }
 
-    async fn forget_notes(&self) -> Result<(), Fault> {
+    async fn delete_checkpoints(&self) -> Result<(), Fault> {
         for partition in (0..).take(self.facts.partitions) {
-            found(self.store.delete(&self.note_key(partition)).await)?;
+            found(self.store.delete(&self.checkpoint_key(partition)).await)?;
         }
         Ok(())
     }

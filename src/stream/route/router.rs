@@ -16,7 +16,7 @@ use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
 use object_store::PutMode;
 
 use super::{
-    notes::{NO_OFFSET, RouteNote},
+    checkpoint::{NO_OFFSET, RouteCheckpoint},
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
 };
@@ -69,11 +69,11 @@ impl Router {
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
-            let note = RouteNote::new(&first, NO_OFFSET, &regions, &BTreeSet::new());
+            let checkpoint = RouteCheckpoint::new(&first, NO_OFFSET, &regions, &BTreeSet::new());
             let committed = self.committed().await?;
             for id in first.span.offsets.keys() {
                 if committed.get(id).is_none_or(|offset| offset.next == 0) {
-                    source.write_note(*id, &note, PutMode::Create).await?;
+                    source.save(*id, &checkpoint, PutMode::Create).await?;
                 }
             }
         }

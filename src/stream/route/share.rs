@@ -62,8 +62,8 @@ impl RouterShare {
         }
     }
 
-    /// Notes the offsets of a transaction.
-    pub(super) fn note_committed(&self, progress: &[PartitionProgress]) {
+    /// Records the offsets of a transaction.
+    pub(super) fn advance_to(&self, progress: &[PartitionProgress]) {
         let mut partitions = self.partitions.lock();
         for committed in progress.iter().filter(|it| !it.assignment.is_revoked()) {
             if let Some(partition) = partitions.get_mut(&committed.partition) {
@@ -73,7 +73,7 @@ impl RouterShare {
     }
 
     /// Lets the next takeover pass over the unread records of some partitions.
-    pub(super) fn note_gap(&self, is_meant: impl Fn(i32) -> bool) {
+    pub(super) fn mark_gap(&self, is_meant: impl Fn(i32) -> bool) {
         for (id, partition) in self.partitions.lock().iter_mut() {
             if is_meant(*id) {
                 partition.has_gap = true;
@@ -106,7 +106,7 @@ impl PositionKeeper for RouterShare {
     }
 
     fn missed(&self) {
-        self.note_gap(|_| true);
+        self.mark_gap(|_| true);
     }
 
     fn is_busy(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Takes assigned partitions over: reads which areas have each feature, and renews the topics that need it.
+//! Takes assigned partitions over: reads which areas have each feature, and resyncs the topics that need it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,11 @@ use geoclaim_common::{Envelope, Fault, FaultKind};
 use object_store::PutMode;
 
 use super::{
+    checkpoint::{NO_OFFSET, RouteCheckpoint},
     features::FeatureRoutes,
     forgetting::SourceSnapshots,
-    notes::{NO_OFFSET, RouteNote},
     regions::{RegionNumber, TOPICS_AT_ONCE},
-    renewal::Renewal,
+    resync::RouterResync,
     router::RouterRun,
     share::RoutedPartition,
 };
@@ -31,7 +31,7 @@ use crate::{
 /// Time in which the source reports all partitions of one assignment.
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
 
-/// For each partition whose note must change, the topics that it must renew.
+/// For each partition whose checkpoint must change, the topics that it must resync.
 type OutdatedTopics = BTreeMap<i32, BTreeSet<RegionNumber>>;
 
 impl RouterRun {
@@ -45,7 +45,7 @@ impl RouterRun {
         let uncommitted = self.check_offsets(&mut owned).await?;
         let mut now = self.router.source_state().await?;
         let outdated = self.outdated(&mut owned, &uncommitted, &now).await?;
-        let renewed = BTreeSet::from_iter(outdated.values().flatten().copied());
+        let resynced = BTreeSet::from_iter(outdated.values().flatten().copied());
         let mut others = Vec::new();
         if owned
             .values()
@@ -54,11 +54,11 @@ impl RouterRun {
             others.extend(
                 self.regions
                     .numbers()
-                    .filter(|number| !renewed.contains(number)),
+                    .filter(|number| !resynced.contains(number)),
             );
         }
         let others = self.states_of(others).await?;
-        let targets = self.states_of(Vec::from_iter(renewed)).await?;
+        let targets = self.states_of(Vec::from_iter(resynced)).await?;
         if !targets.is_empty() {
             // The source must know each feature that another member has written to these topics.
             now = self.router.source_state().await?;
@@ -89,12 +89,12 @@ impl RouterRun {
         let mut features = Worker::run(&self.router.progress, read).await?;
 
         self.commit_starts(&owned, &uncommitted).await?;
-        self.write_notes(&owned, &now, &outdated).await?;
+        self.save_all(&owned, &now, &outdated).await?;
         if !targets.is_empty() {
-            let renewal = Renewal::new(self, &owned, outdated.clone());
-            features = renewal.run(state, targets, features).await?;
+            let resync = RouterResync::new(self, &owned, outdated.clone());
+            features = resync.run(state, targets, features).await?;
             let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
-            self.write_notes(&owned, &now, &none.collect()).await?;
+            self.save_all(&owned, &now, &none.collect()).await?;
         }
         let source = &self.router.source;
         source.record_enlargements(&self.regions, &now).await?;
@@ -148,7 +148,7 @@ impl RouterRun {
         blocking(move || run.write(std::iter::empty(), &progress)).await
     }
 
-    /// Reads the notes of the new partitions. One that cannot continue gets a gap, and renews all topics.
+    /// Reads the checkpoints of the new partitions. One that cannot continue gets a gap, and resyncs all topics.
     async fn outdated(
         &self,
         owned: &mut BTreeMap<i32, RoutedPartition>,
@@ -159,18 +159,18 @@ impl RouterRun {
         for (id, partition) in owned.iter_mut().filter(|it| !it.1.is_ready) {
             let log = now.span.offsets.get(id).cloned().unwrap_or_default();
             let has_records = !partition.has_gap && (log.start..=log.end).contains(&partition.next);
-            let note = self.router.source.note(*id).await?;
+            let checkpoint = self.router.source.checkpoint(*id).await?;
             let offset = if uncommitted.contains(id) {
                 NO_OFFSET
             } else {
                 partition.next
             };
-            match note.filter(|it| has_records && it.continues_at(now, offset)) {
-                Some(note) => {
-                    let outdated = note.outdated(&self.regions);
-                    // A topic that this run leaves out falls behind, so the note must not list it any more.
-                    let has_other_topics = note.marks.len() != self.regions.topics.len();
-                    if !outdated.is_empty() || has_other_topics || note.from == NO_OFFSET {
+            match checkpoint.filter(|it| has_records && it.continues_at(now, offset)) {
+                Some(checkpoint) => {
+                    let outdated = checkpoint.outdated(&self.regions);
+                    // A topic that this run leaves out falls behind, so the checkpoint must not list it any more.
+                    let has_other_topics = checkpoint.marks.len() != self.regions.topics.len();
+                    if !outdated.is_empty() || has_other_topics || checkpoint.from == NO_OFFSET {
                         all.insert(*id, outdated);
                     }
                 }
@@ -222,11 +222,11 @@ impl RouterRun {
                 "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; try again",
             ));
         }
-        self.share.note_gap(is_behind);
+        self.share.mark_gap(is_behind);
         Ok(())
     }
 
-    async fn write_notes(
+    async fn save_all(
         &self,
         owned: &BTreeMap<i32, RoutedPartition>,
         now: &CurrentState,
@@ -239,9 +239,9 @@ impl RouterRun {
                     "cannot take partition {id} over: another member has it by now"
                 )));
             }
-            let note = RouteNote::new(now, partition.next, &self.regions, topics);
+            let checkpoint = RouteCheckpoint::new(now, partition.next, &self.regions, topics);
             let source = &self.router.source;
-            source.write_note(*id, &note, PutMode::Overwrite).await?;
+            source.save(*id, &checkpoint, PutMode::Overwrite).await?;
         }
         Ok(())
     }
@@ -291,7 +291,7 @@ impl RouterRun {
         Ok(features)
     }
 
-    /// Notes what some regional topics remember beyond the source. A renewal does that for the others.
+    /// Records what some regional topics remember beyond the source. A resync does that for the others.
     fn read_pasts(
         &self,
         states: BTreeMap<RegionNumber, CurrentState>,
@@ -301,7 +301,7 @@ impl RouterRun {
         for (number, state) in states {
             let read = StateReader::of_entries(state, worker).and_then(|reader| {
                 let mut entries = reader.entries(worker)?;
-                entries.try_for_each(|entry| features.note_regional(&entry?).map_err(failed))
+                entries.try_for_each(|entry| features.add_regional(&entry?).map_err(failed))
             });
             match read {
                 // The damaged snapshot of one region must not stop all others.

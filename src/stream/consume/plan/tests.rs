@@ -80,7 +80,7 @@ fn words_for(facts: &Facts) -> &'static str {
         (Step::Load(LoadKind::Events), _) => "compares the event ids",
         (Step::Compare(LoadKind::Routine), _) => "compares the values, and keeps reading",
         (Step::Compare(LoadKind::Events), _) => "compares the event ids, and keeps reading",
-        (Step::Renew, _) => "passes on the state",
+        (Step::Resync, _) => "passes on the state",
         (Step::PassMissed, _) => "passes on the missed changes",
         other => panic!("the table has no words for {other:?}"),
     }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// What a sink gets of the state.
-pub(super) struct Relay {
+pub(super) struct SinkResync {
     /// Offsets of the last changes that it gets.
     pub(super) ranges: BTreeMap<i32, Range<i64>>,
     /// Whether it also gets changes from before the topic was recreated, which are in no partition.
@@ -31,7 +31,7 @@ pub(super) struct Relay {
     pub(super) written: Option<StateReader>,
 }
 
-impl Relay {
+impl SinkResync {
     fn includes(&self, at: LogPosition) -> bool {
         let range = self.ranges.get(&at.partition);
         range.map_or(at.partition < 0 && self.includes_older, |range| {
@@ -53,7 +53,7 @@ impl CopyContext {
     ) -> Result<(), Fault> {
         let is_from_start = missed.values().all(|range| range.start == 0);
         let is_new = is_from_start && !has_past && self.sink.features(0).await?.is_empty();
-        let relay = Relay {
+        let resync = SinkResync {
             ranges: missed,
             includes_older: is_new || (is_from_start && has_past),
             includes_deletions: !is_new,
@@ -61,38 +61,38 @@ impl CopyContext {
             written,
         };
         let region = self.region(state).await?;
-        self.relay(region, relay).await
+        self.resync(region, resync).await
     }
 
     /// Passes on the difference between a region and what the sink may hold.
-    pub(super) async fn relay(&self, region: Region, relay: Relay) -> Result<(), Fault> {
+    pub(super) async fn resync(&self, region: Region, resync: SinkResync) -> Result<(), Fault> {
         let held = self.sink.features(0).await?;
         // Removals need the whole index.
-        let removes = relay.includes_deletions || !held.is_empty();
+        let removes = resync.includes_deletions || !held.is_empty();
         let may_hold = held.into_test();
         let produce = move |rows: &mut RowSender, worker: &Worker| {
             worker.begin("features compared");
             let matters = |entry: &StateEntry| {
-                let is_deletion = relay.includes_deletions && entry.content.is_none();
-                relay.includes(entry.position) && (is_deletion || may_hold(&entry.feature_id))
+                let is_deletion = resync.includes_deletions && entry.content.is_none();
+                resync.includes(entry.position) && (is_deletion || may_hold(&entry.feature_id))
             };
             let entries = removes.then(|| region.reader.entries(worker)).transpose()?;
             let held = entries.into_iter().flatten();
             let held = held.filter(|entry| entry.as_ref().map_or(true, matters));
             for delta in difference(held, |it| &it.feature_id, region.rows()?) {
                 match worker.count().and(delta)? {
-                    Delta::Wanted(row, _) if !relay.includes(row.entry.position) => {}
-                    Delta::Wanted(row, _) if relay.renames_events => rows.feature(renamed(row))?,
+                    Delta::Wanted(row, _) if !resync.includes(row.entry.position) => {}
+                    Delta::Wanted(row, _) if resync.renames_events => rows.feature(renamed(row))?,
                     Delta::Wanted(row, _) => rows.feature(row)?,
                     Delta::Unwanted(mut entry) => {
-                        if relay.renames_events {
+                        if resync.renames_events {
                             (entry.event_id, entry.is_versioned) = (new_run(), false);
                         }
                         rows.absence(entry.feature_id.clone(), Some(entry))?;
                     }
                 }
             }
-            let Some(written) = relay.written.filter(|_| region.reader.is_complete()) else {
+            let Some(written) = resync.written.filter(|_| region.reader.is_complete()) else {
                 return Ok(());
             };
             let mut known = region.reader.lookup(worker);

@@ -1,4 +1,4 @@
-//! The note of a partition in the store: which regional topics have its features.
+//! The checkpoint of a partition in the store: which regional topics have its features.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,25 +9,25 @@ use serde::{Deserialize, Serialize};
 use super::regions::{RegionNumber, RegionalTopics, RouteSource};
 use crate::state::CurrentState;
 
-/// Maximum size of a note, in bytes.
-const NOTE_BYTES: u64 = 16 << 20;
+/// Maximum size of a checkpoint, in bytes.
+const FILE_BYTES: u64 = 16 << 20;
 
 /// Stands for the offset of a partition for which the group has committed none.
 pub(super) const NO_OFFSET: i64 = -1;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct RouteNote {
+pub(super) struct RouteCheckpoint {
     /// [Basis](CurrentState::basis) of the source.
     basis: String,
-    /// Offset of the last renewal. The records before it must not be routed again, because they would undo that.
+    /// Offset of the last resync. The records before it must not be routed again, because they would undo that.
     /// It is [`NO_OFFSET`] until a router first takes the partition over.
     pub(super) from: i64,
     /// Mark of each topic that has all changes before the offset of the group.
     pub(super) marks: BTreeMap<String, String>,
 }
 
-impl RouteNote {
-    /// Returns the note of a partition for which all topics except some are right.
+impl RouteCheckpoint {
+    /// Returns the checkpoint of a partition for which all topics except some are right.
     pub(super) fn new(
         source: &CurrentState,
         from: i64,
@@ -64,21 +64,24 @@ impl RouteNote {
 }
 
 impl RouteSource {
-    /// Returns `None` if the note is missing or damaged. All topics are then renewed.
-    pub(super) async fn note(&self, partition: i32) -> Result<Option<RouteNote>, Fault> {
-        let text = store::read(&self.store, &self.note_key(partition), NOTE_BYTES).await?;
+    /// Returns `None` if the checkpoint is missing or damaged. All topics are then resynced.
+    pub(super) async fn checkpoint(
+        &self,
+        partition: i32,
+    ) -> Result<Option<RouteCheckpoint>, Fault> {
+        let text = store::read(&self.store, &self.checkpoint_key(partition), FILE_BYTES).await?;
         Ok(text.and_then(|it| serde_json::from_slice(&it).ok()))
     }
 
-    /// Stores a note. With [`PutMode::Create`], an existing one stays.
-    pub(super) async fn write_note(
+    /// Stores a checkpoint. With [`PutMode::Create`], an existing one stays.
+    pub(super) async fn save(
         &self,
         partition: i32,
-        note: &RouteNote,
+        checkpoint: &RouteCheckpoint,
         mode: PutMode,
     ) -> Result<(), Fault> {
-        let key = self.note_key(partition);
-        let text = serde_json::to_vec(note).unwrap_or_default();
+        let key = self.checkpoint_key(partition);
+        let text = serde_json::to_vec(checkpoint).unwrap_or_default();
         match self.store.put_opts(&key, text.into(), mode.into()).await {
             Ok(_) | Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),
             Err(error) => Err(error.into()),

@@ -30,9 +30,9 @@ use crate::{
 /// Length of the number of an area in a sort key, in digits.
 const NUMBER_DIGITS: usize = 5;
 
-pub(super) struct Renewal {
+pub(super) struct RouterResync {
     run: Arc<RouterRun>,
-    /// For each partition, the topics that it renews.
+    /// For each partition, the topics that it resyncs.
     outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
     /// Each transaction has these offsets, so the broker refuses it if this member has lost a partition.
     progress: Vec<PartitionProgress>,
@@ -41,7 +41,7 @@ pub(super) struct Renewal {
 }
 
 /// The comparison of one regional topic.
-struct RenewedTopic {
+struct ResyncedTopic {
     number: RegionNumber,
     /// Makes an event id new to the topic.
     suffix: String,
@@ -53,7 +53,7 @@ struct RenewedTopic {
     removed: u64,
 }
 
-impl Renewal {
+impl RouterResync {
     pub(super) fn new(
         run: &Arc<RouterRun>,
         owned: &BTreeMap<i32, RoutedPartition>,
@@ -82,13 +82,13 @@ impl Renewal {
         // The reader takes another state if the wanted one was deleted meanwhile.
         if region.reader.state.span != span {
             return Err(Fault::unavailable(
-                "cannot renew the regional topics: the snapshot of the source is gone or damaged; write a new one (geoclaim snapshot)",
+                "cannot resync the regional topics: the snapshot of the source is gone or damaged; write a new one (geoclaim snapshot)",
             ));
         }
         Worker::run(&progress, move |worker| {
             let wanted = self.wanted(&region, worker)?;
             for (number, target) in targets {
-                let mut topic = RenewedTopic {
+                let mut topic = ResyncedTopic {
                     number,
                     suffix: format!("route-{}", target.span.ends().values().sum::<i64>()),
                     has_forgotten: !target.manifest.forgotten.is_empty(),
@@ -117,7 +117,7 @@ impl Renewal {
         Arc::new(AreaSet::new(chosen.map(|it| it.1).collect()))
     }
 
-    /// Returns whether this renewal covers the features of a partition in a topic. A change from before a recreation of
+    /// Returns whether this resync covers the features of a partition in a topic. A change from before a recreation of
     /// the source belongs to the first partition.
     fn covers(&self, partition: i32, number: RegionNumber) -> bool {
         let topics = self.outdated.get(&partition.max(0));
@@ -143,7 +143,7 @@ impl Renewal {
 
     fn compare(
         &mut self,
-        topic: &mut RenewedTopic,
+        topic: &mut ResyncedTopic,
         wanted: &SortedRows,
         held: &StateReader,
         features: &mut FeatureRoutes,
@@ -151,7 +151,7 @@ impl Renewal {
     ) -> Result<(), Fault> {
         if !held.is_complete() {
             return Err(Fault::configuration(format!(
-                "cannot renew topic {}: its state is incomplete; delete it, so that the router creates and fills it anew",
+                "cannot resync topic {}: its state is incomplete; delete it, so that the router creates and fills it anew",
                 self.run.regions.name(topic.number)
             )));
         }
@@ -171,7 +171,7 @@ impl Renewal {
                 before = std::mem::replace(&mut entry, entries.next().transpose()?);
             }
             if let Some(before) = &before {
-                features.note_regional(before).map_err(failed)?;
+                features.add_regional(before).map_err(failed)?;
             }
             let row = if order.is_ge() { rows.take()? } else { None };
             match (before, row) {
@@ -184,7 +184,7 @@ impl Renewal {
 
     fn upsert(
         &mut self,
-        topic: &mut RenewedTopic,
+        topic: &mut ResyncedTopic,
         before: Option<&StateEntry>,
         row: FeatureRow,
     ) -> Result<(), Fault> {
@@ -216,7 +216,7 @@ impl Renewal {
 
     fn remove(
         &mut self,
-        topic: &mut RenewedTopic,
+        topic: &mut ResyncedTopic,
         held: &StateEntry,
         features: &mut FeatureRoutes,
     ) -> Result<(), Fault> {
@@ -258,7 +258,7 @@ impl Renewal {
         Ok(())
     }
 
-    fn report(&self, topic: RenewedTopic) {
+    fn report(&self, topic: ResyncedTopic) {
         let notices = &self.run.router.source.notices;
         let name = self.run.regions.name(topic.number);
         if topic.sent + topic.removed > 0 {

@@ -24,8 +24,8 @@ use crate::{
     state::{CurrentState, Region},
 };
 
-/// The work of one relay, on a thread that may block.
-struct PartitionRelay {
+/// The work of one resync, on a thread that may block.
+struct HandlerResync {
     run: Arc<OrderedRun>,
     /// The partitions as their takeover has found them.
     partitions: BTreeMap<i32, OwnedPartition>,
@@ -38,7 +38,7 @@ struct PartitionRelay {
 
 /// Digests of the ids of features.
 #[derive(Default)]
-struct RelayedFeatures {
+struct ResyncedFeatures {
     /// Those that need no further row.
     settled: HashSet<i64>,
     /// Those that were sent because of a move.
@@ -46,8 +46,8 @@ struct RelayedFeatures {
 }
 
 impl OrderedRun {
-    /// Passes on what the notes of some partitions ask for, from the `state` at their first records.
-    pub(super) async fn relay(
+    /// Passes on what the checkpoints of some partitions ask for, from the `state` at their first records.
+    pub(super) async fn resync(
         self: &Arc<Self>,
         state: &CurrentState,
         now: &CurrentState,
@@ -55,10 +55,16 @@ impl OrderedRun {
     ) -> Result<(), Fault> {
         let context = &self.context;
         let ids = Vec::from_iter(partitions.keys().copied());
-        let names = BTreeSet::from_iter(partitions.values().flat_map(|it| it.note.earlier.clone()));
+        let names = BTreeSet::from_iter(
+            partitions
+                .values()
+                .flat_map(|it| it.checkpoint.earlier.clone()),
+        );
         // A failed change has its dead letter already.
-        let is_retry =
-            names.is_empty() && partitions.values().all(|it| it.note.missed_from.is_none());
+        let is_retry = names.is_empty()
+            && partitions
+                .values()
+                .all(|it| it.checkpoint.missed_from.is_none());
         let purpose = if is_retry {
             RowPurpose::Check
         } else {
@@ -66,12 +72,12 @@ impl OrderedRun {
         };
         let mut earlier = BTreeMap::new();
         for name in names {
-            let outline = self.notes.read_outline(&name, context).await?;
+            let outline = self.checkpoints.read_outline(&name, context).await?;
             let region = self.region(state, &outline).await?;
             earlier.insert(name, (outline, region));
         }
         let outline = SelectionOutline::of(&context.selection);
-        let relay = PartitionRelay {
+        let resync = HandlerResync {
             run: Arc::clone(self),
             region: self.region(state, &outline).await?,
             now: now.clone(),
@@ -80,8 +86,8 @@ impl OrderedRun {
             earlier,
         };
         // An incomplete state can lack features, so the next takeover tries again.
-        let is_final = relay.region.reader.is_complete() || !self.has_state;
-        let produce = move |rows: &mut RowSender, worker: &Worker| Ok(relay.send(rows, worker));
+        let is_final = resync.region.reader.is_complete() || !self.has_state;
+        let produce = move |rows: &mut RowSender, worker: &Worker| Ok(resync.send(rows, worker));
         let applied = apply_rows(self.engine(), purpose, &context.progress, produce).await;
         self.state.lock().has_engine_failed = applied.is_err();
         let (sent, _) = applied?;
@@ -90,9 +96,9 @@ impl OrderedRun {
             if let Some(partition) = self.state.lock().partition(id, TakeoverPhase::Running)
                 && is_final
             {
-                partition.note.earlier.clear();
-                partition.note.missed_from = None;
-                partition.note.failed_from = None;
+                partition.checkpoint.earlier.clear();
+                partition.checkpoint.missed_from = None;
+                partition.checkpoint.failed_from = None;
             }
             self.save(id).await?;
         }
@@ -124,9 +130,9 @@ fn place_of(entry: &StateEntry) -> (i32, i64) {
     }
 }
 
-impl PartitionRelay {
+impl HandlerResync {
     fn send(&self, rows: &mut RowSender, worker: &Worker) -> Result<(), Fault> {
-        let mut features = RelayedFeatures::default();
+        let mut features = ResyncedFeatures::default();
         let retried = self.failures_without_news(worker)?;
         worker.begin("features compared");
         let earlier = self.earlier.values().map(|(_, region)| region);
@@ -140,7 +146,7 @@ impl PartitionRelay {
         if self
             .partitions
             .keys()
-            .any(|id| !self.doubted(*id).is_empty())
+            .any(|id| !self.missed_range(*id).is_empty())
         {
             for entry in reader.entries(worker)? {
                 let entry = entry?;
@@ -148,7 +154,7 @@ impl PartitionRelay {
                 // A feature whose only change is elsewhere has never been in the sink.
                 let has_past = entry.has_past() || entry.content.is_none() || !reader.is_complete();
                 if has_past
-                    && self.doubted(partition).contains(&offset)
+                    && self.missed_range(partition).contains(&offset)
                     && is_open(&entry.feature_id)
                 {
                     self.remove(partition, entry, false, rows)?;
@@ -165,7 +171,7 @@ impl PartitionRelay {
                 self.remove(*partition, entry, false, rows)?;
             }
         }
-        self.find_disputed(&features.moved, worker)
+        self.find_ambiguous(&features.moved, worker)
     }
 
     /// Sends a feature near the selection or an earlier one, if the sink needs it.
@@ -173,7 +179,7 @@ impl PartitionRelay {
         &self,
         row: FeatureRow,
         retried: &BTreeMap<String, i32>,
-        features: &mut RelayedFeatures,
+        features: &mut ResyncedFeatures,
         rows: &mut RowSender,
     ) -> Result<(), Fault> {
         let (id, offset) = place_of(&row.entry);
@@ -190,7 +196,7 @@ impl PartitionRelay {
         let is_move = self.is_moved(partition, &row);
         let is_retried = retried.contains_key(&row.entry.feature_id);
         let is_missed = partition
-            .note
+            .checkpoint
             .missed_from
             .is_some_and(|from| offset.max(0) >= from);
         if !(is_move || is_retried || is_missed) {
@@ -202,14 +208,14 @@ impl PartitionRelay {
         let was_selected = self
             .earlier_presences(partition, &row)
             .any(|it| it != Presence::Outside);
-        let is_held = was_selected || is_retried || self.doubted(id).contains(&offset);
+        let is_held = was_selected || is_retried || self.missed_range(id).contains(&offset);
         if self.outline.presence(&row) != Presence::Outside {
             // The body can still miss the selection, and later records rely on this answer. The sink can have
             // another change than this one: an older after a failure, or an uncommitted one from before the move.
-            let note = &partition.note;
+            let checkpoint = &partition.checkpoint;
             let is_held = is_held
-                || note.failed.contains(&row.entry.feature_id)
-                || partition.done < note.moved_before;
+                || checkpoint.failed.contains(&row.entry.feature_id)
+                || partition.done < checkpoint.moved_before;
             if self.announce(id, &row.entry, true, is_move, is_held) {
                 rows.feature(row)?;
             }
@@ -264,7 +270,7 @@ impl PartitionRelay {
         row: &FeatureRow,
     ) -> impl Iterator<Item = Presence> {
         let earlier = partition
-            .note
+            .checkpoint
             .earlier
             .iter()
             .filter_map(|name| self.earlier.get(name));
@@ -278,14 +284,14 @@ impl PartitionRelay {
     }
 
     /// Returns the offsets of the missed records that can have removed a feature from the sink.
-    fn doubted(&self, id: i32) -> Range<i64> {
+    fn missed_range(&self, id: i32) -> Range<i64> {
         let of = |partition: &OwnedPartition| {
-            let from = match partition.note.missed_from? {
+            let from = match partition.checkpoint.missed_from? {
                 // Kafka has deleted the offsets of an idle group.
                 0 if partition.committed == 0 => offset_of(&self.run.past.committed, id),
                 from => from,
             };
-            Some(from.max(partition.note.began)..partition.done)
+            Some(from.max(partition.checkpoint.began)..partition.done)
         };
         self.partitions.get(&id).and_then(of).unwrap_or_default()
     }
@@ -296,7 +302,7 @@ impl PartitionRelay {
         let mut failed = BTreeMap::new();
         let mut unread = BTreeMap::new();
         for (id, partition) in &self.partitions {
-            for feature in &partition.note.failed {
+            for feature in &partition.checkpoint.failed {
                 failed.insert(feature.clone(), *id);
                 unread.insert(*id, partition.done..offset_of(&ends, *id));
             }
@@ -318,27 +324,27 @@ impl PartitionRelay {
         Ok(failed)
     }
 
-    /// Notes the features whose uncommitted records the sink can have had under an earlier selection, and for
+    /// Records the features whose uncommitted records the sink can have had under an earlier selection, and for
     /// which that makes a difference. There are none after a clean end.
-    fn find_disputed(&self, moved: &HashSet<i64>, worker: &Worker) -> Result<(), Fault> {
+    fn find_ambiguous(&self, moved: &HashSet<i64>, worker: &Worker) -> Result<(), Fault> {
         let moving = self
             .partitions
             .iter()
-            .filter(|(_, it)| !it.note.earlier.is_empty());
-        let uncommitted = moving.map(|(id, it)| (*id, it.done..it.note.moved_before));
-        let note = |row: FeatureRow| {
+            .filter(|(_, it)| !it.checkpoint.earlier.is_empty());
+        let uncommitted = moving.map(|(id, it)| (*id, it.done..it.checkpoint.moved_before));
+        let mark = |row: FeatureRow| {
             let id = row.entry.position.partition;
             let digest = number_of(row.entry.feature_id.as_bytes());
             let is_moved = |partition| moved.contains(&digest) || self.is_moved(partition, &row);
             if self.partitions.get(&id).is_some_and(is_moved)
                 && let Some(partition) = self.run.state.lock().partition(id, TakeoverPhase::Running)
             {
-                partition.note.disputed.insert(digest);
+                partition.checkpoint.ambiguous.insert(digest);
             }
             Ok(())
         };
         self.now
-            .rows_in(&uncommitted.collect(), |_| true, worker, note)
+            .rows_in(&uncommitted.collect(), |_| true, worker, mark)
             .map(drop)
     }
 }

@@ -13,11 +13,11 @@ use tokio::{runtime::Handle, sync::watch};
 
 use super::run::{OrderedRun, OwnedPartition, TakeoverPhase};
 
-/// Time for which a partition that is given up waits for the sink and for its note.
+/// Time for which a partition that is given up waits for the sink and for its checkpoint.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
 
 /// The prefilter of an engine, and the keeper of its positions. The bookmarks of a sink still have the last word.
-struct OrderKeeper {
+struct AssignmentListener {
     prefilter: Arc<dyn Prefilter>,
     run: Arc<OrderedRun>,
     runtime: Handle,
@@ -54,7 +54,7 @@ impl OrderedRun {
         prefilter: Arc<dyn Prefilter>,
         resumption: Option<Arc<Resumption>>,
     ) -> Arc<dyn Prefilter> {
-        Arc::new(OrderKeeper {
+        Arc::new(AssignmentListener {
             prefilter,
             run: Arc::clone(self),
             runtime: Handle::current(),
@@ -74,22 +74,22 @@ impl OrderedRun {
     async fn release(&self, id: i32) {
         let Some(partition) = self
             .forget(id)
-            .filter(|it| !it.note.owner.is_empty() && !it.is_new)
+            .filter(|it| !it.checkpoint.owner.is_empty() && !it.is_new)
         else {
             return;
         };
-        let mut note = partition.note;
-        note.horizon = Some(partition.horizon.max(partition.done));
-        note.failed_from = None;
+        let mut checkpoint = partition.checkpoint;
+        checkpoint.delivered_to = Some(partition.delivered_to.max(partition.done));
+        checkpoint.failed_from = None;
         let release = async {
             drop(self.applying.lock().await);
-            note.leave_applied(self.state.lock().repeats.release(id));
-            let _noting = self.noting.lock().await;
-            if let Err(fault) = self.notes.update(id, &note).await {
-                telemetry::minor_failure("note the end of a partition", &fault);
+            checkpoint.leave_applied(self.state.lock().repeats.release(id));
+            let _saving = self.saving.lock().await;
+            if let Err(fault) = self.checkpoints.update(id, &checkpoint).await {
+                telemetry::minor_failure("save the end of a partition", &fault);
             }
         };
-        // Without the note, the next owner acts as after a kill. An outage must not cost this time for each partition.
+        // Without the checkpoint, the next owner acts as after a kill. An outage must not cost this time for each partition.
         let is_stalled = self.state.lock().is_stalled;
         if !is_stalled && tokio::time::timeout(RELEASE_TIME, release).await.is_err() {
             self.state.lock().is_stalled = true;
@@ -105,7 +105,7 @@ impl OrderedRun {
     }
 }
 
-impl PositionKeeper for OrderKeeper {
+impl PositionKeeper for AssignmentListener {
     fn start(&self, id: i32, committed: i64) -> i64 {
         let bookmarks = self.prefilter.keeper();
         let committed = bookmarks.map_or(committed, |it| it.start(id, committed));
@@ -179,7 +179,7 @@ impl PositionKeeper for OrderKeeper {
     }
 }
 
-impl Prefilter for OrderKeeper {
+impl Prefilter for AssignmentListener {
     fn decide(&self, record: &RecordView<'_>) -> Decision {
         self.prefilter.decide(record)
     }

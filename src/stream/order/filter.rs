@@ -31,17 +31,17 @@ fn entry_of(record: &SubmittedRecord<'_>) -> JournalEntry {
 
 impl OwnedPartition {
     /// Returns whether the sink may have a feature, whatever its history says.
-    fn suspects(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
+    fn may_hold(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
         record.is_listed
-            || self.note.failed.contains(id)
-            || self.note.is_disputed(id, record.position.offset)
+            || self.checkpoint.failed.contains(id)
+            || self.checkpoint.is_ambiguous(id, record.position.offset)
     }
 
     /// Returns whether a record can concern the sink only if its feature has been near.
     fn is_distant(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
         !record.is_near
-            && record.position.offset >= self.doubts_before
-            && !self.suspects(id, record)
+            && record.position.offset >= self.unknown_before
+            && !self.may_hold(id, record)
     }
 }
 
@@ -102,13 +102,14 @@ impl Referee for OrderedRun {
         match ruling {
             Ruling::Wins => {}
             // The sink can lack the last change, if that became a dead letter.
-            Ruling::IsLast if partition.note.failed.contains(id) => {}
-            Ruling::IsLast if original.is_some_and(|it| it.offset < partition.note.noted_from) => {}
+            Ruling::IsLast if partition.checkpoint.failed.contains(id) => {}
+            Ruling::IsLast
+                if original.is_some_and(|it| it.offset < partition.checkpoint.tracked_from) => {}
             Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
             Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
         }
-        let is_held = was_near.unwrap_or(at.offset < partition.doubts_before)
-            || partition.suspects(id, record);
+        let is_held = was_near.unwrap_or(at.offset < partition.unknown_before)
+            || partition.may_hold(id, record);
         if !record.is_near && !is_held && state.deliveries.get(id).is_none() {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
@@ -120,7 +121,7 @@ impl Referee for OrderedRun {
             is_move: false,
         };
         state.deliveries.announce(id, awaited, is_held);
-        partition.horizon = partition.horizon.max(at.offset + 1);
+        partition.delivered_to = partition.delivered_to.max(at.offset + 1);
         Ok(Admission::Passes)
     }
 
@@ -137,14 +138,16 @@ impl Referee for OrderedRun {
                 .get(feature_id)
                 .filter(|it| it.is_open())?
                 .awaited;
-            let note = &mut state.partitions.get_mut(&awaited.partition)?.note;
-            note.fail(feature_id, awaited.offset)
+            let checkpoint = &mut state.partitions.get_mut(&awaited.partition)?.checkpoint;
+            checkpoint
+                .fail(feature_id, awaited.offset)
                 .then_some(awaited.partition)
         };
         let Some(partition) = add() else { return };
         let mut failures = 0;
         while let Err(fault) = self.save(partition).await {
             failures += 1;
+            // The text is a released label of a metric.
             telemetry::retried("note a dead letter", &fault, failures);
             tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
         }

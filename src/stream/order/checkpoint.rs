@@ -11,13 +11,13 @@ use crate::base::number::number_of;
 /// Number of failed features up to which each is stored at once. The others are stored when the partition is given up.
 const PROMPT_FAILURES: usize = 256;
 
-/// Maximum number of applied repeats in a note. With them, it has up to 4.3 MB, which a rebalance can wait for.
+/// Maximum number of applied repeats in a checkpoint. With them, it has up to 4.3 MB, which a rebalance can wait for.
 const APPLIED_REPEATS: usize = 100_000;
 
-/// Note of one partition of a group. Only the member that has the partition writes it.
+/// Checkpoint of one partition of a group. Only the member that has the partition writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct PartitionNote {
+pub(super) struct PartitionCheckpoint {
     pub(super) topic_id: String,
     /// Random name of the last takeover. A member that finds another name has lost the partition.
     pub(super) owner: String,
@@ -30,9 +30,11 @@ pub(super) struct PartitionNote {
     /// Records before this offset can have reached the sink under an earlier selection.
     pub(super) moved_before: i64,
     /// Digests of the features that the last move concerns, and that have such records after the committed offset.
-    pub(super) disputed: BTreeSet<i64>,
+    #[serde(rename = "disputed")]
+    pub(super) ambiguous: BTreeSet<i64>,
     /// Offset from which on the sink has had no record. `None` while a member has the partition, and after a kill.
-    pub(super) horizon: Option<i64>,
+    #[serde(rename = "horizon")]
+    pub(super) delivered_to: Option<i64>,
     /// What the last owner has applied among repeated records, if it gave up the partition before their end.
     #[serde(skip_serializing_if = "AppliedOffsets::is_empty")]
     pub(super) applied: AppliedOffsets,
@@ -48,16 +50,17 @@ pub(super) struct PartitionNote {
     pub(super) failed: BTreeSet<String>,
     /// Offset from which on the stored list can lack such changes.
     pub(super) failed_from: Option<i64>,
-    /// Offset from which on the group has noted its dead letters.
-    pub(super) noted_from: i64,
+    /// Offset from which on the group has recorded its dead letters.
+    #[serde(rename = "noted_from")]
+    pub(super) tracked_from: i64,
     /// Whether the sink has had records that the topic has lost.
     pub(super) has_lost_log: bool,
-    /// Whether `failed` and `disputed` were too long to be stored.
+    /// Whether `failed` and `ambiguous` were too long to be stored.
     pub(super) lacks_lists: bool,
 }
 
-impl PartitionNote {
-    /// Returns the replacement of a damaged note. Its selection is unknown, so the sink can have any feature.
+impl PartitionCheckpoint {
+    /// Returns the replacement of a damaged checkpoint. Its selection is unknown, so the sink can have any feature.
     pub(super) fn replacing(now: Timestamp) -> Self {
         Self {
             // The ids of earlier moves must not come again.
@@ -66,7 +69,7 @@ impl PartitionNote {
         }
     }
 
-    /// Returns the text of the note. It lacks the lists of features if it would exceed `most_bytes` with them.
+    /// Returns the text of the checkpoint. It lacks the lists of features if it would exceed `most_bytes` with them.
     pub(super) fn encode(&self, most_bytes: u64) -> serde_json::Result<Vec<u8>> {
         let text = serde_json::to_vec(self)?;
         if text.len() as u64 <= most_bytes {
@@ -74,13 +77,13 @@ impl PartitionNote {
         }
         serde_json::to_vec(&Self {
             failed: BTreeSet::new(),
-            disputed: BTreeSet::new(),
+            ambiguous: BTreeSet::new(),
             lacks_lists: true,
             ..self.clone()
         })
     }
 
-    /// Asks for the whole state, if the note has lost its lists. The sink can then have any feature, and lack any change.
+    /// Asks for the whole state, if the checkpoint has lost its lists. The sink can then have any feature, and lack any change.
     pub(super) fn make_up_for_lists(&mut self) {
         if std::mem::take(&mut self.lacks_lists) {
             // No selection has this name, so it counts as unknown.
@@ -92,28 +95,28 @@ impl PartitionNote {
         }
     }
 
-    /// Leaves the applied repeats to the next owner, or else the offset before which it must doubt each duplicate.
+    /// Leaves the applied repeats to the next owner, or else the offset before which it must resend each duplicate.
     pub(super) fn leave_applied(&mut self, applied: AppliedOffsets) {
         if applied.len() <= APPLIED_REPEATS {
             self.applied = applied;
         } else {
-            self.unlisted_before = self.horizon.unwrap_or(i64::MAX);
+            self.unlisted_before = self.delivered_to.unwrap_or(i64::MAX);
         }
     }
 
-    /// Takes the applied repeats, which a kill would leave outdated. Also returns the owner, if it must doubt each
-    /// duplicate among the `repeated` records. That doubt stays in the note, because its repeats overwrite changes too.
+    /// Takes the applied repeats, which a kill would leave outdated. Also returns the owner, if it must resend each
+    /// duplicate among the `repeated` records. That offset stays in the checkpoint, because its repeats overwrite changes too.
     pub(super) fn take_applied(
         &mut self,
         repeated: &Range<i64>,
     ) -> (AppliedOffsets, Option<String>) {
-        let is_doubting = repeated.start < self.unlisted_before;
-        self.unlisted_before = if is_doubting { repeated.end } else { 0 };
+        let resends_all = repeated.start < self.unlisted_before;
+        self.unlisted_before = if resends_all { repeated.end } else { 0 };
         let applied = std::mem::take(&mut self.applied);
-        (applied, is_doubting.then(|| self.owner.clone()))
+        (applied, resends_all.then(|| self.owner.clone()))
     }
 
-    /// Begins a move, unless the note has this selection.
+    /// Begins a move, unless the checkpoint has this selection.
     pub(super) fn select(&mut self, selection: &str) {
         if self.selection != selection {
             self.earlier
@@ -127,7 +130,7 @@ impl PartitionNote {
         self.missed_from = self.missed_from.into_iter().chain(offset).min();
     }
 
-    /// Adds a failed change. Returns whether the note must be stored now.
+    /// Adds a failed change. Returns whether the checkpoint must be stored now.
     pub(super) fn fail(&mut self, id: &str, offset: i64) -> bool {
         let is_new = self.failed.insert(id.to_owned());
         if !is_new || self.failed.len() <= PROMPT_FAILURES {
@@ -141,14 +144,14 @@ impl PartitionNote {
     }
 
     /// Returns whether the sink needs rows of the state before any record.
-    pub(super) fn needs_relay(&self) -> bool {
+    pub(super) fn needs_resync(&self) -> bool {
         self.missed_from.is_some() || !self.earlier.is_empty() || !self.failed.is_empty()
     }
 
     /// Returns whether the sink can have had this record with another meaning, before the last move.
-    pub(super) fn is_disputed(&self, id: &str, offset: i64) -> bool {
+    pub(super) fn is_ambiguous(&self, id: &str, offset: i64) -> bool {
         offset < self.moved_before
-            && (self.failed.contains(id) || self.disputed.contains(&number_of(id.as_bytes())))
+            && (self.failed.contains(id) || self.ambiguous.contains(&number_of(id.as_bytes())))
     }
 }
 
@@ -157,75 +160,75 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_move_back_before_the_end_of_a_move_doubts_both_selections() {
-        let mut note = PartitionNote {
+    fn a_move_back_before_the_end_of_a_move_keeps_both_selections() {
+        let mut checkpoint = PartitionCheckpoint {
             selection: "a".into(),
-            ..PartitionNote::default()
+            ..PartitionCheckpoint::default()
         };
         for selection in ["a", "b", "b", "a"] {
-            note.select(selection);
+            checkpoint.select(selection);
         }
-        assert_eq!(note.moves, 2);
-        assert_eq!(Vec::from_iter(note.earlier), ["a", "b"]);
+        assert_eq!(checkpoint.moves, 2);
+        assert_eq!(Vec::from_iter(checkpoint.earlier), ["a", "b"]);
     }
 
     #[test]
-    fn too_many_applied_repeats_become_a_doubt_that_lasts_until_their_records_are_done() {
+    fn too_many_applied_repeats_become_an_offset_that_lasts_until_their_records_are_done() {
         let after = |count: usize| {
-            let mut note = PartitionNote {
+            let mut checkpoint = PartitionCheckpoint {
                 owner: "x".into(),
-                horizon: Some(50),
-                ..PartitionNote::default()
+                delivered_to: Some(50),
+                ..PartitionCheckpoint::default()
             };
-            note.leave_applied(
+            checkpoint.leave_applied(
                 (0..count as i64)
                     .map(|n| (i64::MIN + n, i64::MAX))
                     .collect(),
             );
-            note
+            checkpoint
         };
         let mut full = after(APPLIED_REPEATS);
         assert!(full.encode(u64::MAX).unwrap().len() < 4_400_000);
-        let (applied, doubting_owner) = full.take_applied(&(10..50));
-        assert_eq!((applied.len(), doubting_owner), (APPLIED_REPEATS, None));
+        let (applied, resend_as) = full.take_applied(&(10..50));
+        assert_eq!((applied.len(), resend_as), (APPLIED_REPEATS, None));
 
-        let mut note = after(APPLIED_REPEATS + 1);
-        assert!(note.encode(u64::MAX).unwrap().len() < 1_000);
+        let mut checkpoint = after(APPLIED_REPEATS + 1);
+        assert!(checkpoint.encode(u64::MAX).unwrap().len() < 1_000);
         // The second takeover follows a kill.
-        for (repeated, is_doubting) in [
+        for (repeated, resends_all) in [
             (10..50, true),
             (49..80, true),
             (60..80, true),
             (80..90, false),
         ] {
-            assert_eq!(note.take_applied(&repeated).1.is_some(), is_doubting);
+            assert_eq!(checkpoint.take_applied(&repeated).1.is_some(), resends_all);
         }
     }
 
     #[test]
-    fn a_note_with_too_long_lists_stays_readable_and_asks_for_the_whole_state() {
-        let note = PartitionNote {
+    fn a_checkpoint_with_too_long_lists_stays_readable_and_asks_for_the_whole_state() {
+        let checkpoint = PartitionCheckpoint {
             failed: (0..1_000).map(|n| n.to_string()).collect(),
-            disputed: (0..1_000).collect(),
-            ..PartitionNote::default()
+            ambiguous: (0..1_000).collect(),
+            ..PartitionCheckpoint::default()
         };
         let read = |most_bytes: u64| {
-            let text = note.encode(most_bytes).unwrap();
+            let text = checkpoint.encode(most_bytes).unwrap();
             assert!(text.len() as u64 <= most_bytes);
-            let mut stored: PartitionNote = serde_json::from_slice(&text).unwrap();
+            let mut stored: PartitionCheckpoint = serde_json::from_slice(&text).unwrap();
             stored.make_up_for_lists();
             stored
         };
-        assert_eq!(read(20_000), note);
+        assert_eq!(read(20_000), checkpoint);
         let short = read(1_000);
         assert_eq!((short.earlier.len(), short.missed_from), (1, Some(-1)));
     }
 
     #[test]
     fn many_failures_need_few_writes_and_leave_an_offset_for_the_others() {
-        let mut note = PartitionNote::default();
-        let changes = (0..1_000).filter(|n| note.fail(&n.to_string(), *n));
+        let mut checkpoint = PartitionCheckpoint::default();
+        let changes = (0..1_000).filter(|n| checkpoint.fail(&n.to_string(), *n));
         assert_eq!(changes.count(), PROMPT_FAILURES + 1);
-        assert_eq!(note.failed_from, Some(PROMPT_FAILURES as i64));
+        assert_eq!(checkpoint.failed_from, Some(PROMPT_FAILURES as i64));
     }
 }

@@ -22,12 +22,12 @@ use crate::{
 /// Offset of the next record in each partition.
 pub(crate) type GroupOffsets = BTreeMap<i32, i64>;
 
-/// Maximum size of a note, in bytes.
-const NOTE_BYTES: u64 = 1 << 20;
+/// Maximum size of a checkpoint, in bytes.
+const FILE_BYTES: u64 = 1 << 20;
 
-/// Note of a group. It enters the store before the group moves.
+/// Checkpoint of a group. It enters the store before the group moves.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct GroupNote {
+pub(super) struct GroupCheckpoint {
     topic_id: String,
     /// Digest of the edges of the areas.
     areas: String,
@@ -45,7 +45,7 @@ pub(super) struct GroupNote {
     /// Whether the group has moved past deletions that its sink has not got.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_missed_deletions: bool,
-    /// Store and key of the note; `None` if the store does not have it.
+    /// Store and key of the checkpoint; `None` if the store does not have it.
     #[serde(skip)]
     place: Option<(store::Store, Path)>,
 }
@@ -56,7 +56,7 @@ async fn key_of(store: &store::Store, group: &str, now: &CurrentState) -> Result
     portable_key(store, output_status(Digest::of(names.as_bytes()))).await
 }
 
-impl GroupNote {
+impl GroupCheckpoint {
     fn new(context: &CopyContext, now: &CurrentState) -> Self {
         let (areas, clip) = context.selection.shape();
         Self {
@@ -73,11 +73,11 @@ impl GroupNote {
     }
 
     async fn read(store: &store::Store, key: &Path) -> Result<Option<Self>, Fault> {
-        let text = store::read(store, key, NOTE_BYTES).await?;
+        let text = store::read(store, key, FILE_BYTES).await?;
         Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
     }
 
-    /// Reads the note of a group whose sink may have any areas. A new one is stored only when it has something to say.
+    /// Reads the checkpoint of a group whose sink may have any areas. A new one is stored only when it has something to say.
     pub(super) async fn of_sink(
         context: &CopyContext,
         group: &str,
@@ -95,7 +95,7 @@ impl GroupNote {
         })
     }
 
-    /// Reads the note of a group of `changes`, or stores its first one. Refuses a job that does not fit the note.
+    /// Reads the checkpoint of a group of `changes`, or stores its first one. Refuses a job that does not fit the checkpoint.
     pub(super) async fn open(
         context: &CopyContext,
         group: &str,
@@ -106,14 +106,15 @@ impl GroupNote {
         let stored = async {
             let mut stored = Self::read(&context.store, &key).await?;
             // After an upgrade of the brokers, the longer id also tells a recreated topic.
-            let is_upgraded = |note: &&mut Self| {
-                now.span.has_id(&note.topic_id) && note.topic_id.len() < new.topic_id.len()
+            let is_upgraded = |checkpoint: &&mut Self| {
+                now.span.has_id(&checkpoint.topic_id)
+                    && checkpoint.topic_id.len() < new.topic_id.len()
             };
             let is_new = stored.is_none();
             let text = match stored.as_mut().filter(is_upgraded) {
-                Some(note) => {
-                    note.topic_id.clone_from(&new.topic_id);
-                    serde_json::json!(note)
+                Some(checkpoint) => {
+                    checkpoint.topic_id.clone_from(&new.topic_id);
+                    serde_json::json!(checkpoint)
                 }
                 None if is_new => serde_json::json!(new),
                 None => return Ok(stored),
@@ -147,7 +148,7 @@ impl GroupNote {
         Ok(())
     }
 
-    /// Stores where the log begins, unless the note already shows that the group has had features.
+    /// Stores where the log begins, unless the checkpoint already shows that the group has had features.
     pub(super) async fn keep_first_batch(&mut self, log: GroupOffsets) -> Result<(), Fault> {
         if self.committed.is_empty() && self.first_batch.is_empty() {
             self.store_with("first_batch", &log).await?;
@@ -171,19 +172,19 @@ impl GroupNote {
 
     async fn store_with(&self, member: &str, value: &(impl Serialize + Sync)) -> Result<(), Fault> {
         if let Some((store, key)) = &self.place {
-            let mut note = serde_json::json!(self);
-            // Another member of the group can have noted a loss meanwhile.
+            let mut checkpoint = serde_json::json!(self);
+            // Another member of the group can have recorded a loss meanwhile.
             let stored = Self::read(store, key).await.ok().flatten();
             if stored.is_some_and(|it| it.has_missed_deletions && it.topic_id == self.topic_id) {
-                note["has_missed_deletions"] = true.into();
+                checkpoint["has_missed_deletions"] = true.into();
             }
-            note[member] = serde_json::json!(value);
-            store.put(key, note.to_string().into()).await?;
+            checkpoint[member] = serde_json::json!(value);
+            store.put(key, checkpoint.to_string().into()).await?;
         }
         Ok(())
     }
 
-    /// Returns whether the group may have a feature whose deletion the state has forgotten. A note without
+    /// Returns whether the group may have a feature whose deletion the state has forgotten. A checkpoint without
     /// offsets, as earlier releases wrote it, does not tell.
     pub(super) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
         let of = |offsets: &GroupOffsets, id: &i32| offsets.get(id).copied().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Keeps the notes of the partitions of a group, and its selections, in the store.
+//! Keeps the checkpoints of the partitions of a group, and its selections, in the store.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::{
     Offsets,
-    note::PartitionNote,
+    checkpoint::PartitionCheckpoint,
     offset_of,
     outline::{SelectionOutline, StoredOutline, name_of},
 };
@@ -26,10 +26,10 @@ use crate::{
     state::CurrentState, stream::copy::CopyContext,
 };
 
-/// Maximum size of a note or a selection, in bytes.
+/// Maximum size of a checkpoint or a selection, in bytes.
 const FILE_BYTES: u64 = 256 << 20;
 
-/// What is known about a group that has run without notes of its partitions.
+/// What is known about a group that has run without checkpoints of its partitions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupPast {
     /// Name of its first selection.
@@ -42,7 +42,7 @@ pub(crate) struct GroupPast {
 
 /// The files of one group.
 #[derive(Debug)]
-pub(crate) struct NoteStore {
+pub(crate) struct CheckpointStore {
     /// `None` if each job begins anew.
     store: Option<Store>,
     pub(super) group: String,
@@ -54,7 +54,7 @@ pub(crate) struct NoteStore {
     notices: NoticeList,
 }
 
-impl NoteStore {
+impl CheckpointStore {
     pub(crate) fn new(
         context: &CopyContext,
         state: &CurrentState,
@@ -71,30 +71,38 @@ impl NoteStore {
         }
     }
 
-    /// Reads the note of a partition.
-    pub(super) async fn read(&self, partition: i32) -> Result<Option<PartitionNote>, Fault> {
+    /// Reads the checkpoint of a partition.
+    pub(super) async fn read(&self, partition: i32) -> Result<Option<PartitionCheckpoint>, Fault> {
         let text = self.read_file(&partition.to_string()).await?;
         Ok(text.map(|text| {
             serde_json::from_slice(&text)
-                .unwrap_or_else(|_| PartitionNote::replacing(SystemClock.now()))
+                .unwrap_or_else(|_| PartitionCheckpoint::replacing(SystemClock.now()))
         }))
     }
 
-    pub(super) async fn write(&self, partition: i32, note: &PartitionNote) -> Result<(), Fault> {
-        self.write_file(&partition.to_string(), note.encode(FILE_BYTES))
+    pub(super) async fn write(
+        &self,
+        partition: i32,
+        checkpoint: &PartitionCheckpoint,
+    ) -> Result<(), Fault> {
+        self.write_file(&partition.to_string(), checkpoint.encode(FILE_BYTES))
             .await
     }
 
-    /// Writes a note, unless another member has taken the partition over.
-    pub(super) async fn update(&self, partition: i32, note: &PartitionNote) -> Result<(), Fault> {
+    /// Writes a checkpoint, unless another member has taken the partition over.
+    pub(super) async fn update(
+        &self,
+        partition: i32,
+        checkpoint: &PartitionCheckpoint,
+    ) -> Result<(), Fault> {
         match self.read(partition).await? {
-            Some(stored) if stored.owner != note.owner => Ok(()),
-            _ => self.write(partition, note).await,
+            Some(stored) if stored.owner != checkpoint.owner => Ok(()),
+            _ => self.write(partition, checkpoint).await,
         }
     }
 
-    /// Notes trimmed records for the next takeover, before a position that is not the group's passes them.
-    pub(crate) async fn note_missed(
+    /// Records trimmed records for the next takeover, before a position that is not the group's passes them.
+    pub(crate) async fn save_missed(
         &self,
         selection: &Selection,
         missed: &BTreeMap<i32, Range<i64>>,
@@ -104,9 +112,9 @@ impl NoteStore {
         self.write_outline(&name, selection).await?;
         for (id, range) in missed {
             let stored = self.read(*id).await?;
-            let mut note = stored.unwrap_or_else(|| past.first_note(*id, range, &name));
-            note.miss_from(Some(range.start));
-            self.write(*id, &note).await?;
+            let mut checkpoint = stored.unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
+            checkpoint.miss_from(Some(range.start));
+            self.write(*id, &checkpoint).await?;
         }
         Ok(())
     }
@@ -199,25 +207,25 @@ impl NoteStore {
 }
 
 impl GroupPast {
-    /// Returns the note of a partition that has none. `skipped` leads from the committed offset to the next record.
-    pub(super) fn first_note(
+    /// Returns the checkpoint of a partition that has none. `skipped` leads from the committed offset to the next record.
+    pub(super) fn first_checkpoint(
         &self,
         partition: i32,
         skipped: &Range<i64>,
         selection: &str,
-    ) -> PartitionNote {
+    ) -> PartitionCheckpoint {
         if skipped.start == 0 && offset_of(&self.committed, partition) == 0 {
-            return PartitionNote {
+            return PartitionCheckpoint {
                 selection: selection.to_owned(),
-                horizon: Some(0),
+                delivered_to: Some(0),
                 began: skipped.end,
-                ..PartitionNote::default()
+                ..PartitionCheckpoint::default()
             };
         }
-        PartitionNote {
+        PartitionCheckpoint {
             selection: self.selection.as_deref().unwrap_or(selection).to_owned(),
-            noted_from: skipped.end,
-            ..PartitionNote::default()
+            tracked_from: skipped.end,
+            ..PartitionCheckpoint::default()
         }
     }
 }

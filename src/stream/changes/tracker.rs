@@ -1,10 +1,10 @@
-//! Keeps the [note](GroupNote) of a group up to date, for a sink that cannot be compared with the state.
+//! Keeps the [checkpoint](GroupCheckpoint) of a group up to date, for a sink that cannot be compared with the state.
 
 use std::time::Duration;
 
 use geoclaim_common::{Fault, FaultKind, telemetry};
 
-use super::note::{GroupNote, GroupOffsets};
+use super::checkpoint::{GroupCheckpoint, GroupOffsets};
 use crate::{
     Connection, Notice,
     notice::NoticeList,
@@ -13,29 +13,29 @@ use crate::{
     topics::blocking,
 };
 
-/// Time for which the first batch waits for its note.
-const NOTING_TIME: Duration = Duration::from_secs(5);
+/// Time for which the first batch waits for its checkpoint.
+const SAVING_TIME: Duration = Duration::from_secs(5);
 
 /// How far a group has come, also after Kafka has deleted its offsets.
 #[derive(Debug)]
-pub(crate) struct GroupTrail {
+pub(crate) struct GroupTracker {
     connection: Connection,
     group: String,
     /// `None` before the first run.
-    note: Option<GroupNote>,
+    checkpoint: Option<GroupCheckpoint>,
     /// First offsets of the log at the start of the run, until its first batch.
-    unnoted_log: Option<GroupOffsets>,
+    unsaved_log: Option<GroupOffsets>,
     /// Receives the first refusal of the store.
     notices: Option<NoticeList>,
 }
 
-impl GroupTrail {
+impl GroupTracker {
     pub(crate) fn new(connection: Connection, group: &str) -> Self {
         Self {
             connection,
             group: group.to_owned(),
-            note: None,
-            unnoted_log: None,
+            checkpoint: None,
+            unsaved_log: None,
             notices: None,
         }
     }
@@ -46,8 +46,8 @@ impl GroupTrail {
         context: &CopyContext,
         now: &CurrentState,
     ) -> Result<(), Fault> {
-        let note = GroupNote::open(context, &self.group, now).await?;
-        self.begin(note, now).await;
+        let checkpoint = GroupCheckpoint::open(context, &self.group, now).await?;
+        self.begin(checkpoint, now).await;
         Ok(())
     }
 
@@ -57,21 +57,21 @@ impl GroupTrail {
         context: &CopyContext,
         now: &CurrentState,
     ) -> Result<(), Fault> {
-        if self.note.is_none() {
+        if self.checkpoint.is_none() {
             self.notices = Some(context.notices.clone());
         }
-        let note = GroupNote::of_sink(context, &self.group, now).await?;
-        self.begin(note, now).await;
-        // Such a sink notes its first batch in advance, and an empty topic has none.
-        self.unnoted_log
+        let checkpoint = GroupCheckpoint::of_sink(context, &self.group, now).await?;
+        self.begin(checkpoint, now).await;
+        // Such a sink records its first batch in advance, and an empty topic has none.
+        self.unsaved_log
             .take_if(|_| now.span.ends().values().all(|end| *end == 0));
         Ok(())
     }
 
-    async fn begin(&mut self, note: GroupNote, now: &CurrentState) {
-        self.note = Some(note);
-        self.note_offsets().await;
-        self.unnoted_log = self.can_expire().then(|| now.span.starts());
+    async fn begin(&mut self, checkpoint: GroupCheckpoint, now: &CurrentState) {
+        self.checkpoint = Some(checkpoint);
+        self.save_offsets().await;
+        self.unsaved_log = self.can_expire().then(|| now.span.starts());
     }
 
     /// Returns whether the topic deletes the offsets of an idle group, which then looks new. Kafka does.
@@ -82,8 +82,8 @@ impl GroupTrail {
         false
     }
 
-    fn report(&mut self, action: &'static str, noted: Result<(), Fault>) {
-        let Err(fault) = noted else { return };
+    fn report(&mut self, action: &'static str, saved: Result<(), Fault>) {
+        let Err(fault) = saved else { return };
         match self
             .notices
             .take_if(|_| fault.kind != FaultKind::Unavailable)
@@ -95,60 +95,63 @@ impl GroupTrail {
         }
     }
 
-    /// Notes the offsets of the group in the store, where they do not expire.
-    pub(crate) async fn note_offsets(&mut self) {
-        if !self.can_expire() || self.note.is_none() {
+    /// Records the offsets of the group in the store, where they do not expire.
+    pub(crate) async fn save_offsets(&mut self) {
+        if !self.can_expire() || self.checkpoint.is_none() {
             return;
         }
-        let noted = match (self.group_offsets().await, &mut self.note) {
-            (Ok(offsets), Some(note)) => note.keep(offsets).await,
+        let saved = match (self.group_offsets().await, &mut self.checkpoint) {
+            (Ok(offsets), Some(checkpoint)) => checkpoint.keep(offsets).await,
             (offsets, _) => offsets.map(drop),
         };
-        self.report("note the offsets of the group", noted);
+        self.report("save the offsets of the group", saved);
     }
 
-    /// Notes in the store that the sink gets features. A run that is killed before the group has offsets
+    /// Records in the store that the sink gets features. A run that is killed before the group has offsets
     /// leaves no other trace of that.
-    pub(crate) async fn note_batch(&mut self) {
-        let Some((log, note)) = self.unnoted_log.take().zip(self.note.as_mut()) else {
+    pub(crate) async fn save_first_batch(&mut self) {
+        let Some((log, checkpoint)) = self.unsaved_log.take().zip(self.checkpoint.as_mut()) else {
             return;
         };
-        let noted = tokio::time::timeout(NOTING_TIME, note.keep_first_batch(log)).await;
+        let saved = tokio::time::timeout(SAVING_TIME, checkpoint.keep_first_batch(log)).await;
         let late = |_| Err(Fault::unavailable("the store has not answered in time"));
         self.report(
-            "note the first batch of the group",
-            noted.unwrap_or_else(late),
+            "save the first batch of the group",
+            saved.unwrap_or_else(late),
         );
     }
 
-    /// Notes that the sink has features whose deletions are forgotten. Returns whether later runs know it.
-    pub(crate) async fn note_loss(&mut self) -> bool {
-        if let Some(note) = &mut self.note {
-            let noted = note.keep_loss().await;
-            self.report("note the missed deletions of the group", noted);
+    /// Records that the sink has features whose deletions are forgotten. Returns whether later runs know it.
+    pub(crate) async fn save_loss(&mut self) -> bool {
+        if let Some(checkpoint) = &mut self.checkpoint {
+            let saved = checkpoint.keep_loss().await;
+            self.report("save the missed deletions of the group", saved);
         }
         self.has_loss()
     }
 
     pub(crate) fn past(&self) -> GroupPast {
-        self.note.as_ref().map(GroupNote::past).unwrap_or_default()
+        self.checkpoint
+            .as_ref()
+            .map(GroupCheckpoint::past)
+            .unwrap_or_default()
     }
 
     pub(crate) fn has_loss(&self) -> bool {
-        self.note
+        self.checkpoint
             .as_ref()
-            .is_some_and(|note| note.has_missed_deletions)
+            .is_some_and(|checkpoint| checkpoint.has_missed_deletions)
     }
 
     /// Returns the offsets that the group has had, if it has had any that can expire.
-    pub(crate) fn noted_offsets(&self) -> Option<&GroupOffsets> {
-        self.note.as_ref()?.offsets()
+    pub(crate) fn saved_offsets(&self) -> Option<&GroupOffsets> {
+        self.checkpoint.as_ref()?.offsets()
     }
 
-    /// For a group without offsets, returns whether the state has forgotten a deletion after those in its note.
+    /// For a group without offsets, returns whether the state has forgotten a deletion after those in its checkpoint.
     pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
-        let note = self.note.as_ref().filter(|_| self.can_expire());
-        note.is_some_and(|note| note.lacks_forgotten(now))
+        let checkpoint = self.checkpoint.as_ref().filter(|_| self.can_expire());
+        checkpoint.is_some_and(|checkpoint| checkpoint.lacks_forgotten(now))
     }
 
     pub(crate) async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {
