@@ -38,4 +38,4 @@ pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};
-pub(crate) use topic::{CurrentState, span};
+pub(crate) use topic::{CurrentState, positions, span};

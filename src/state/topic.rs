@@ -7,6 +7,7 @@ use geoclaim_common::{
     clock::SystemClock,
     lock::FileLock,
     store::{Lifecycle, Store},
+    stream::GroupPosition,
 };
 
 use crate::{
@@ -385,4 +386,15 @@ impl CurrentState {
 pub(crate) async fn span(connection: &Connection) -> Result<LogSpan, Fault> {
     let connection = connection.clone();
     blocking(move || connection.place().span(connection.topic_name())).await
+}
+
+/// Reads the position of a group in each partition of the topic of a connection.
+pub(crate) async fn positions(
+    connection: &Connection,
+    group: &str,
+) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+    let place = connection.place().clone();
+    let topic = connection.topic_name().to_owned();
+    let group = group.to_owned();
+    blocking(move || place.positions(&topic, &group)?()).await
 }

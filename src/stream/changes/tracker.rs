@@ -8,9 +8,8 @@ use super::checkpoint::{GroupCheckpoint, GroupOffsets};
 use crate::{
     Connection, Notice,
     notice::NoticeList,
-    state::CurrentState,
+    state::{CurrentState, positions},
     stream::{copy::CopyContext, order::GroupPast},
-    topics::blocking,
 };
 
 /// Time for which the first batch waits for its checkpoint.
@@ -155,15 +154,8 @@ impl GroupTracker {
     }
 
     pub(crate) async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {
-        let (connection, group) = (self.connection.clone(), self.group.clone());
-        let read = move || {
-            connection
-                .place()
-                .positions(connection.topic_name(), &group)?()
-        };
-        let positions = blocking(read).await?.into_iter();
-        Ok(positions
-            .map(|(id, at)| (id, at.next - at.missed))
-            .collect())
+        let positions = positions(&self.connection, &self.group).await?;
+        let committed = positions.iter().map(|(id, at)| (*id, at.next - at.missed));
+        Ok(committed.collect())
     }
 }

@@ -27,7 +27,6 @@ use crate::{
         copy::{CopyStamp, RegionalCopy},
         order::Resumption,
     },
-    topics::blocking,
 };
 
 type Positions = BTreeMap<i32, GroupPosition>;
@@ -238,13 +237,7 @@ impl RunStart {
 
 /// Reads the offsets of the group.
 pub(super) async fn group_positions(parts: &JobParts) -> Result<Positions, Fault> {
-    let (connection, group) = (parts.job.connection.clone(), parts.status.group.clone());
-    blocking(move || {
-        connection
-            .place()
-            .positions(connection.topic_name(), &group)?()
-    })
-    .await
+    crate::state::positions(&parts.job.connection, &parts.status.group).await
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.

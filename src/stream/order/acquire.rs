@@ -6,7 +6,7 @@ use geoclaim_producer::identity::new_run;
 
 use super::{
     checkpoint::PartitionCheckpoint,
-    run::{OrderedRun, OwnedPartition, TakeoverPhase},
+    run::{OrderedRun, OwnedPartition},
 };
 use crate::{Notice, state::CurrentState};
 
@@ -26,7 +26,7 @@ impl OrderedRun {
         let mut state = self.state.lock();
         for (id, stored) in taken.iter().zip(checkpoints) {
             // After an outage, an earlier attempt can have acquired it.
-            let partition = state.partition(*id, TakeoverPhase::Running);
+            let partition = state.taking_over(*id);
             if let Some(partition) = partition.filter(|it| it.checkpoint.owner.is_empty()) {
                 self.continue_checkpoint(*id, partition, stored, now);
                 let repeated = partition.done..partition.delivered_to;
@@ -125,13 +125,7 @@ impl OrderedRun {
         let _saving = self.saving.lock().await;
         let checkpoint_of = |id: &i32| {
             let mut state = self.state.lock();
-            Some((
-                *id,
-                state
-                    .partition(*id, TakeoverPhase::Running)?
-                    .checkpoint
-                    .clone(),
-            ))
+            Some((*id, state.taking_over(*id)?.checkpoint.clone()))
         };
         let checkpoints = Vec::from_iter(taken.iter().filter_map(checkpoint_of));
         let writes = checkpoints

@@ -11,7 +11,7 @@ use geoclaim_common::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::run::{OrderedRun, OwnedPartition, TakeoverPhase};
+use super::run::{OrderedRun, OwnedPartition};
 
 /// Time for which a partition that is given up waits for the sink and for its checkpoint.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
@@ -133,7 +133,7 @@ impl PositionKeeper for AssignmentListener {
         if state.has_missed {
             return None;
         }
-        state.partition(id, TakeoverPhase::Done)?.done = next;
+        state.ready(id)?.done = next;
         state.repeats.advance(id, next);
         if let Some(baseline) = &mut state.baseline {
             let reached = baseline.reached.entry(id).or_default();

@@ -13,11 +13,11 @@ use super::{
     histories::Histories,
     journal::{EventJournal, JournalEntry},
     offset_of,
-    outline::{Presence, SelectionOutline},
+    outline::SelectionOutline,
 };
 use crate::{
     base::worker::Worker,
-    parts::{FeatureRow, failed, near_rows, reaches},
+    parts::{FeatureRow, near_rows, reaches},
     state::CurrentState,
     stream::copy::CopyContext,
 };
@@ -58,20 +58,15 @@ impl Baseline {
         for (id, range) in &mut state.span.offsets {
             range.end = offset_of(offsets, *id).max(offset_of(&tail, *id));
         }
-        let mut journal = EventJournal::new(worker.spool()).map_err(failed)?;
+        let mut journal = EventJournal::new(worker.spool())?;
         let add = |row: FeatureRow| {
-            let is_near = outline.presence(&row) != Presence::Outside;
+            let is_near = outline.is_near(&row);
             let entry = state.adopt(row.entry);
             let base = JournalEntry::of_state(&entry, is_near);
-            journal.set_base(&entry.feature_id, &base).map_err(failed)
+            journal.set_base(&entry.feature_id, &base)
         };
-        near_rows(
-            &state.snapshots,
-            &state.manifest.parts,
-            Some(&outline.areas),
-            worker,
-            add,
-        )?;
+        let parts = &state.manifest.parts;
+        near_rows(&state.snapshots, parts, Some(&outline.areas), worker, add)?;
         Ok(Self {
             reached: tail.clone(),
             histories: Histories {
@@ -112,12 +107,8 @@ impl Baseline {
         let areas = Arc::clone(&self.outline.areas);
         let keeps = move |envelope: &_| reaches(envelope, Some(&areas));
         let add = |row: FeatureRow| {
-            let is_near = self.outline.presence(&row) != Presence::Outside;
-            let entry = JournalEntry::of_state(&row.entry, is_near);
-            self.histories
-                .journal
-                .add(&row.entry.feature_id, &entry)
-                .map_err(failed)
+            let entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
+            self.histories.journal.add(&row.entry.feature_id, &entry)
         };
         let is_whole = self.state.rows_in(ranges, keeps, worker, add)?;
         self.histories.is_complete &= is_whole;

@@ -14,9 +14,8 @@ use super::{
     deliveries::AwaitedChange,
     histories::Judgement,
     journal::JournalEntry,
-    run::{OrderedRun, OwnedPartition, TakeoverPhase},
+    run::{OrderedRun, OwnedPartition},
 };
-use crate::parts::failed;
 
 fn entry_of(record: &SubmittedRecord<'_>) -> JournalEntry {
     let event_id = String::from_utf8_lossy(record.identity.event_id);
@@ -64,7 +63,7 @@ impl Referee for OrderedRun {
         if record.is_near && journal.mark_near(id).is_err() {
             partition.skips_from = partition.polled;
         }
-        partition.phase == TakeoverPhase::Done
+        partition.is_ready()
             && partition.done >= partition.skips_from
             && partition.is_distant(id, record)
             && journal.add_distant(id, &entry_of(record)).unwrap_or(false)
@@ -80,17 +79,15 @@ impl Referee for OrderedRun {
         let at = record.position;
         let state = &mut *self.state.lock();
         let partition = state.partitions.get_mut(&at.partition);
-        let partition = partition.filter(|it| it.phase == TakeoverPhase::Done && !state.has_missed);
+        let partition = partition.filter(|it| it.is_ready() && !state.has_missed);
         let Some((partition, baseline)) = partition.zip(state.baseline.as_mut()) else {
             return Ok(Admission::Undecided);
         };
         let histories = &mut baseline.histories;
-        if partition.is_distant(id, record)
-            && histories.journal.add_distant(id, &entry).map_err(failed)?
-        {
+        if partition.is_distant(id, record) && histories.journal.add_distant(id, &entry)? {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
-        let (ruling, was_near) = match histories.judge(id, &entry, original).map_err(failed)? {
+        let (ruling, was_near) = match histories.judge(id, &entry, original)? {
             Judgement::Ruled { ruling, was_near } => (ruling, was_near),
             Judgement::NeedsPart(part) => {
                 if state.wanted_parts.insert(part) {

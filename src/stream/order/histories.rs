@@ -4,9 +4,10 @@
 //! A sweep keeps records for longer than snapshots, so the snapshot can be *ahead* of a record. It still tells
 //! which events have won, and which record is the last.
 
-use std::{collections::BTreeSet, io};
+use std::collections::BTreeSet;
 
 use geoclaim_common::{
+    Fault,
     order::{Arrival, EARLIER_EVENTS, EventHash, FeatureHistory, Ruling, is_forgotten},
     stream::LogPosition,
 };
@@ -67,7 +68,7 @@ impl Histories {
         id: &str,
         record: &JournalEntry,
         original: Option<LogPosition>,
-    ) -> io::Result<Judgement> {
+    ) -> Result<Judgement, Fault> {
         let links = self.journal.links(id)?;
         let base = self.journal.read(links.base)?.map(|(entry, _)| entry);
         let part = self.snapshot.index_part_of(id);
@@ -122,12 +123,22 @@ impl Histories {
         Ok(Judgement::Ruled { ruling, was_near })
     }
 
+    /// Adds a part of the index. The journal has its features near the areas already.
+    pub(super) fn add_index_part(&mut self, part: usize, rows: &[StateEntry]) -> Result<(), Fault> {
+        for row in rows {
+            let base = JournalEntry::of_state(row, false);
+            self.journal.set_base(&row.feature_id, &base)?;
+        }
+        self.parts.insert(part);
+        Ok(())
+    }
+
     fn is_in_snapshot(&self, partition: i32, offset: i64) -> bool {
         offset < offset_of(&self.tail, partition)
     }
 
     /// Reads the entries before a position that lie on its side of the snapshot.
-    fn entries_before(&self, mut link: u64, at: LogPosition) -> io::Result<EarlierEntries> {
+    fn entries_before(&self, mut link: u64, at: LogPosition) -> Result<EarlierEntries, Fault> {
         let side = self.is_in_snapshot(at.partition, at.offset);
         let mut found = EarlierEntries::default();
         while let Some((entry, next)) = self.journal.read(link)? {

@@ -5,12 +5,13 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _};
 use geoclaim_common::{
-    Spool, Timestamp,
+    Fault, Spool, Timestamp,
     order::{EventHash, FeatureHistory, VersionMark},
     sort::ScratchFile,
     stream::LogPosition,
 };
 
+use crate::parts::failed;
 use crate::state::{IdTable, IdValue};
 
 /// Size of the table of features that stays in memory, in bytes.
@@ -52,9 +53,9 @@ pub(super) struct EventJournal {
 }
 
 impl EventJournal {
-    pub(super) fn new(spool: &Spool) -> io::Result<Self> {
+    pub(super) fn new(spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
-            features: IdTable::within(TABLE_BYTES, 0, spool)?,
+            features: IdTable::within(TABLE_BYTES, 0, spool).map_err(failed)?,
             entries: ScratchFile::new(spool),
         })
     }
@@ -64,20 +65,20 @@ impl EventJournal {
         self.entries.end()
     }
 
-    pub(super) fn links(&mut self, id: &str) -> io::Result<FeatureLinks> {
-        let value = self.features.update(id, |_| Ok(None))?;
+    pub(super) fn links(&mut self, id: &str) -> Result<FeatureLinks, Fault> {
+        let value = self.features.update(id, |_| Ok(None)).map_err(failed)?;
         Ok(FeatureLinks::decode(value))
     }
 
     /// Records that the sink may get a feature.
-    pub(super) fn mark_near(&mut self, id: &str) -> io::Result<()> {
+    pub(super) fn mark_near(&mut self, id: &str) -> Result<(), Fault> {
         self.update(id, |links, _| {
             links.was_near = true;
             Ok(())
         })
     }
 
-    pub(super) fn add(&mut self, id: &str, entry: &JournalEntry) -> io::Result<()> {
+    pub(super) fn add(&mut self, id: &str, entry: &JournalEntry) -> Result<(), Fault> {
         self.update(id, |links, file| {
             links.was_near |= entry.is_near;
             links.last = append(file, entry, links.last)?;
@@ -86,7 +87,7 @@ impl EventJournal {
     }
 
     /// Adds an entry unless its feature has been near. Returns whether it has done so.
-    pub(super) fn add_distant(&mut self, id: &str, entry: &JournalEntry) -> io::Result<bool> {
+    pub(super) fn add_distant(&mut self, id: &str, entry: &JournalEntry) -> Result<bool, Fault> {
         let mut is_added = false;
         self.update(id, |links, file| {
             if !links.was_near {
@@ -99,7 +100,7 @@ impl EventJournal {
     }
 
     /// Sets what the snapshot has of a feature, unless that is set.
-    pub(super) fn set_base(&mut self, id: &str, entry: &JournalEntry) -> io::Result<()> {
+    pub(super) fn set_base(&mut self, id: &str, entry: &JournalEntry) -> Result<(), Fault> {
         self.update(id, |links, file| {
             if links.base == 0 {
                 links.was_near |= entry.is_near;
@@ -110,29 +111,31 @@ impl EventJournal {
     }
 
     /// Records that the last change of a feature, if it has this event, has turned out to miss the selection.
-    pub(super) fn mark_outside(&mut self, id: &str, event: EventHash) -> io::Result<()> {
+    pub(super) fn mark_outside(&mut self, id: &str, event: EventHash) -> Result<(), Fault> {
         let links = self.links(id)?;
         for link in [links.last, links.base] {
             if let Some((mut entry, before)) = self.read(link)?
                 && entry.history.last == event
             {
                 entry.is_near = false;
-                self.entries.replace(link - 1, &header_of(&entry, before))?;
+                let header = header_of(&entry, before);
+                self.entries.replace(link - 1, &header).map_err(failed)?;
             }
         }
         Ok(())
     }
 
     /// Returns the entry of a link, and the link to the entry before.
-    pub(super) fn read(&self, link: u64) -> io::Result<Option<(JournalEntry, u64)>> {
+    pub(super) fn read(&self, link: u64) -> Result<Option<(JournalEntry, u64)>, Fault> {
         let Some(start) = link.checked_sub(1) else {
             return Ok(None);
         };
         let mut header = [0; HEADER_BYTES];
-        self.entries.read(start, &mut header)?;
+        self.entries.read(start, &mut header).map_err(failed)?;
         let (mut entry, before) = entry_of(&header);
         self.entries
-            .read(start + HEADER_BYTES as u64, &mut entry.history.earlier)?;
+            .read(start + HEADER_BYTES as u64, &mut entry.history.earlier)
+            .map_err(failed)?;
         Ok(Some((entry, before)))
     }
 
@@ -140,13 +143,13 @@ impl EventJournal {
         &mut self,
         id: &str,
         change: impl FnOnce(&mut FeatureLinks, &mut ScratchFile) -> io::Result<()>,
-    ) -> io::Result<()> {
+    ) -> Result<(), Fault> {
         let updated = self.features.update(id, |value| {
             let mut links = FeatureLinks::decode(value);
             change(&mut links, &mut self.entries)?;
             Ok(Some(links.encode()).filter(|new| Some(*new) != value))
         });
-        updated.map(drop)
+        updated.map(drop).map_err(failed)
     }
 }
 

@@ -70,6 +70,11 @@ impl SelectionOutline {
         }
     }
 
+    /// Returns whether the sink may get the feature of a row.
+    pub(super) fn is_near(&self, row: &FeatureRow) -> bool {
+        self.presence(row) != Presence::Outside
+    }
+
     /// Compares a row with the selection. One without its envelope is outside.
     pub(super) fn presence(&self, row: &FeatureRow) -> Presence {
         if row.envelope.is_empty() {

@@ -15,7 +15,7 @@ use super::{
     deliveries::AwaitedChange,
     offset_of,
     outline::{Presence, SelectionOutline},
-    run::{OrderedRun, OwnedPartition, TakeoverPhase},
+    run::{OrderedRun, OwnedPartition},
 };
 use crate::{
     base::{number::number_of, worker::Worker},
@@ -93,7 +93,7 @@ impl OrderedRun {
         let (sent, _) = applied?;
         sent?;
         for id in ids {
-            if let Some(partition) = self.state.lock().partition(id, TakeoverPhase::Running)
+            if let Some(partition) = self.state.lock().taking_over(id)
                 && is_final
             {
                 partition.checkpoint.earlier.clear();
@@ -255,7 +255,7 @@ impl HandlerResync {
             is_move,
         };
         let mut state = self.run.state.lock();
-        let is_owned = state.partition(partition, TakeoverPhase::Running).is_some();
+        let is_owned = state.taking_over(partition).is_some();
         if is_owned {
             state
                 .deliveries
@@ -337,7 +337,7 @@ impl HandlerResync {
             let digest = number_of(row.entry.feature_id.as_bytes());
             let is_moved = |partition| moved.contains(&digest) || self.is_moved(partition, &row);
             if self.partitions.get(&id).is_some_and(is_moved)
-                && let Some(partition) = self.run.state.lock().partition(id, TakeoverPhase::Running)
+                && let Some(partition) = self.run.state.lock().taking_over(id)
             {
                 partition.checkpoint.ambiguous.insert(digest);
             }

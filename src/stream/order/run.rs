@@ -132,10 +132,7 @@ impl OrderedRun {
     /// Returns whether a takeover has yet to tell if the sink is right.
     pub(crate) fn is_busy(&self) -> bool {
         let state = self.state.lock();
-        state
-            .partitions
-            .values()
-            .any(|it| it.phase != TakeoverPhase::Done)
+        state.partitions.values().any(|it| !it.is_ready())
     }
 
     /// Returns whether [`Self::gap`] rests on the state of the topic.
@@ -146,10 +143,7 @@ impl OrderedRun {
     /// Returns the offsets before which this member has finished its partitions.
     pub(crate) fn reached(&self) -> Offsets {
         let state = self.state.lock();
-        let ready = state
-            .partitions
-            .iter()
-            .filter(|(_, it)| it.phase == TakeoverPhase::Done);
+        let ready = state.partitions.iter().filter(|(_, it)| it.is_ready());
         ready.map(|(id, it)| (*id, it.done)).collect()
     }
 
@@ -176,6 +170,11 @@ impl OrderedRun {
 }
 
 impl OwnedPartition {
+    /// Returns whether its takeover has ended, so that its records can be judged.
+    pub(super) fn is_ready(&self) -> bool {
+        self.phase == TakeoverPhase::Done
+    }
+
     pub(super) fn gap(&self) -> Option<CopyGap> {
         let checkpoint = &self.checkpoint;
         if checkpoint.has_lost_log {
@@ -186,12 +185,13 @@ impl OwnedPartition {
 }
 
 impl OrderState {
-    /// Returns a partition if it is in this phase.
-    pub(super) fn partition(
-        &mut self,
-        id: i32,
-        phase: TakeoverPhase,
-    ) -> Option<&mut OwnedPartition> {
-        self.partitions.get_mut(&id).filter(|it| it.phase == phase)
+    /// Returns a partition of the running takeover, unless the group has revoked it since.
+    pub(super) fn taking_over(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+        let partition = self.partitions.get_mut(&id);
+        partition.filter(|it| it.phase == TakeoverPhase::Running)
+    }
+
+    pub(super) fn ready(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+        self.partitions.get_mut(&id).filter(|it| it.is_ready())
     }
 }

@@ -9,7 +9,7 @@ use geoclaim_consumer::{
     sink::{Change, Effect, FeatureState, Features, Sink},
 };
 
-use super::run::{OrderState, OrderedRun, TakeoverPhase};
+use super::run::{OrderState, OrderedRun};
 
 /// It does not ask the sink what it has applied: an earlier change that comes again can still replace that.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl OrderState {
                 }
                 // Another member has taken the partition of the feature's latest record.
                 None => {
-                    let partition = self.partition(change.position.partition, TakeoverPhase::Done);
+                    let partition = self.ready(change.position.partition);
                     partition.is_none().then_some(Effect::Stale)
                 }
             };

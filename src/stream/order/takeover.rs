@@ -11,11 +11,13 @@ use geoclaim_common::{
 use super::{
     Offsets,
     baseline::Baseline,
-    journal::JournalEntry,
     offset_of,
     run::{OrderedRun, TakeoverPhase},
 };
-use crate::{base::worker::Worker, parts::failed, state::CurrentState, topics::blocking};
+use crate::{
+    base::worker::Worker,
+    state::{CurrentState, positions},
+};
 
 /// Time in which the source reports all partitions of one assignment.
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
@@ -25,6 +27,9 @@ const JOURNAL_BYTES: u64 = 1 << 30;
 
 /// What each feature of the snapshot adds to that size. The next journal can need its whole index again.
 const JOURNAL_BYTES_PER_FEATURE: u64 = 256;
+
+/// The snapshots with a missing or damaged part, by their numbers.
+type DamagedSnapshots = BTreeMap<u64, Fault>;
 
 impl OrderedRun {
     /// Works beside an engine until that has ended. The engine must stop at a [failure](Self::failure).
@@ -53,16 +58,16 @@ impl OrderedRun {
     /// Does the work that records wait for. Returns only with a fault that no retry removes.
     async fn serve(self: &Arc<Self>) -> Fault {
         let mut failures = 0;
-        let mut unreadable = BTreeMap::new();
+        let mut damaged = BTreeMap::new();
         loop {
             if failures == 0 {
                 self.work.notified().await;
             }
             let lacks_histories = self.state.lock().baseline.is_none();
             let done = if lacks_histories || self.is_busy() {
-                Box::pin(self.take_over(&mut unreadable)).await
+                Box::pin(self.take_over(&mut damaged)).await
             } else {
-                self.read_wanted_parts(&mut unreadable).await
+                self.read_wanted_parts(&mut damaged).await
             };
             match done {
                 Ok(()) => failures = 0,
@@ -80,10 +85,8 @@ impl OrderedRun {
     /// Begins anew with a later snapshot if the journal has become large.
     pub(crate) fn limit_journal(&self, now: &CurrentState) {
         let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
-        let is_passed = self
-            .reached()
-            .iter()
-            .all(|(id, next)| now.manifest.offset(*id) <= *next);
+        let mut reached = self.reached().into_iter();
+        let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
         let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
         let is_due = |it: &mut Baseline| {
             let has_later = is_passed && it.state.list.numbers.last() < now.list.numbers.last();
@@ -98,20 +101,15 @@ impl OrderedRun {
     }
 
     /// Adds parts of the index to the histories. If one is gone or damaged, records the number of its snapshot in
-    /// `unreadable`, and drops the histories.
+    /// `damaged`, and drops the histories.
     async fn read_wanted_parts(
         self: &Arc<Self>,
-        unreadable: &mut BTreeMap<u64, Fault>,
+        damaged: &mut DamagedSnapshots,
     ) -> Result<(), Fault> {
         let wanted = self.state.lock().wanted_parts.clone();
-        let source = self
-            .state
-            .lock()
-            .baseline
-            .as_ref()
-            .map(|it| it.state.clone());
-        let Some(source) = source.filter(|_| !wanted.is_empty()) else {
-            return Ok(());
+        let source = match &self.state.lock().baseline {
+            Some(baseline) if !wanted.is_empty() => baseline.state.clone(),
+            _ => return Ok(()),
         };
         let number = source.manifest.number;
         let run = Arc::clone(self);
@@ -123,21 +121,13 @@ impl OrderedRun {
                 let Some(Baseline { histories, .. }) = &mut state.baseline else {
                     break;
                 };
-                for entry in entries {
-                    // The journal has the features near the areas already.
-                    let base = JournalEntry::of_state(&entry, false);
-                    histories
-                        .journal
-                        .set_base(&entry.feature_id, &base)
-                        .map_err(failed)?;
-                }
-                histories.parts.insert(*part);
+                histories.add_index_part(*part, &entries)?;
             }
             Ok(())
         };
         match Worker::run(&self.context.progress, read).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => {
-                unreadable.insert(number, fault);
+                damaged.insert(number, fault);
                 self.state.lock().baseline = None;
                 self.work.notify_one();
                 Ok(())
@@ -147,25 +137,21 @@ impl OrderedRun {
     }
 
     /// Brings the histories and the sink to the offsets at which the new partitions start.
-    async fn take_over(
-        self: &Arc<Self>,
-        unreadable: &mut BTreeMap<u64, Fault>,
-    ) -> Result<(), Fault> {
+    async fn take_over(self: &Arc<Self>, damaged: &mut DamagedSnapshots) -> Result<(), Fault> {
         tokio::time::sleep(ASSIGNMENT_TIME).await;
         let (earlier, taken) = self.begin_takeover();
-        let mut starts = self.group_offsets().await?;
         let context = &self.context;
+        let group = positions(&context.connection, &self.checkpoints.group).await?;
+        let mut starts = Offsets::from_iter(group.iter().map(|(id, at)| (*id, at.next)));
         let mut now = CurrentState::find(&context.connection, &context.store).await?;
-        now.list.numbers.retain(|it| !unreadable.contains_key(it));
+        now.list.numbers.retain(|it| !damaged.contains_key(it));
         self.acquire(&taken, &now).await?;
 
         let owned = self.state.lock().partitions.clone();
         starts.extend(owned.iter().map(|(id, it)| (*id, it.done)));
         let mut ends = starts.clone();
         // The histories must have the records that were skipped beyond an unfinished one.
-        let running = owned
-            .iter()
-            .filter(|(_, it)| it.phase == TakeoverPhase::Done);
+        let running = owned.iter().filter(|(_, it)| it.is_ready());
         ends.extend(running.map(|(id, it)| (*id, it.polled.max(it.done))));
         for (id, next) in starts.iter_mut().chain(&mut ends) {
             let log = now.span.offsets.get(id).cloned().unwrap_or_default();
@@ -180,7 +166,7 @@ impl OrderedRun {
             Some(earlier) => earlier,
             None => Baseline::read(context, &now, &starts).await?,
         };
-        if let Some(fault) = unreadable.get(&baseline.state.manifest.number) {
+        if let Some(fault) = damaged.get(&baseline.state.manifest.number) {
             return Err(fault.clone());
         }
         let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
@@ -193,7 +179,7 @@ impl OrderedRun {
         if !lacking.is_empty() {
             match self.resync(&baseline.state, &now, lacking).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
-                    unreadable.insert(baseline.state.manifest.number, fault);
+                    damaged.insert(baseline.state.manifest.number, fault);
                     self.work.notify_one();
                     return Ok(());
                 }
@@ -209,7 +195,7 @@ impl OrderedRun {
         let mut state = self.state.lock();
         let mut taken = Vec::new();
         for (id, partition) in &mut state.partitions {
-            if partition.phase != TakeoverPhase::Done {
+            if !partition.is_ready() {
                 partition.phase = TakeoverPhase::Running;
                 taken.push(*id);
             }
@@ -230,18 +216,6 @@ impl OrderedRun {
         state.baseline = Some(baseline);
     }
 
-    async fn group_offsets(&self) -> Result<Offsets, Fault> {
-        let connection = self.context.connection.clone();
-        let group = self.checkpoints.group.clone();
-        let read = move || {
-            connection
-                .place()
-                .positions(connection.topic_name(), &group)?()
-        };
-        let positions = blocking(read).await?.into_iter();
-        Ok(positions.map(|(id, at)| (id, at.next)).collect())
-    }
-
     /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
     /// unless the group has begun with it. Returns the records that tell it then.
     fn set_unknown_ranges(
@@ -253,11 +227,10 @@ impl OrderedRun {
     ) -> BTreeMap<i32, std::ops::Range<i64>> {
         let log = now.span.starts();
         let mut covered = BTreeMap::new();
-        let mut state = self.state.lock();
-        let partitions = state.partitions.iter_mut();
-        for (id, partition) in
-            partitions.filter(|(_, it)| is_anew || it.phase == TakeoverPhase::Running)
-        {
+        for (id, partition) in &mut self.state.lock().partitions {
+            if !is_anew && partition.phase != TakeoverPhase::Running {
+                continue;
+            }
             let tail = offset_of(&baseline.histories.tail, *id);
             let checkpoint = &mut partition.checkpoint;
             if std::mem::take(&mut partition.is_new) {

@@ -1,8 +1,6 @@
 //! The last change of each feature, and the areas that have it. Each feature has one slot in a temporary file, so
 //! neither memory nor that file grows with the events.
 
-use std::io;
-
 use geoclaim_common::{
     Envelope, Fault, Spool,
     envelope::Content,
@@ -11,10 +9,7 @@ use geoclaim_common::{
 };
 
 use super::{past::RegionalPast, regions::RegionNumber, slots::SlotFile};
-use crate::{
-    parts::{StateEntry, failed},
-    stream::order::JournalEntry,
-};
+use crate::{parts::StateEntry, stream::order::JournalEntry};
 
 /// Sizes of the two tables of slots that stay in memory, in bytes.
 const ROUTES_BYTES: usize = 64 << 20;
@@ -42,7 +37,7 @@ pub(super) struct FeatureRoutes {
 }
 
 impl FeatureRoutes {
-    pub(super) fn new(spool: &Spool) -> io::Result<Self> {
+    pub(super) fn new(spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
             routes: SlotFile::new(ROUTES_BYTES, spool)?,
             pasts: SlotFile::new(PASTS_BYTES, spool)?,
@@ -67,13 +62,13 @@ impl FeatureRoutes {
             folded_to: None,
         };
         let id = &envelope.feature_id;
-        let (mut before, had) = self.get(id).map_err(failed)?.unzip();
+        let (mut before, had) = self.get(id)?.unzip();
         let had = had.unwrap_or_default();
         if let Some(deletion) = before.as_mut().filter(|last| last.is_deletion) {
             // The entry would otherwise expire by its time alone.
             deletion.is_deletion = false;
             if is_forgotten(deletion.position)? {
-                self.add_past(id, &deletion.history, None).map_err(failed)?;
+                self.add_past(id, &deletion.history, None)?;
                 before = None;
             }
         }
@@ -82,7 +77,7 @@ impl FeatureRoutes {
             ruling => return Ok(Err(ruling)),
         }
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
-        let past = self.past(id).map_err(failed)?;
+        let past = self.past(id)?;
         let mut destinations = Destinations {
             left: without(&had, areas),
             reopened: Vec::new(),
@@ -93,13 +88,13 @@ impl FeatureRoutes {
             destinations.reopened = without(areas, &had);
         }
         if let Some(last) = record.onto(before) {
-            self.set(id, &last, areas).map_err(failed)?;
+            self.set(id, &last, areas)?;
         }
         Ok(Ok(destinations))
     }
 
     /// Records what the entry of a regional topic remembers beyond the source.
-    pub(super) fn add_regional(&mut self, entry: &StateEntry) -> io::Result<()> {
+    pub(super) fn add_regional(&mut self, entry: &StateEntry) -> Result<(), Fault> {
         let source = self.get(&entry.feature_id)?.map(|(last, _)| last.history);
         self.add_past(&entry.feature_id, &entry.history(), source.as_ref())
     }
@@ -109,7 +104,7 @@ impl FeatureRoutes {
         id: &str,
         regional: &FeatureHistory,
         source: Option<&FeatureHistory>,
-    ) -> io::Result<()> {
+    ) -> Result<(), Fault> {
         let before = self.past(id)?;
         let mut past = before.clone();
         past.add(regional, source);
@@ -119,36 +114,33 @@ impl FeatureRoutes {
         self.pasts.set(id, past.to_bytes())
     }
 
-    fn past(&mut self, id: &str) -> io::Result<RegionalPast> {
+    fn past(&mut self, id: &str) -> Result<RegionalPast, Fault> {
         let bytes = self.pasts.get(id)?;
-        Ok(bytes
-            .as_deref()
-            .map(RegionalPast::from_bytes)
-            .unwrap_or_default())
+        let past = bytes.as_deref().map(RegionalPast::from_bytes);
+        Ok(past.unwrap_or_default())
     }
 
     /// Returns the last change of a feature, and its areas.
     pub(super) fn get(
         &mut self,
         id: &str,
-    ) -> io::Result<Option<(JournalEntry, Vec<RegionNumber>)>> {
+    ) -> Result<Option<(JournalEntry, Vec<RegionNumber>)>, Fault> {
         let Some(bytes) = self.routes.get(id)? else {
             return Ok(None);
         };
         let (entry, rest) = JournalEntry::from_bytes(&bytes);
         let areas = rest.as_chunks().0.iter().copied();
-        Ok(Some((
-            entry,
-            areas.map(RegionNumber::from_le_bytes).collect(),
-        )))
+        let areas = areas.map(RegionNumber::from_le_bytes).collect();
+        Ok(Some((entry, areas)))
     }
 
-    pub(super) fn set(
-        &mut self,
-        id: &str,
-        entry: &JournalEntry,
-        areas: &[RegionNumber],
-    ) -> io::Result<()> {
+    /// Adds the entry of a feature in the snapshot of the source.
+    pub(super) fn load(&mut self, entry: &StateEntry, areas: &[RegionNumber]) -> Result<(), Fault> {
+        let last = JournalEntry::of_state(entry, !areas.is_empty());
+        self.set(&entry.feature_id, &last, areas)
+    }
+
+    fn set(&mut self, id: &str, entry: &JournalEntry, areas: &[RegionNumber]) -> Result<(), Fault> {
         let mut bytes = entry.to_bytes();
         bytes.extend(areas.iter().flat_map(|it| it.to_le_bytes()));
         self.routes.set(id, bytes)

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     Notice,
     base::worker::Worker,
-    parts::{FeatureRow, RowSorter, SortedRows, StateEntry, failed, first_of},
+    parts::{FeatureRow, RowSorter, SortedRows, StateEntry, first_of},
     state::{CurrentState, Region, StateReader},
 };
 
@@ -171,7 +171,7 @@ impl RouterResync {
                 before = std::mem::replace(&mut entry, entries.next().transpose()?);
             }
             if let Some(before) = &before {
-                features.add_regional(before).map_err(failed)?;
+                features.add_regional(before)?;
             }
             let row = if order.is_ge() { rows.take()? } else { None };
             match (before, row) {
@@ -223,7 +223,7 @@ impl RouterResync {
         if held.content.is_none() {
             return Ok(());
         }
-        let is_ours = match features.get(&held.feature_id).map_err(failed)? {
+        let is_ours = match features.get(&held.feature_id)? {
             Some((last, _)) => self.covers(last.position.partition, topic.number),
             // The source has forgotten its deletion.
             None => {

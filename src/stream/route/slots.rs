@@ -1,10 +1,9 @@
 //! Some bytes for each feature, in a temporary file that does not grow when they are replaced.
 
-use std::io;
-
 use bytes::{Buf as _, BufMut as _};
-use geoclaim_common::{Spool, sort::ScratchFile};
+use geoclaim_common::{Fault, Spool, sort::ScratchFile};
 
+use crate::parts::failed;
 use crate::state::{IdTable, IdValue};
 
 #[derive(Debug)]
@@ -22,9 +21,9 @@ struct FeatureSlot {
 
 impl SlotFile {
     /// Keeps up to `memory` bytes of the table of slots in memory.
-    pub(super) fn new(memory: usize, spool: &Spool) -> io::Result<Self> {
+    pub(super) fn new(memory: usize, spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
-            slots: IdTable::within(memory, 0, spool)?,
+            slots: IdTable::within(memory, 0, spool).map_err(failed)?,
             file: ScratchFile::new(spool),
         })
     }
@@ -34,20 +33,20 @@ impl SlotFile {
         self.file.end()
     }
 
-    pub(super) fn get(&mut self, id: &str) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn get(&mut self, id: &str) -> Result<Option<Vec<u8>>, Fault> {
         if self.size() == 0 {
             return Ok(None);
         }
-        let Some(value) = self.slots.update(id, |_| Ok(None))? else {
+        let Some(value) = self.slots.update(id, |_| Ok(None)).map_err(failed)? else {
             return Ok(None);
         };
         let slot = FeatureSlot::decode(value);
         let mut bytes = vec![0; slot.length as usize];
-        self.file.read(slot.start, &mut bytes)?;
+        self.file.read(slot.start, &mut bytes).map_err(failed)?;
         Ok(Some(bytes))
     }
 
-    pub(super) fn set(&mut self, id: &str, mut bytes: Vec<u8>) -> io::Result<()> {
+    pub(super) fn set(&mut self, id: &str, mut bytes: Vec<u8>) -> Result<(), Fault> {
         let updated = self.slots.update(id, |value| {
             let mut slot = value.map(FeatureSlot::decode).unwrap_or_default();
             slot.length = bytes.len() as u32;
@@ -62,7 +61,7 @@ impl SlotFile {
             }
             Ok(Some(slot.encode()))
         });
-        updated.map(drop)
+        updated.map(drop).map_err(failed)
     }
 }
 

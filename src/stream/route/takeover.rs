@@ -22,9 +22,8 @@ use super::{
 use crate::{
     Notice,
     base::worker::Worker,
-    parts::{RecordedChange, failed, near_rows},
+    parts::{RecordedChange, near_rows},
     state::{CurrentState, StateReader},
-    stream::order::JournalEntry,
     topics::{blocking, wait_for_transactions},
 };
 
@@ -254,24 +253,16 @@ impl RouterRun {
         snapshots: &mut SourceSnapshots,
         worker: &Worker,
     ) -> Result<FeatureRoutes, Fault> {
-        let mut features = FeatureRoutes::new(worker.spool()).map_err(failed)?;
+        let mut features = FeatureRoutes::new(worker.spool())?;
         let manifest = &state.manifest;
         near_rows(&state.snapshots, &manifest.parts, None, worker, |row| {
-            let areas = self
-                .regions
-                .touched_by(&Envelope::decode_shared(&row.envelope)?);
-            let last = JournalEntry::of_state(&row.entry, !areas.is_empty());
-            features
-                .set(&row.entry.feature_id, &last, &areas)
-                .map_err(failed)
+            let envelope = Envelope::decode_shared(&row.envelope)?;
+            features.load(&row.entry, &self.regions.touched_by(&envelope))
         })?;
         // Only the index has the deleted features.
         for entries in state.index_parts(&(0..manifest.index.len()).collect(), worker) {
             for entry in entries?.iter().filter(|it| it.content.is_none()) {
-                let last = JournalEntry::of_state(entry, false);
-                features
-                    .set(&entry.feature_id, &last, &[])
-                    .map_err(failed)?;
+                features.load(entry, &[])?;
             }
         }
         worker.begin("records read");
@@ -301,7 +292,7 @@ impl RouterRun {
         for (number, state) in states {
             let read = StateReader::of_entries(state, worker).and_then(|reader| {
                 let mut entries = reader.entries(worker)?;
-                entries.try_for_each(|entry| features.add_regional(&entry?).map_err(failed))
+                entries.try_for_each(|entry| features.add_regional(&entry?))
             });
             match read {
                 // The damaged snapshot of one region must not stop all others.
