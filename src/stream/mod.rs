@@ -20,5 +20,7 @@ pub(crate) mod owners;
 pub(crate) mod publish;
 #[cfg(feature = "kafka")]
 pub(crate) mod route;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod takeover_plan;
 
 pub use geoclaim_common::stream::*;

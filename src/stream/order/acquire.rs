@@ -1,136 +1,143 @@
-//! Continues the checkpoints of the partitions that this member takes over.
+//! Acquires assigned partitions: reads their checkpoints, plans their takeovers, and stores this
+//! member as their owner.
+
+use std::ops::Range;
 
 use futures_util::future::try_join_all;
 use geoclaim_common::Fault;
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    checkpoint::PartitionCheckpoint,
+    checkpoint::{PartitionCheckpoint, StoredName},
+    repeats::RepeatedRange,
     run::{OrderedRun, OwnedPartition},
 };
-use crate::{Notice, state::CurrentState};
+use crate::{
+    Notice,
+    state::CurrentState,
+    stream::takeover_plan::{AssignmentFacts, TakeoverPlan, plan},
+};
 
 impl OrderedRun {
     /// Reads the checkpoints of partitions, and adds what has happened since.
     pub(super) async fn acquire(&self, taken: &[i32], now: &CurrentState) -> Result<(), Fault> {
-        let checkpoints = try_join_all(taken.iter().map(|id| self.checkpoints.read(*id))).await?;
-        if checkpoints
-            .iter()
-            .any(|it| it.as_ref().is_none_or(|it| it.selection != self.selection))
-        {
-            self.checkpoints
-                .write_outline(&self.selection, &self.context.selection)
-                .await?;
+        let store = &self.checkpoints;
+        let stored = try_join_all(taken.iter().map(|id| store.read(*id))).await?;
+        let mut selections = stored.iter().flatten().map(|it| &it.selection.current);
+        let is_moved = selections.any(|name| *name != self.selection);
+        if is_moved || stored.contains(&None) {
+            store.write_outline(&self.context.selection).await?;
         }
-        self.give_notices(taken, &checkpoints);
-        let mut state = self.state.lock();
-        for (id, stored) in taken.iter().zip(checkpoints) {
-            // After an outage, an earlier attempt can have acquired it.
+        if is_moved {
+            self.context.notices.give(Notice::SelectionMoved);
+        }
+        let mut lacks_checkpoint = false;
+        for (id, stored) in taken.iter().zip(stored) {
+            let mut state = self.state.lock();
             let partition = state.taking_over(*id);
-            if let Some(partition) = partition.filter(|it| it.checkpoint.owner.is_empty()) {
-                self.continue_checkpoint(*id, partition, stored, now);
-                let repeated = partition.done..partition.delivered_to;
-                let (applied, resend_as) = partition.checkpoint.take_applied(&repeated);
-                state.repeats.watch(*id, repeated, applied, resend_as);
+            // After an outage, an earlier attempt can have acquired it.
+            if let Some(partition) = partition.filter(|it| !it.checkpoint.has_owner()) {
+                lacks_checkpoint |= stored.is_none() && partition.committed > 0;
+                let repeated = self.acquire_one(*id, partition, stored, now);
+                let next = partition.done;
+                state.repeats.watch(*id, next, repeated);
             }
+        }
+        if self.past.was_unordered && lacks_checkpoint {
+            let cause = "its group has run before without the ordering rule, or without a checkpoint of its areas; unless the sink was right for these areas, begin anew with a new group".to_owned();
+            self.context.notices.give(Notice::WeakOrdering { cause });
         }
         Ok(())
     }
 
-    fn give_notices(&self, taken: &[i32], checkpoints: &[Option<PartitionCheckpoint>]) {
-        let notices = &self.context.notices;
-        if checkpoints
-            .iter()
-            .flatten()
-            .any(|it| it.selection != self.selection)
-        {
-            notices.give(Notice::SelectionMoved);
-        }
-        let has_read = |id| {
-            self.state
-                .lock()
-                .partitions
-                .get(id)
-                .is_some_and(|it| it.committed > 0)
-        };
-        let mut partitions = taken.iter().zip(checkpoints);
-        if self.past.was_unordered
-            && partitions.any(|(id, checkpoint)| checkpoint.is_none() && has_read(id))
-        {
-            let cause = "its group has run before without the ordering rule, or without a checkpoint of its areas; unless the sink was right for these areas, begin anew with a new group".to_owned();
-            notices.give(Notice::WeakOrdering { cause });
-        }
-    }
-
-    fn continue_checkpoint(
+    /// Gives a partition its checkpoint and its plan. Returns the records that may come again.
+    fn acquire_one(
         &self,
         id: i32,
         partition: &mut OwnedPartition,
         mut stored: Option<PartitionCheckpoint>,
         now: &CurrentState,
-    ) {
+    ) -> RepeatedRange {
         let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
+        // The group is at 90, but the log ends at 20. The source goes back to the first record.
         let is_beyond = partition.done > log.end;
         if is_beyond {
-            // The source goes back to the first record.
             partition.committed = 0;
             partition.done = 0;
         }
         partition.done = partition.done.max(log.start);
         let skipped = partition.committed..partition.done;
-        let is_lost = |it: &mut PartitionCheckpoint| {
-            is_beyond || !(it.topic_id.is_empty() || now.span.has_id(&it.topic_id))
-        };
-        let lost = stored.take_if(is_lost);
-        let mut checkpoint =
-            stored.unwrap_or_else(|| self.past.first_checkpoint(id, &skipped, &self.selection));
-        checkpoint.has_lost_log |=
-            lost.is_some_and(|it| it.has_lost_log || it.delivered_to != Some(0));
-        // A snapshot can also have features from before the topic was recreated, which no record has.
-        let is_new = checkpoint.owner.is_empty() && checkpoint.delivered_to == Some(0);
-        if !skipped.is_empty() || (is_new && now.needs_snapshot()) {
-            checkpoint.miss_from(Some(skipped.start));
+        // The offsets of another log mean nothing. No state knows which of its features the sink
+        // has, so the group begins anew, and stays incomplete.
+        let lost = stored.take_if(|it| {
+            is_beyond || matches!(&it.topic_id, StoredName::Known(id) if !now.span.has_id(id))
+        });
+        let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
+        partition.checkpoint = stored.unwrap_or_else(first);
+        let checkpoint = &mut partition.checkpoint;
+        checkpoint.gaps.has_lost_log |=
+            lost.is_some_and(|it| it.gaps.has_lost_log || !it.delivered.is_empty());
+        partition.is_new = !checkpoint.has_owner() && checkpoint.delivered.is_empty();
+        // The last owner ended at 40, but the group is at 60. An unordered job has read the records
+        // between, and has not listed their failures.
+        if matches!(checkpoint.delivered.end, Some(end) if end < partition.committed) {
+            checkpoint.gaps.tracked_from = partition.committed;
         }
-        let failed_from = checkpoint.failed_from.take();
-        checkpoint.miss_from(failed_from);
-        checkpoint.make_up_for_lists();
-        if partition.done >= checkpoint.moved_before {
-            checkpoint.ambiguous.clear();
-        }
-        // A job without the rule has moved the group since.
-        if checkpoint
-            .delivered_to
-            .is_some_and(|it| it < partition.committed)
-        {
-            checkpoint.tracked_from = partition.committed;
-        }
-        partition.is_new = is_new;
-        partition.delivered_to = checkpoint
-            .delivered_to
-            .take()
-            .unwrap_or(log.end)
-            .min(log.end)
-            .max(partition.done);
+        let owner = new_run();
+        let unread = partition.done..log.end;
+        let repeated = checkpoint.delivered.acquire(unread.clone(), &owner);
+        checkpoint.owner = StoredName::Known(owner);
+        checkpoint.topic_id = StoredName::Known(now.span.id.clone());
         checkpoint.select(&self.selection);
-        if !checkpoint.earlier.is_empty() {
-            checkpoint.moved_before = partition.delivered_to;
-        }
-        checkpoint.topic_id.clone_from(&now.span.id);
-        checkpoint.owner = new_run();
-        partition.checkpoint = checkpoint;
+        partition.delivered_to = repeated.end;
+        partition.plan_takeover(unread, now);
+        repeated
     }
 
-    /// Stores the checkpoints of new partitions, before the sink gets anything of them.
+    /// Stores the checkpoints of acquired partitions, before the sink gets anything of them.
     pub(super) async fn save_acquired(&self, taken: &[i32]) -> Result<(), Fault> {
         let _saving = self.saving.lock().await;
-        let checkpoint_of = |id: &i32| {
-            let mut state = self.state.lock();
-            Some((*id, state.taking_over(*id)?.checkpoint.clone()))
-        };
-        let checkpoints = Vec::from_iter(taken.iter().filter_map(checkpoint_of));
+        let of = |id: &i32| Some((*id, self.state.lock().taking_over(*id)?.checkpoint.clone()));
+        let checkpoints = Vec::from_iter(taken.iter().filter_map(of));
         let writes = checkpoints
             .iter()
-            .map(|(id, checkpoint)| self.checkpoints.write(*id, checkpoint));
+            .map(|(id, it)| self.checkpoints.write(*id, it));
         try_join_all(writes).await.map(drop)
+    }
+}
+
+impl OwnedPartition {
+    /// Asks for the plan, and enters it in the checkpoint, so that it outlasts a kill.
+    fn plan_takeover(&mut self, unread: Range<i64>, now: &CurrentState) {
+        let checkpoint = &mut self.checkpoint;
+        // The last owner was killed before it had stored all failures, so any change can be one.
+        if let Some(offset) = checkpoint.gaps.failed_from.take() {
+            checkpoint.gaps.miss_from(offset);
+        }
+        // Without the lists, the sink can lack any change, and have any feature.
+        let lacks_lists = std::mem::take(&mut checkpoint.gaps.lacks_lists);
+        if lacks_lists {
+            checkpoint.move_from(StoredName::Unknown);
+        }
+        // The records from before the last move are committed, so they do not come again.
+        if self.done >= checkpoint.selection.moved_before {
+            checkpoint.selection.ambiguous.clear();
+        }
+        if checkpoint.is_moving() {
+            checkpoint.selection.moved_before = self.delivered_to;
+        }
+        self.plan = plan(&AssignmentFacts {
+            committed: self.committed,
+            log: unread,
+            is_offset_foreign: false,
+            is_output_unknown: lacks_lists,
+            needs_snapshot: self.is_new && now.needs_snapshot(),
+            missed_from: checkpoint.gaps.missed_from,
+            has_other_selection: checkpoint.is_moving(),
+            has_failures: !checkpoint.gaps.failed.is_empty(),
+        });
+        if let TakeoverPlan::ResyncFrom(point) = self.plan {
+            checkpoint.gaps.missed_from = Some(point);
+        }
     }
 }

@@ -72,18 +72,19 @@ impl OrderedRun {
 
     /// Gives up a partition. Waits for the batch in the sink, which must not overwrite changes of the next owner.
     async fn release(&self, id: i32) {
-        let Some(partition) = self
-            .forget(id)
-            .filter(|it| !it.checkpoint.owner.is_empty() && !it.is_new)
-        else {
+        // The store has no checkpoint of this member yet in the other cases.
+        let is_acquired = |it: &OwnedPartition| it.checkpoint.has_owner() && !it.is_new;
+        let Some(partition) = self.forget(id).filter(is_acquired) else {
             return;
         };
         let mut checkpoint = partition.checkpoint;
-        checkpoint.delivered_to = Some(partition.delivered_to.max(partition.done));
-        checkpoint.failed_from = None;
+        let end = partition.delivered_to.max(partition.done);
+        // This write lists all failures.
+        checkpoint.gaps.failed_from = None;
         let release = async {
             drop(self.applying.lock().await);
-            checkpoint.leave_applied(self.state.lock().repeats.release(id));
+            let applied = self.state.lock().repeats.release(id);
+            checkpoint.delivered.release(end, applied);
             let _saving = self.saving.lock().await;
             if let Err(fault) = self.checkpoints.update(id, &checkpoint).await {
                 telemetry::minor_failure("save the end of a partition", &fault);

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::{
     Offsets,
-    checkpoint::PartitionCheckpoint,
+    checkpoint::{PartitionCheckpoint, StoredName},
     offset_of,
     outline::{SelectionOutline, StoredOutline, name_of},
 };
@@ -108,31 +108,30 @@ impl CheckpointStore {
         missed: &BTreeMap<i32, Range<i64>>,
         past: &GroupPast,
     ) -> Result<(), Fault> {
-        let name = name_of(selection.shape());
-        self.write_outline(&name, selection).await?;
+        let name = StoredName::Known(name_of(selection.shape()));
+        self.write_outline(selection).await?;
         for (id, range) in missed {
             let stored = self.read(*id).await?;
             let mut checkpoint = stored.unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
-            checkpoint.miss_from(Some(range.start));
+            checkpoint.gaps.miss_from(range.start);
             self.write(*id, &checkpoint).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn write_outline(
-        &self,
-        name: &str,
-        selection: &Selection,
-    ) -> Result<(), Fault> {
+    pub(super) async fn write_outline(&self, selection: &Selection) -> Result<(), Fault> {
         let text = serde_json::to_vec(&StoredOutline::of(selection));
-        self.write_file(name, text).await
+        self.write_file(&name_of(selection.shape()), text).await
     }
 
     pub(super) async fn read_outline(
         &self,
-        name: &str,
+        name: &StoredName,
         context: &CopyContext,
     ) -> Result<SelectionOutline, Fault> {
+        let StoredName::Known(name) = name else {
+            return Ok(SelectionOutline::unknown());
+        };
         let text = self.read_file(name).await?.unwrap_or_default();
         let Ok(mut stored) = serde_json::from_slice::<StoredOutline>(&text) else {
             return Ok(SelectionOutline::unknown());
@@ -212,20 +211,20 @@ impl GroupPast {
         &self,
         partition: i32,
         skipped: &Range<i64>,
-        selection: &str,
+        selection: &StoredName,
     ) -> PartitionCheckpoint {
+        let mut checkpoint = PartitionCheckpoint::default();
+        checkpoint.selection.current = selection.clone();
         if skipped.start == 0 && offset_of(&self.committed, partition) == 0 {
-            return PartitionCheckpoint {
-                selection: selection.to_owned(),
-                delivered_to: Some(0),
-                began: skipped.end,
-                ..PartitionCheckpoint::default()
-            };
+            // The group is new, so the sink is empty.
+            checkpoint.delivered.began = skipped.end;
+            checkpoint.delivered.end = Some(0);
+        } else {
+            checkpoint.gaps.tracked_from = skipped.end;
+            if let Some(first) = &self.selection {
+                checkpoint.selection.current = StoredName::Known(first.clone());
+            }
         }
-        PartitionCheckpoint {
-            selection: self.selection.as_deref().unwrap_or(selection).to_owned(),
-            tracked_from: skipped.end,
-            ..PartitionCheckpoint::default()
-        }
+        checkpoint
     }
 }

@@ -32,7 +32,7 @@ impl OwnedPartition {
     /// Returns whether the sink may have a feature, whatever its history says.
     fn may_hold(&self, id: &str, record: &SubmittedRecord<'_>) -> bool {
         record.is_listed
-            || self.checkpoint.failed.contains(id)
+            || self.checkpoint.gaps.failed.contains(id)
             || self.checkpoint.is_ambiguous(id, record.position.offset)
     }
 
@@ -99,9 +99,10 @@ impl Referee for OrderedRun {
         match ruling {
             Ruling::Wins => {}
             // The sink can lack the last change, if that became a dead letter.
-            Ruling::IsLast if partition.checkpoint.failed.contains(id) => {}
+            Ruling::IsLast if partition.checkpoint.gaps.failed.contains(id) => {}
             Ruling::IsLast
-                if original.is_some_and(|it| it.offset < partition.checkpoint.tracked_from) => {}
+                if original
+                    .is_some_and(|it| it.offset < partition.checkpoint.gaps.tracked_from) => {}
             Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
             Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
         }
@@ -137,6 +138,7 @@ impl Referee for OrderedRun {
                 .awaited;
             let checkpoint = &mut state.partitions.get_mut(&awaited.partition)?.checkpoint;
             checkpoint
+                .gaps
                 .fail(feature_id, awaited.offset)
                 .then_some(awaited.partition)
         };

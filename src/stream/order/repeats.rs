@@ -2,33 +2,34 @@
 //!
 //! That happens after a kill, if the earlier change had failed or was withheld the first time.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Range,
-};
+use std::collections::{BTreeMap, HashMap};
 
 use geoclaim_consumer::sink::{Change, Effect};
 
 use crate::base::number::number_of;
 
 /// For the digest of each feature, the offset of the last change that the sink has applied.
-pub(super) type AppliedOffsets = BTreeMap<i64, i64>;
+pub(super) type AppliedOffsets = BTreeMap<String, i64>;
+
+fn digest_of(change: &Change) -> String {
+    number_of(change.feature_id.as_bytes()).to_string()
+}
 
 /// The records of a partition that the sink can have had before the takeover.
 #[derive(Debug)]
-struct RepeatedRange {
-    end: i64,
-    applied: AppliedOffsets,
+pub(super) struct RepeatedRange {
+    pub(super) end: i64,
+    pub(super) applied: AppliedOffsets,
     /// Name of the takeover, if the sink can have applied any feature that is not listed. The ids of its repeats
     /// have this name, because the sink can know those of an earlier takeover.
-    resend_as: Option<String>,
+    pub(super) resend_as: Option<String>,
 }
 
 impl RepeatedRange {
     /// Returns a duplicate under a new id, if the sink can have applied an earlier change since.
     fn repeat(&self, change: &Change) -> Option<Change> {
         let offset = change.position.offset;
-        let applied = self.applied.get(&number_of(change.feature_id.as_bytes()));
+        let applied = self.applied.get(&digest_of(change));
         let is_overwritten = applied.map_or(self.resend_as.is_some(), |it| *it < offset);
         (is_overwritten && offset < self.end).then(|| Change {
             event_id: match &self.resend_as {
@@ -45,21 +46,10 @@ impl RepeatedRange {
 pub(super) struct RepeatedRanges(BTreeMap<i32, RepeatedRange>);
 
 impl RepeatedRanges {
-    /// Watches the records at these offsets. `applied` is what the last owner has left.
-    pub(super) fn watch(
-        &mut self,
-        partition: i32,
-        offsets: Range<i64>,
-        applied: AppliedOffsets,
-        resend_as: Option<String>,
-    ) {
-        let range = RepeatedRange {
-            end: offsets.end,
-            applied,
-            resend_as,
-        };
+    /// Watches the records of a partition from `next` on.
+    pub(super) fn watch(&mut self, partition: i32, next: i64, range: RepeatedRange) {
         self.0.insert(partition, range);
-        self.advance(partition, offsets.start);
+        self.advance(partition, next);
     }
 
     /// Forgets a range if the records before `next` include all of it.
@@ -77,7 +67,7 @@ impl RepeatedRanges {
 
     pub(super) fn mark_applied(&mut self, change: &Change) {
         if let Some(range) = self.0.get_mut(&change.position.partition) {
-            let feature = number_of(change.feature_id.as_bytes());
+            let feature = digest_of(change);
             range.applied.insert(feature, change.position.offset);
         }
     }
@@ -134,10 +124,15 @@ mod tests {
     #[test]
     fn an_owner_without_the_list_repeats_each_duplicate_of_the_range_in_order() {
         let mut ranges = RepeatedRanges::default();
-        ranges.watch(0, 1..4, AppliedOffsets::new(), None);
+        let range = |resend_as| RepeatedRange {
+            end: 4,
+            applied: AppliedOffsets::new(),
+            resend_as,
+        };
+        ranges.watch(0, 1, range(None));
         assert!(repeats_of(&mut ranges, 2).is_empty());
 
-        ranges.watch(0, 1..4, AppliedOffsets::new(), Some("x".into()));
+        ranges.watch(0, 1, range(Some("x".into())));
         assert_eq!(repeats_of(&mut ranges, 2), ["a2@again-x"]);
         // The retry of a batch must not bring the older change back.
         assert!(repeats_of(&mut ranges, 1).is_empty());

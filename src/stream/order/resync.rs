@@ -12,6 +12,7 @@ use geoclaim_consumer::RowPurpose;
 use geoclaim_producer::identity::new_run;
 
 use super::{
+    checkpoint::StoredName,
     deliveries::AwaitedChange,
     offset_of,
     outline::{Presence, SelectionOutline},
@@ -22,6 +23,7 @@ use crate::{
     parts::{FeatureRow, StateEntry},
     read::{RowSender, apply_rows},
     state::{CurrentState, Region},
+    stream::takeover_plan::{LogPoint, TakeoverPlan},
 };
 
 /// The work of one resync, on a thread that may block.
@@ -31,7 +33,7 @@ struct HandlerResync {
     partitions: BTreeMap<i32, OwnedPartition>,
     outline: SelectionOutline,
     /// Earlier selections by their names, each with its features.
-    earlier: BTreeMap<String, (SelectionOutline, Region)>,
+    earlier: BTreeMap<StoredName, (SelectionOutline, Region)>,
     region: Region,
     now: CurrentState,
 }
@@ -58,13 +60,12 @@ impl OrderedRun {
         let names = BTreeSet::from_iter(
             partitions
                 .values()
-                .flat_map(|it| it.checkpoint.earlier.clone()),
+                .flat_map(|it| it.checkpoint.selection.earlier.clone()),
         );
         // A failed change has its dead letter already.
-        let is_retry = names.is_empty()
-            && partitions
-                .values()
-                .all(|it| it.checkpoint.missed_from.is_none());
+        let is_retry = partitions
+            .values()
+            .all(|it| it.plan == TakeoverPlan::ResyncFailures);
         let purpose = if is_retry {
             RowPurpose::Check
         } else {
@@ -96,9 +97,10 @@ impl OrderedRun {
             if let Some(partition) = self.state.lock().taking_over(id)
                 && is_final
             {
-                partition.checkpoint.earlier.clear();
-                partition.checkpoint.missed_from = None;
-                partition.checkpoint.failed_from = None;
+                partition.plan = TakeoverPlan::Continue;
+                partition.checkpoint.selection.earlier.clear();
+                partition.checkpoint.gaps.missed_from = None;
+                partition.checkpoint.gaps.failed_from = None;
             }
             self.save(id).await?;
         }
@@ -197,8 +199,9 @@ impl HandlerResync {
         let is_retried = retried.contains_key(&row.entry.feature_id);
         let is_missed = partition
             .checkpoint
+            .gaps
             .missed_from
-            .is_some_and(|from| offset.max(0) >= from);
+            .is_some_and(|from| LogPoint::At(offset.max(0)) >= from);
         if !(is_move || is_retried || is_missed) {
             return Ok(());
         }
@@ -214,8 +217,8 @@ impl HandlerResync {
             // another change than this one: an older after a failure, or an uncommitted one from before the move.
             let checkpoint = &partition.checkpoint;
             let is_held = is_held
-                || checkpoint.failed.contains(&row.entry.feature_id)
-                || partition.done < checkpoint.moved_before;
+                || checkpoint.gaps.failed.contains(&row.entry.feature_id)
+                || partition.done < checkpoint.selection.moved_before;
             if self.announce(id, &row.entry, true, is_move, is_held) {
                 rows.feature(row)?;
             }
@@ -271,6 +274,7 @@ impl HandlerResync {
     ) -> impl Iterator<Item = Presence> {
         let earlier = partition
             .checkpoint
+            .selection
             .earlier
             .iter()
             .filter_map(|name| self.earlier.get(name));
@@ -286,12 +290,15 @@ impl HandlerResync {
     /// Returns the offsets of the missed records that can have removed a feature from the sink.
     fn missed_range(&self, id: i32) -> Range<i64> {
         let of = |partition: &OwnedPartition| {
-            let from = match partition.checkpoint.missed_from? {
+            let from = match partition.checkpoint.gaps.missed_from? {
                 // Kafka has deleted the offsets of an idle group.
-                0 if partition.committed == 0 => offset_of(&self.run.past.committed, id),
-                from => from,
+                LogPoint::At(0) if partition.committed == 0 => {
+                    offset_of(&self.run.past.committed, id)
+                }
+                LogPoint::At(from) => from,
+                LogPoint::Origin => 0,
             };
-            Some(from.max(partition.checkpoint.began)..partition.done)
+            Some(from.max(partition.checkpoint.delivered.began)..partition.done)
         };
         self.partitions.get(&id).and_then(of).unwrap_or_default()
     }
@@ -302,7 +309,7 @@ impl HandlerResync {
         let mut failed = BTreeMap::new();
         let mut unread = BTreeMap::new();
         for (id, partition) in &self.partitions {
-            for feature in &partition.checkpoint.failed {
+            for feature in &partition.checkpoint.gaps.failed {
                 failed.insert(feature.clone(), *id);
                 unread.insert(*id, partition.done..offset_of(&ends, *id));
             }
@@ -330,8 +337,9 @@ impl HandlerResync {
         let moving = self
             .partitions
             .iter()
-            .filter(|(_, it)| !it.checkpoint.earlier.is_empty());
-        let uncommitted = moving.map(|(id, it)| (*id, it.done..it.checkpoint.moved_before));
+            .filter(|(_, it)| !it.checkpoint.selection.earlier.is_empty());
+        let uncommitted =
+            moving.map(|(id, it)| (*id, it.done..it.checkpoint.selection.moved_before));
         let mark = |row: FeatureRow| {
             let id = row.entry.position.partition;
             let digest = number_of(row.entry.feature_id.as_bytes());
@@ -339,7 +347,7 @@ impl HandlerResync {
             if self.partitions.get(&id).is_some_and(is_moved)
                 && let Some(partition) = self.run.state.lock().taking_over(id)
             {
-                partition.checkpoint.ambiguous.insert(digest);
+                partition.checkpoint.selection.ambiguous.insert(digest);
             }
             Ok(())
         };

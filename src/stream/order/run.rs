@@ -12,19 +12,25 @@ use tokio::sync::Notify;
 use super::{
     Offsets,
     baseline::Baseline,
-    checkpoint::PartitionCheckpoint,
+    checkpoint::{PartitionCheckpoint, StoredName},
     checkpoint_store::{CheckpointStore, GroupPast},
     deliveries::Deliveries,
     outline::name_of,
     repeats::RepeatedRanges,
 };
-use crate::{CopyGap, stream::copy::CopyContext};
+use crate::{
+    CopyGap,
+    stream::{copy::CopyContext, takeover_plan::TakeoverPlan},
+};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum TakeoverPhase {
+    /// The group has assigned the partition. Its records wait.
     #[default]
     Waiting,
+    /// The takeover acquires it, and resyncs the sink. Its records still wait.
     Running,
+    /// Its records are judged, and its offset advances.
     Done,
 }
 
@@ -32,6 +38,8 @@ pub(super) enum TakeoverPhase {
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnedPartition {
     pub(super) phase: TakeoverPhase,
+    /// What the takeover has yet to pass on from the state.
+    pub(super) plan: TakeoverPlan,
     /// Offset of the group at the assignment.
     pub(super) committed: i64,
     /// Offset of the first unfinished record.
@@ -77,7 +85,7 @@ pub(crate) struct OrderedRun {
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) past: GroupPast,
     /// Name of the selection.
-    pub(super) selection: String,
+    pub(super) selection: StoredName,
     /// Whether the topic keeps a state. Otherwise the run knows only the records that are left.
     pub(super) has_state: bool,
     pub(super) state: Mutex<OrderState>,
@@ -99,7 +107,7 @@ impl OrderedRun {
         has_state: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
-            selection: name_of(context.selection.shape()),
+            selection: StoredName::Known(name_of(context.selection.shape())),
             context,
             checkpoints,
             past,
@@ -150,7 +158,7 @@ impl OrderedRun {
     /// Returns whether some member has brought a partition to the selection of this run.
     pub(crate) async fn has_selection(&self, partition: i32) -> Result<bool, Fault> {
         let checkpoint = self.checkpoints.read(partition).await?;
-        Ok(checkpoint.is_none_or(|it| it.selection == self.selection && it.earlier.is_empty()))
+        Ok(checkpoint.is_none_or(|it| it.selection.current == self.selection && !it.is_moving()))
     }
 
     /// Stores the checkpoint of a partition, if this member still has it.
@@ -162,7 +170,7 @@ impl OrderedRun {
             .partitions
             .get(&partition)
             .map(|it| it.checkpoint.clone());
-        match checkpoint.filter(|it| !it.owner.is_empty()) {
+        match checkpoint.filter(|it| it.has_owner()) {
             Some(checkpoint) => self.checkpoints.update(partition, &checkpoint).await,
             None => Ok(()),
         }
@@ -176,11 +184,10 @@ impl OwnedPartition {
     }
 
     pub(super) fn gap(&self) -> Option<CopyGap> {
-        let checkpoint = &self.checkpoint;
-        if checkpoint.has_lost_log {
+        if self.checkpoint.gaps.has_lost_log {
             return Some(CopyGap::LostRecords);
         }
-        (!checkpoint.failed.is_empty()).then_some(CopyGap::FailedFeatures)
+        (!self.checkpoint.gaps.failed.is_empty()).then_some(CopyGap::FailedFeatures)
     }
 }
 

@@ -81,7 +81,8 @@ impl OrderState {
     fn move_of(&mut self, id: &str, offset: i64) -> Option<u64> {
         let awaited = self.deliveries.get(id)?.awaited;
         let checkpoint = &self.partitions.get(&awaited.partition)?.checkpoint;
-        (awaited.is_move || checkpoint.is_ambiguous(id, offset)).then_some(checkpoint.moves)
+        (awaited.is_move || checkpoint.is_ambiguous(id, offset))
+            .then_some(checkpoint.selection.moves)
     }
 
     fn assume_held(&mut self, id: &str) {
@@ -102,7 +103,7 @@ impl OrderState {
         if let Some(partition) = self.partitions.get_mut(&known.awaited.partition)
             && !known.is_open()
         {
-            partition.checkpoint.failed.remove(&change.feature_id);
+            partition.checkpoint.gaps.failed.remove(&change.feature_id);
         }
     }
 }

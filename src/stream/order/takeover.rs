@@ -17,6 +17,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     state::{CurrentState, positions},
+    stream::takeover_plan::TakeoverPlan,
 };
 
 /// Time in which the source reports all partitions of one assignment.
@@ -158,7 +159,9 @@ impl OrderedRun {
             *next = log.start.max(log.end.min(*next));
         }
         let mut lacking = owned;
-        lacking.retain(|_, it| it.phase == TakeoverPhase::Running && it.checkpoint.needs_resync());
+        lacking.retain(|_, it| {
+            it.phase == TakeoverPhase::Running && it.plan != TakeoverPlan::Continue
+        });
 
         let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
         let is_anew = earlier.is_none();
@@ -232,14 +235,14 @@ impl OrderedRun {
                 continue;
             }
             let tail = offset_of(&baseline.histories.tail, *id);
-            let checkpoint = &mut partition.checkpoint;
+            let delivered = &mut partition.checkpoint.delivered;
             if std::mem::take(&mut partition.is_new) {
-                checkpoint.first_snapshot = Some(tail);
+                delivered.first_snapshot = Some(tail);
             }
             let is_known =
-                checkpoint.first_snapshot == Some(tail) && offset_of(&log, *id) <= checkpoint.began;
+                delivered.first_snapshot == Some(tail) && offset_of(&log, *id) <= delivered.began;
             if is_known && partition.done < tail {
-                covered.insert(*id, checkpoint.began..tail.min(offset_of(ends, *id)));
+                covered.insert(*id, delivered.began..tail.min(offset_of(ends, *id)));
             }
             partition.unknown_before = if is_known {
                 0

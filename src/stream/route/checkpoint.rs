@@ -7,21 +7,18 @@ use object_store::{Error, ObjectStore as _, PutMode};
 use serde::{Deserialize, Serialize};
 
 use super::regions::{RegionNumber, RegionalTopics, RouteSource};
-use crate::state::CurrentState;
+use crate::{state::CurrentState, stream::takeover_plan::LogPoint};
 
 /// Maximum size of a checkpoint, in bytes.
 const FILE_BYTES: u64 = 16 << 20;
-
-/// Stands for the offset of a partition for which the group has committed none.
-pub(super) const NO_OFFSET: i64 = -1;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct RouteCheckpoint {
     /// [Basis](CurrentState::basis) of the source.
     basis: String,
     /// Offset of the last resync. The records before it must not be routed again, because they would undo that.
-    /// It is [`NO_OFFSET`] until a router first takes the partition over.
-    pub(super) from: i64,
+    /// It is the origin until a router first takes the partition over.
+    pub(super) from: LogPoint,
     /// Mark of each topic that has all changes before the offset of the group.
     pub(super) marks: BTreeMap<String, String>,
 }
@@ -30,7 +27,7 @@ impl RouteCheckpoint {
     /// Returns the checkpoint of a partition for which all topics except some are right.
     pub(super) fn new(
         source: &CurrentState,
-        from: i64,
+        from: LogPoint,
         regions: &RegionalTopics,
         outdated: &BTreeSet<RegionNumber>,
     ) -> Self {
@@ -50,9 +47,10 @@ impl RouteCheckpoint {
         source.has_basis(&self.basis)
     }
 
-    /// Returns whether the records from an offset on continue what the topics have.
-    pub(super) fn continues_at(&self, source: &CurrentState, next: i64) -> bool {
-        self.is_of(source) && self.from <= next
+    /// Returns whether a takeover without a resync need not write it. The first one must enter its
+    /// offset. A topic that this run leaves out falls behind, so it must not be listed any more.
+    pub(super) fn can_stay(&self, regions: &RegionalTopics) -> bool {
+        self.from != LogPoint::Origin && self.marks.len() == regions.topics.len()
     }
 
     /// Returns the topics that it does not vouch for.

@@ -34,6 +34,9 @@ const ADDED_BYTES: usize = 4 << 10;
 /// Number of an area, and of its topic.
 pub(super) type RegionNumber = u16;
 
+/// The states of some regional topics.
+pub(super) type RegionStates = BTreeMap<RegionNumber, CurrentState>;
+
 /// The topic that a router reads, and the names under which it does that.
 #[derive(Clone, Debug)]
 pub(crate) struct RouteSource {

@@ -16,9 +16,9 @@ use geoclaim_consumer::areas::AreaSet;
 
 use super::{
     features::FeatureRoutes,
-    regions::RegionNumber,
+    regions::{RegionNumber, RegionStates},
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
-    share::RoutedPartition,
+    share::RoutedPartitions,
 };
 use crate::{
     Notice,
@@ -56,7 +56,7 @@ struct ResyncedTopic {
 impl RouterResync {
     pub(super) fn new(
         run: &Arc<RouterRun>,
-        owned: &BTreeMap<i32, RoutedPartition>,
+        owned: &RoutedPartitions,
         outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
     ) -> Self {
         let progress = outdated.keys().map(|id| owned[id].progress(*id));
@@ -73,7 +73,7 @@ impl RouterResync {
     pub(super) async fn run(
         mut self,
         source: CurrentState,
-        targets: BTreeMap<RegionNumber, CurrentState>,
+        targets: RegionStates,
         mut features: FeatureRoutes,
     ) -> Result<FeatureRoutes, Fault> {
         let progress = self.run.router.progress.clone();
@@ -107,7 +107,7 @@ impl RouterResync {
         .await
     }
 
-    fn areas_of(&self, targets: &BTreeMap<RegionNumber, CurrentState>) -> Arc<AreaSet> {
+    fn areas_of(&self, targets: &RegionStates) -> Arc<AreaSet> {
         let regions = &self.run.regions;
         if regions.areas.is_transformed() {
             return Arc::clone(&regions.areas);

@@ -16,13 +16,14 @@ use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
 use object_store::PutMode;
 
 use super::{
-    checkpoint::{NO_OFFSET, RouteCheckpoint},
+    checkpoint::RouteCheckpoint,
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
 };
 use crate::{
     StateProgress,
     state::{CurrentState, route::check_areas},
+    stream::takeover_plan::LogPoint,
 };
 
 /// Size of the records of one transaction, in bytes. It must end well before its timeout.
@@ -69,7 +70,8 @@ impl Router {
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
-            let checkpoint = RouteCheckpoint::new(&first, NO_OFFSET, &regions, &BTreeSet::new());
+            let checkpoint =
+                RouteCheckpoint::new(&first, LogPoint::Origin, &regions, &BTreeSet::new());
             let committed = self.committed().await?;
             for id in first.span.offsets.keys() {
                 if committed.get(id).is_none_or(|offset| offset.next == 0) {

@@ -27,6 +27,9 @@ pub(super) struct RoutedPartition {
     round: u64,
 }
 
+/// The partitions of a member by their numbers.
+pub(super) type RoutedPartitions = BTreeMap<i32, RoutedPartition>;
+
 impl RoutedPartition {
     /// Returns what a transaction commits for it.
     pub(super) fn progress(&self, id: i32) -> PartitionProgress {
@@ -40,19 +43,19 @@ impl RoutedPartition {
 
 #[derive(Debug, Default)]
 pub(super) struct RouterShare {
-    partitions: Mutex<BTreeMap<i32, RoutedPartition>>,
+    partitions: Mutex<RoutedPartitions>,
     rounds: AtomicU64,
     /// Signals that a partition needs a takeover.
     pub(super) changed: Notify,
 }
 
 impl RouterShare {
-    pub(super) fn all(&self) -> BTreeMap<i32, RoutedPartition> {
+    pub(super) fn all(&self) -> RoutedPartitions {
         self.partitions.lock().clone()
     }
 
     /// Ends the takeover of some partitions, unless they need another one by now.
-    pub(super) fn make_ready(&self, taken: &BTreeMap<i32, RoutedPartition>) {
+    pub(super) fn make_ready(&self, taken: &RoutedPartitions) {
         for (id, partition) in self.partitions.lock().iter_mut() {
             if let Some(taken) = taken.get(id).filter(|it| it.round == partition.round) {
                 partition.next = taken.next;

@@ -7,23 +7,24 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{Envelope, Fault, FaultKind};
+use geoclaim_common::{Envelope, Fault, FaultKind, kafka::CommittedOffset};
 use object_store::PutMode;
 
 use super::{
-    checkpoint::{NO_OFFSET, RouteCheckpoint},
+    checkpoint::RouteCheckpoint,
     features::FeatureRoutes,
     forgetting::SourceSnapshots,
-    regions::{RegionNumber, TOPICS_AT_ONCE},
+    regions::{RegionNumber, RegionStates, TOPICS_AT_ONCE},
     resync::RouterResync,
     router::RouterRun,
-    share::RoutedPartition,
+    share::RoutedPartitions,
 };
 use crate::{
     Notice,
     base::worker::Worker,
     parts::{RecordedChange, near_rows},
     state::{CurrentState, StateReader},
+    stream::takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
     topics::{blocking, wait_for_transactions},
 };
 
@@ -41,23 +42,16 @@ impl RouterRun {
         // That ends a transaction of an earlier attempt.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
-        let uncommitted = self.check_offsets(&mut owned).await?;
+        let committed = self.router.committed().await?;
         let mut now = self.router.source_state().await?;
-        let outdated = self.outdated(&mut owned, &uncommitted, &now).await?;
+        let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
         let resynced = BTreeSet::from_iter(outdated.values().flatten().copied());
-        let mut others = Vec::new();
-        if owned
-            .values()
-            .any(|partition| partition.has_gap || partition.next > 0)
-        {
-            others.extend(
-                self.regions
-                    .numbers()
-                    .filter(|number| !resynced.contains(number)),
-            );
-        }
+        // Before the first record, no region remembers anything of these partitions.
+        let has_past = owned.values().any(|it| it.has_gap || it.next > 0);
+        let mut others = BTreeSet::from_iter(self.regions.numbers());
+        others.retain(|number| has_past && !resynced.contains(number));
         let others = self.states_of(others).await?;
-        let targets = self.states_of(Vec::from_iter(resynced)).await?;
+        let targets = self.states_of(resynced).await?;
         if !targets.is_empty() {
             // The source must know each feature that another member has written to these topics.
             now = self.router.source_state().await?;
@@ -87,7 +81,7 @@ impl RouterRun {
         };
         let mut features = Worker::run(&self.router.progress, read).await?;
 
-        self.commit_starts(&owned, &uncommitted).await?;
+        self.commit_starts(&owned, &committed).await?;
         self.save_all(&owned, &now, &outdated).await?;
         if !targets.is_empty() {
             let resync = RouterResync::new(self, &owned, outdated.clone());
@@ -101,26 +95,51 @@ impl RouterRun {
         Ok(Some(features))
     }
 
-    /// Gives a gap to each new partition that does not start where a router of these topics has ended.
-    /// Returns the new partitions that have no offset.
-    async fn check_offsets(
+    /// Reads the checkpoints of the new partitions, and asks for their plans. A partition that
+    /// cannot continue gets a gap: it resyncs all topics, and goes on from the end of the log.
+    async fn plan_takeover(
         &self,
-        owned: &mut BTreeMap<i32, RoutedPartition>,
-    ) -> Result<BTreeSet<i32>, Fault> {
-        let mut uncommitted = BTreeSet::new();
-        let committed = self.router.committed().await?;
+        owned: &mut RoutedPartitions,
+        committed: &BTreeMap<i32, CommittedOffset>,
+        now: &CurrentState,
+    ) -> Result<OutdatedTopics, Fault> {
+        let source = &self.router.source;
+        let mut all = OutdatedTopics::new();
         let mut has_foreign = false;
-        for (id, partition) in owned.iter_mut().filter(|(_, owned)| !owned.is_ready) {
-            if let Some(offset) = committed.get(id) {
-                let is_foreign = self.router.is_foreign(offset);
-                partition.has_gap |= is_foreign || offset.next != partition.next;
-                has_foreign |= is_foreign;
-            } else {
-                uncommitted.insert(*id);
-            }
+        for (id, partition) in owned.iter_mut().filter(|(_, it)| !it.is_ready) {
+            let offset = committed.get(id);
+            let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
+            has_foreign |= is_foreign;
+            // The group has got another offset since the assignment.
+            partition.has_gap |= offset.is_some_and(|it| it.next != partition.next);
+            let start = offset.map_or(LogPoint::Origin, |it| LogPoint::At(it.next));
+            let stored = source.checkpoint(*id).await?;
+            let usable = stored.as_ref().filter(|it| it.is_of(now));
+            let outdated =
+                BTreeSet::from_iter(usable.iter().flat_map(|it| it.outdated(&self.regions)));
+            let facts = AssignmentFacts {
+                committed: partition.next,
+                log: now.span.offsets.get(id).cloned().unwrap_or_default(),
+                // No router commits an offset before its last resync.
+                is_offset_foreign: is_foreign || usable.is_some_and(|it| start < it.from),
+                is_output_unknown: usable.is_none(),
+                missed_from: partition.has_gap.then_some(start),
+                has_other_selection: !outdated.is_empty(),
+                ..AssignmentFacts::default()
+            };
+            let topics = match plan(&facts) {
+                TakeoverPlan::ResyncFrom(_) => {
+                    partition.has_gap = true;
+                    self.regions.numbers().collect()
+                }
+                TakeoverPlan::Continue if usable.is_some_and(|it| it.can_stay(&self.regions)) => {
+                    continue;
+                }
+                _ => outdated,
+            };
+            all.insert(*id, topics);
         }
         if has_foreign {
-            let source = &self.router.source;
             source.notices.give(Notice::Routing {
                 cause: format!(
                     "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
@@ -128,18 +147,20 @@ impl RouterRun {
                 ),
             });
         }
-        Ok(uncommitted)
+        Ok(all)
     }
 
     /// Gives an offset to the partitions that are routed from their first record. A partition that
     /// lacks one later has lost it, and must not be routed again.
     async fn commit_starts(
         self: &Arc<Self>,
-        owned: &BTreeMap<i32, RoutedPartition>,
-        uncommitted: &BTreeSet<i32>,
+        owned: &RoutedPartitions,
+        committed: &BTreeMap<i32, CommittedOffset>,
     ) -> Result<(), Fault> {
-        let starting = uncommitted.iter().filter(|id| !owned[id].has_gap);
-        let progress = Vec::from_iter(starting.map(|id| owned[id].progress(*id)));
+        let starting = owned
+            .iter()
+            .filter(|(id, it)| !(it.is_ready || it.has_gap || committed.contains_key(id)));
+        let progress = Vec::from_iter(starting.map(|(id, it)| it.progress(*id)));
         if progress.is_empty() {
             return Ok(());
         }
@@ -147,46 +168,8 @@ impl RouterRun {
         blocking(move || run.write(std::iter::empty(), &progress)).await
     }
 
-    /// Reads the checkpoints of the new partitions. One that cannot continue gets a gap, and resyncs all topics.
-    async fn outdated(
-        &self,
-        owned: &mut BTreeMap<i32, RoutedPartition>,
-        uncommitted: &BTreeSet<i32>,
-        now: &CurrentState,
-    ) -> Result<OutdatedTopics, Fault> {
-        let mut all = OutdatedTopics::new();
-        for (id, partition) in owned.iter_mut().filter(|it| !it.1.is_ready) {
-            let log = now.span.offsets.get(id).cloned().unwrap_or_default();
-            let has_records = !partition.has_gap && (log.start..=log.end).contains(&partition.next);
-            let checkpoint = self.router.source.checkpoint(*id).await?;
-            let offset = if uncommitted.contains(id) {
-                NO_OFFSET
-            } else {
-                partition.next
-            };
-            match checkpoint.filter(|it| has_records && it.continues_at(now, offset)) {
-                Some(checkpoint) => {
-                    let outdated = checkpoint.outdated(&self.regions);
-                    // A topic that this run leaves out falls behind, so the checkpoint must not list it any more.
-                    let has_other_topics = checkpoint.marks.len() != self.regions.topics.len();
-                    if !outdated.is_empty() || has_other_topics || checkpoint.from == NO_OFFSET {
-                        all.insert(*id, outdated);
-                    }
-                }
-                None => {
-                    partition.has_gap = true;
-                    all.insert(*id, self.regions.numbers().collect());
-                }
-            }
-        }
-        Ok(all)
-    }
-
     /// Returns the states of some topics, with all that the last owners of the partitions have written.
-    async fn states_of(
-        &self,
-        numbers: Vec<RegionNumber>,
-    ) -> Result<BTreeMap<RegionNumber, CurrentState>, Fault> {
+    async fn states_of(&self, numbers: BTreeSet<RegionNumber>) -> Result<RegionStates, Fault> {
         let reading = Vec::from_iter(numbers.into_iter().map(|it| self.settled_state(it)));
         stream::iter(reading)
             .buffered(TOPICS_AT_ONCE)
@@ -207,11 +190,7 @@ impl RouterRun {
     }
 
     /// Gives a gap to the partitions that are behind the snapshot, if the store has no earlier one.
-    fn pass_over(
-        &self,
-        owned: &BTreeMap<i32, RoutedPartition>,
-        now: &CurrentState,
-    ) -> Result<(), Fault> {
+    fn pass_over(&self, owned: &RoutedPartitions, now: &CurrentState) -> Result<(), Fault> {
         let is_behind = |id| {
             let partition = owned.get(&id);
             partition.is_some_and(|it| it.next < now.manifest.offset(id))
@@ -227,7 +206,7 @@ impl RouterRun {
 
     async fn save_all(
         &self,
-        owned: &BTreeMap<i32, RoutedPartition>,
+        owned: &RoutedPartitions,
         now: &CurrentState,
         outdated: &OutdatedTopics,
     ) -> Result<(), Fault> {
@@ -238,7 +217,8 @@ impl RouterRun {
                     "cannot take partition {id} over: another member has it by now"
                 )));
             }
-            let checkpoint = RouteCheckpoint::new(now, partition.next, &self.regions, topics);
+            let checkpoint =
+                RouteCheckpoint::new(now, partition.next.into(), &self.regions, topics);
             let source = &self.router.source;
             source.save(*id, &checkpoint, PutMode::Overwrite).await?;
         }
@@ -285,7 +265,7 @@ impl RouterRun {
     /// Records what some regional topics remember beyond the source. A resync does that for the others.
     fn read_pasts(
         &self,
-        states: BTreeMap<RegionNumber, CurrentState>,
+        states: RegionStates,
         features: &mut FeatureRoutes,
         worker: &Worker,
     ) -> Result<(), Fault> {
