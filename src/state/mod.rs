@@ -22,6 +22,7 @@
 
 mod equal;
 mod extent;
+mod forgetting;
 mod job;
 mod known;
 mod reader;

@@ -5,15 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use geoclaim_common::{Clock as _, Fault, Timestamp, clock::SystemClock, order};
+use geoclaim_common::{Clock as _, Fault, Timestamp, clock::SystemClock};
 use geoclaim_producer::identity::new_run;
 
-use super::{CurrentState, StateReader};
+use super::{CurrentState, StateReader, forgetting::next_entry};
 use crate::{
     base::{number::number_of, worker::Worker},
     parts::{
         FeatureRow, Manifest, StateEntry, UploadQueue,
-        entry::fold,
         manifest::PartFile,
         part,
         sorted::{RowCursor, RowSorter, SortedRows},
@@ -95,15 +94,7 @@ fn write_index(
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
     let (state, worker) = (&reader.state, files.worker());
     let most = index_rows(state.manifest.features() + state.tail_records());
-    let mut is_forgotten = |entry: &StateEntry| {
-        let at = entry.position;
-        let is_forgotten = entry.content.is_none() && order::is_forgotten(at.timestamp, now);
-        if is_forgotten && at.partition >= 0 {
-            let end = forgotten.entry(at.partition).or_default();
-            *end = (at.offset + 1).max(*end);
-        }
-        is_forgotten
-    };
+
     let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(
@@ -129,8 +120,7 @@ fn write_index(
             let all = before.iter().chain(&records);
             places.extend(all.filter(|entry| entry.content.is_some()).map(place_of));
         }
-        let after = fold(before.as_ref(), records);
-        let last = after.or_else(|| before.filter(|entry| !is_forgotten(entry)));
+        let last = next_entry(before, records, now, forgotten);
         for place in places {
             let is_there = |last: &StateEntry| last.content.is_some() && place_of(last) == place;
             let row = last.clone().filter(is_there).map(FeatureRow::from);

@@ -30,7 +30,7 @@ pub(super) struct Baseline {
     pub(super) histories: Histories,
     /// Offsets before which the histories have all records of the tail.
     pub(super) reached: Offsets,
-    outline: SelectionOutline,
+    pub(super) outline: SelectionOutline,
 }
 
 impl Baseline {

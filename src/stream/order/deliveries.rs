@@ -25,6 +25,8 @@ pub(super) struct AwaitedChange {
     pub(super) is_near: bool,
     /// Whether a change of the selection causes it.
     pub(super) is_move: bool,
+    /// Whether the sink may have had the feature before it.
+    pub(super) was_held: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,19 +73,14 @@ impl Deliveries {
         self.features.get_mut(id)
     }
 
-    /// Announces a change. `is_held` counts only for a feature that is not known better.
-    pub(super) fn announce(&mut self, id: &str, awaited: AwaitedChange, is_held: bool) {
-        match self.features.get_mut(id) {
-            Some(known) => known.awaited = awaited,
-            None => {
-                let first = FeatureDelivery {
-                    awaited,
-                    is_held,
-                    done: None,
-                };
-                self.features.insert(id.into(), first);
-            }
-        }
+    /// Announces a change. Its `was_held` counts only for a feature that is not known better.
+    pub(super) fn announce(&mut self, id: &str, awaited: AwaitedChange) {
+        let first = FeatureDelivery {
+            awaited,
+            is_held: awaited.was_held,
+            done: None,
+        };
+        self.features.entry(id.into()).or_insert(first).awaited = awaited;
     }
 
     /// Leaves the finished features to the journal, whenever the number of all has doubled.
@@ -101,12 +98,8 @@ impl Deliveries {
             } else if it.is_held {
                 !it.awaited.is_near
             } else {
-                let mut is_marked = || {
-                    journal
-                        .as_mut()
-                        .is_some_and(|to| to.mark_outside(id, it.awaited.event).is_ok())
-                };
-                it.awaited.is_near && !is_marked()
+                let mark = |to: &mut EventJournal| to.mark_outside(id, it.awaited.event).is_ok();
+                it.awaited.is_near && !journal.as_deref_mut().is_some_and(mark)
             }
         });
         self.kept = self.features.len();

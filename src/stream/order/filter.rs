@@ -106,9 +106,9 @@ impl Referee for OrderedRun {
             Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
             Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
         }
-        let is_held = was_near.unwrap_or(at.offset < partition.unknown_before)
+        let was_held = was_near.unwrap_or(at.offset < partition.unknown_before)
             || partition.may_hold(id, record);
-        if !record.is_near && !is_held && state.deliveries.get(id).is_none() {
+        if !record.is_near && !was_held && state.deliveries.get(id).is_none() {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
         let awaited = AwaitedChange {
@@ -117,8 +117,9 @@ impl Referee for OrderedRun {
             event: entry.history.last,
             is_near: record.is_near,
             is_move: false,
+            was_held,
         };
-        state.deliveries.announce(id, awaited, is_held);
+        state.deliveries.announce(id, awaited);
         partition.delivered_to = partition.delivered_to.max(at.offset + 1);
         Ok(Admission::Passes)
     }

@@ -1,8 +1,8 @@
-//! Passes on from the state what a sink lacks in some partitions: the results of trimmed records, the changes
-//! that have failed, and the difference between two selections.
+//! Passes on from the state what a sink lacks in some partitions: the results of trimmed records,
+//! the changes that have failed, and the difference between two selections.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, HashSet},
     ops::Range,
     sync::Arc,
 };
@@ -12,7 +12,7 @@ use geoclaim_consumer::RowPurpose;
 use geoclaim_producer::identity::new_run;
 
 use super::{
-    checkpoint::StoredName,
+    checkpoint::{PartitionCheckpoint, StoredName},
     deliveries::AwaitedChange,
     offset_of,
     outline::{Presence, SelectionOutline},
@@ -22,301 +22,232 @@ use crate::{
     base::{number::number_of, worker::Worker},
     parts::{FeatureRow, StateEntry},
     read::{RowSender, apply_rows},
-    state::{CurrentState, Region},
+    state::{CurrentState, Region, StateReader},
     stream::takeover_plan::{LogPoint, TakeoverPlan},
 };
 
-/// The work of one resync, on a thread that may block.
-struct HandlerResync {
+/// One resync of a sink.
+pub(super) struct HandlerResync {
     run: Arc<OrderedRun>,
+    now: CurrentState,
     /// The partitions as their takeover has found them.
     partitions: BTreeMap<i32, OwnedPartition>,
-    outline: SelectionOutline,
-    /// Earlier selections by their names, each with its features.
-    earlier: BTreeMap<StoredName, (SelectionOutline, Region)>,
-    region: Region,
-    now: CurrentState,
-}
-
-/// Digests of the ids of features.
-#[derive(Default)]
-struct ResyncedFeatures {
-    /// Those that need no further row.
+    pub(super) outline: SelectionOutline,
+    /// The earlier selections of these partitions.
+    pub(super) earlier: BTreeMap<StoredName, SelectionOutline>,
+    /// The failed features that no unread record replaces, with their partitions.
+    retried: BTreeMap<String, i32>,
+    /// Digests of the features that need no further row.
     settled: HashSet<i64>,
-    /// Those that were sent because of a move.
+    /// Digests of the features that a move concerns.
     moved: HashSet<i64>,
 }
 
-impl OrderedRun {
-    /// Passes on what the checkpoints of some partitions ask for, from the `state` at their first records.
-    pub(super) async fn resync(
-        self: &Arc<Self>,
-        state: &CurrentState,
-        now: &CurrentState,
+impl HandlerResync {
+    /// Reads the earlier selections of some partitions.
+    pub(super) async fn open(
+        run: &Arc<OrderedRun>,
+        now: CurrentState,
         partitions: BTreeMap<i32, OwnedPartition>,
-    ) -> Result<(), Fault> {
-        let context = &self.context;
-        let ids = Vec::from_iter(partitions.keys().copied());
-        let names = BTreeSet::from_iter(
-            partitions
-                .values()
-                .flat_map(|it| it.checkpoint.selection.earlier.clone()),
-        );
-        // A failed change has its dead letter already.
-        let is_retry = partitions
-            .values()
-            .all(|it| it.plan == TakeoverPlan::ResyncFailures);
-        let purpose = if is_retry {
+    ) -> Result<Self, Fault> {
+        let mut earlier = BTreeMap::new();
+        for partition in partitions.values() {
+            for name in &partition.checkpoint.selection.earlier {
+                if !earlier.contains_key(name) {
+                    let outline = run.checkpoints.read_outline(name, &run.context).await?;
+                    earlier.insert(name.clone(), outline);
+                }
+            }
+        }
+        Ok(Self {
+            run: Arc::clone(run),
+            now,
+            partitions,
+            outline: SelectionOutline::of(&run.context.selection),
+            earlier,
+            retried: BTreeMap::new(),
+            settled: HashSet::new(),
+            moved: HashSet::new(),
+        })
+    }
+
+    /// Passes on what the plans ask for, from the `state` at the first unread records.
+    pub(super) async fn run(self, state: &CurrentState) -> Result<(), Fault> {
+        let run = Arc::clone(&self.run);
+        let progress = &run.context.progress;
+        let ids = Vec::from_iter(self.partitions.keys().copied());
+        let mut plans = self.partitions.values().map(|it| it.plan);
+        // A failed change has its dead letter already, and a check writes no further one.
+        let purpose = if plans.all(|plan| plan == TakeoverPlan::ResyncFailures) {
             RowPurpose::Check
         } else {
             RowPurpose::Fill
         };
-        let mut earlier = BTreeMap::new();
-        for name in names {
-            let outline = self.checkpoints.read_outline(&name, context).await?;
-            let region = self.region(state, &outline).await?;
-            earlier.insert(name, (outline, region));
+        let mut regions = Vec::new();
+        for outline in [&self.outline].into_iter().chain(self.earlier.values()) {
+            let region = Region::read(state.clone(), Arc::clone(&outline.areas), progress).await?;
+            // The reader takes another state if the wanted one was deleted meanwhile.
+            if region.reader.state.span != state.span {
+                let detail = "cannot pass on the state: its snapshot is gone or damaged; write a new one (geoclaim snapshot)";
+                return Err(Fault::new(FaultKind::Corrupt, detail));
+            }
+            regions.push(region);
         }
-        let outline = SelectionOutline::of(&context.selection);
-        let resync = HandlerResync {
-            run: Arc::clone(self),
-            region: self.region(state, &outline).await?,
-            now: now.clone(),
-            partitions,
-            outline,
-            earlier,
-        };
         // An incomplete state can lack features, so the next takeover tries again.
-        let is_final = resync.region.reader.is_complete() || !self.has_state;
-        let produce = move |rows: &mut RowSender, worker: &Worker| Ok(resync.send(rows, worker));
-        let applied = apply_rows(self.engine(), purpose, &context.progress, produce).await;
-        self.state.lock().has_engine_failed = applied.is_err();
+        let is_final = regions[0].reader.is_complete() || !run.has_state;
+        let produce = move |rows: &mut _, worker: &_| Ok(self.send(&regions, rows, worker));
+        let applied = apply_rows(run.engine(), purpose, progress, produce).await;
+        run.state.lock().has_engine_failed = applied.is_err();
         let (sent, _) = applied?;
         sent?;
         for id in ids {
-            if let Some(partition) = self.state.lock().taking_over(id)
-                && is_final
-            {
-                partition.plan = TakeoverPlan::Continue;
-                partition.checkpoint.selection.earlier.clear();
-                partition.checkpoint.gaps.missed_from = None;
-                partition.checkpoint.gaps.failed_from = None;
+            if is_final && let Some(partition) = run.state.lock().taking_over(id) {
+                partition.end_resync();
             }
-            self.save(id).await?;
+            run.save(id).await?;
         }
         Ok(())
     }
 
-    async fn region(
-        &self,
-        state: &CurrentState,
-        outline: &SelectionOutline,
-    ) -> Result<Region, Fault> {
-        let areas = Arc::clone(&outline.areas);
-        let region = Region::read(state.clone(), areas, &self.context.progress).await?;
-        // The reader takes another state if the wanted one was deleted meanwhile.
-        if region.reader.state.span != state.span {
-            let detail = "cannot pass on the state: its snapshot is gone or damaged; write a new one (geoclaim snapshot)";
-            return Err(Fault::new(FaultKind::Corrupt, detail));
-        }
-        Ok(region)
-    }
-}
-
-/// Returns the partition and the offset at which a change counts. One from before a recreation of the topic
-/// precedes all records of the first partition.
-fn place_of(entry: &StateEntry) -> (i32, i64) {
-    match entry.position.partition {
-        ..0 => (0, -1),
-        partition => (partition, entry.position.offset),
-    }
-}
-
-impl HandlerResync {
-    fn send(&self, rows: &mut RowSender, worker: &Worker) -> Result<(), Fault> {
-        let mut features = ResyncedFeatures::default();
-        let retried = self.failures_without_news(worker)?;
-        worker.begin("features compared");
-        let earlier = self.earlier.values().map(|(_, region)| region);
-        for region in [&self.region].into_iter().chain(earlier) {
-            region.each_row(worker, |row| {
-                self.send_row(row, &retried, &mut features, rows)
-            })?;
-        }
-        let is_open = |id: &str| !features.settled.contains(&number_of(id.as_bytes()));
-        let reader = &self.region.reader;
-        if self
-            .partitions
-            .keys()
-            .any(|id| !self.missed_range(*id).is_empty())
+    /// Sends the rows. The first region is that of the present selection. Blocks.
+    fn send(
+        mut self,
+        regions: &[Region],
+        to: &mut RowSender,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        let reader = &regions[0].reader;
+        self.find_retried(reader, worker)?;
+        let run = Arc::clone(&self.run);
+        let mut send = |change: Option<AwaitedChange>, row: FeatureRow| match change
+            .filter(|it| run.state.lock().announce(&row.entry.feature_id, *it))
         {
+            Some(change) if change.is_near => to.feature(row),
+            Some(_) => to.absence(row.entry.feature_id.clone(), Some(row.entry)),
+            None => Ok(()),
+        };
+        worker.begin("features compared");
+        // First the features near any of the selections.
+        for region in regions {
+            region.each_row(worker, |row| send(self.change_for(&row), row))?;
+        }
+        // Then those that missed records have deleted, or taken far away. Only the index has them.
+        if !self.partitions.keys().all(|id| self.missed(*id).is_empty()) {
             for entry in reader.entries(worker)? {
                 let entry = entry?;
-                let (partition, offset) = place_of(&entry);
-                // A feature whose only change is elsewhere has never been in the sink.
-                let has_past = entry.has_past() || entry.content.is_none() || !reader.is_complete();
-                if has_past
-                    && self.missed_range(partition).contains(&offset)
-                    && is_open(&entry.feature_id)
-                {
-                    self.remove(partition, entry, false, rows)?;
-                }
+                send(self.removal_for(&entry, reader.is_complete()), entry.into())?;
             }
         }
+        // Then the failed features that are near no selection. Their failed change was a removal.
         let mut lookup = reader.lookup(worker);
-        for (id, partition) in retried.iter().filter(|(id, _)| is_open(id)) {
+        for (id, partition) in self.retried.iter().filter(|(id, _)| self.is_open(id)) {
             let forgotten = || StateEntry::deleted(id, new_run());
-            if let Some(entry) = lookup
-                .entry(id)?
-                .or_else(|| reader.is_complete().then(forgotten))
-            {
-                self.remove(*partition, entry, false, rows)?;
+            let known = lookup.entry(id)?;
+            if let Some(entry) = known.or_else(|| reader.is_complete().then(forgotten)) {
+                send(Some(removal(*partition, &entry)), entry.into())?;
             }
         }
-        self.find_ambiguous(&features.moved, worker)
+        let mark = |row| {
+            self.mark_if_ambiguous(&row);
+            Ok(())
+        };
+        let uncommitted = self.uncommitted();
+        self.now.rows_in(&uncommitted, |_| true, worker, mark)?;
+        Ok(())
     }
 
-    /// Sends a feature near the selection or an earlier one, if the sink needs it.
-    fn send_row(
-        &self,
-        row: FeatureRow,
-        retried: &BTreeMap<String, i32>,
-        features: &mut ResyncedFeatures,
-        rows: &mut RowSender,
-    ) -> Result<(), Fault> {
+    /// Returns what the sink needs of a feature near the selection or an earlier one.
+    pub(super) fn change_for(&mut self, row: &FeatureRow) -> Option<AwaitedChange> {
+        let feature = &row.entry.feature_id;
         let (id, offset) = place_of(&row.entry);
-        let digest = number_of(row.entry.feature_id.as_bytes());
-        let is_first = features.settled.insert(digest);
+        let digest = number_of(feature.as_bytes());
+        let is_first = self.settled.insert(digest);
+        let partition = self.partitions.get(&id)?;
         // A snapshot that is ahead has changes whose records are still to come.
-        let Some(partition) = self
-            .partitions
-            .get(&id)
-            .filter(|it| is_first && offset < it.done)
-        else {
-            return Ok(());
-        };
-        let is_move = self.is_moved(partition, &row);
-        let is_retried = retried.contains_key(&row.entry.feature_id);
-        let is_missed = partition
-            .checkpoint
-            .gaps
-            .missed_from
-            .is_some_and(|from| LogPoint::At(offset.max(0)) >= from);
+        if !is_first || offset >= partition.done {
+            return None;
+        }
+        let checkpoint = &partition.checkpoint;
+        let is_move = self.is_moved(checkpoint, row);
+        let is_retried = self.retried.contains_key(feature);
+        let at = LogPoint::At(offset.max(0));
+        let is_missed = checkpoint.gaps.missed_from.is_some_and(|from| from <= at);
         if !(is_move || is_retried || is_missed) {
-            return Ok(());
+            return None;
         }
         if is_move {
-            features.moved.insert(digest);
+            self.moved.insert(digest);
         }
-        let was_selected = self
-            .earlier_presences(partition, &row)
-            .any(|it| it != Presence::Outside);
-        let is_held = was_selected || is_retried || self.missed_range(id).contains(&offset);
-        if self.outline.presence(&row) != Presence::Outside {
-            // The body can still miss the selection, and later records rely on this answer. The sink can have
-            // another change than this one: an older after a failure, or an uncommitted one from before the move.
-            let checkpoint = &partition.checkpoint;
-            let is_held = is_held
-                || checkpoint.gaps.failed.contains(&row.entry.feature_id)
-                || partition.done < checkpoint.selection.moved_before;
-            if self.announce(id, &row.entry, true, is_move, is_held) {
-                rows.feature(row)?;
-            }
-        } else if is_held {
-            self.remove(id, row.entry, is_move, rows)?;
-        }
-        Ok(())
-    }
-
-    fn remove(
-        &self,
-        partition: i32,
-        entry: StateEntry,
-        is_move: bool,
-        rows: &mut RowSender,
-    ) -> Result<(), Fault> {
-        if self.announce(partition, &entry, false, is_move, true) {
-            rows.absence(entry.feature_id.clone(), Some(entry))?;
-        }
-        Ok(())
-    }
-
-    /// Tells the wrapper of a row. Returns `false` if this member has lost the partition.
-    fn announce(
-        &self,
-        partition: i32,
-        entry: &StateEntry,
-        is_near: bool,
-        is_move: bool,
-        is_held: bool,
-    ) -> bool {
-        let awaited = AwaitedChange {
-            partition,
-            offset: place_of(entry).1,
-            event: event_hash(&entry.event_id),
+        let is_near = self.outline.is_near(row);
+        let was_selected = self.earlier_of(checkpoint).any(|it| it.is_near(row));
+        let was_held = was_selected || is_retried || self.missed(id).contains(&offset);
+        // The body of a near feature can still miss the selection. The sink then needs a removal
+        // also if it has another change: an older one after a failure, or an uncommitted one.
+        let may_have_other = checkpoint.gaps.failed.contains(feature)
+            || partition.done < checkpoint.selection.moved_before;
+        (is_near || was_held).then(|| AwaitedChange {
             is_near,
             is_move,
-        };
-        let mut state = self.run.state.lock();
-        let is_owned = state.taking_over(partition).is_some();
-        if is_owned {
-            state
-                .deliveries
-                .announce(&entry.feature_id, awaited, is_held);
-        }
-        is_owned
+            was_held: was_held || may_have_other,
+            ..removal(id, &row.entry)
+        })
     }
 
-    fn earlier_presences(
+    /// Returns the removal of a feature that is near no selection, if the sink can have missed it.
+    pub(super) fn removal_for(
         &self,
-        partition: &OwnedPartition,
-        row: &FeatureRow,
-    ) -> impl Iterator<Item = Presence> {
-        let earlier = partition
-            .checkpoint
-            .selection
-            .earlier
-            .iter()
-            .filter_map(|name| self.earlier.get(name));
-        earlier.map(|(outline, _)| outline.presence(row))
+        last: &StateEntry,
+        is_complete: bool,
+    ) -> Option<AwaitedChange> {
+        let (partition, offset) = place_of(last);
+        // A feature whose only change is elsewhere has never been in the sink.
+        let has_past = last.has_past() || last.content.is_none() || !is_complete;
+        let is_missed = has_past && self.missed(partition).contains(&offset);
+        (is_missed && self.is_open(&last.feature_id)).then(|| removal(partition, last))
+    }
+
+    fn is_open(&self, feature: &str) -> bool {
+        !self.settled.contains(&number_of(feature.as_bytes()))
+    }
+
+    fn earlier_of(&self, of: &PartitionCheckpoint) -> impl Iterator<Item = &SelectionOutline> {
+        of.selection.earlier.iter().map(|name| &self.earlier[name])
     }
 
     /// Returns whether an earlier selection can have given the sink something else for this row.
-    fn is_moved(&self, partition: &OwnedPartition, row: &FeatureRow) -> bool {
-        let differs = |before| before == Presence::Unsure || before != self.outline.presence(row);
-        self.earlier_presences(partition, row).any(differs)
+    fn is_moved(&self, checkpoint: &PartitionCheckpoint, row: &FeatureRow) -> bool {
+        let mut earlier = self.earlier_of(checkpoint).map(|it| it.presence(row));
+        earlier.any(|before| before == Presence::Unsure || before != self.outline.presence(row))
     }
 
     /// Returns the offsets of the missed records that can have removed a feature from the sink.
-    fn missed_range(&self, id: i32) -> Range<i64> {
+    fn missed(&self, id: i32) -> Range<i64> {
+        let saved = &self.run.past.committed;
         let of = |partition: &OwnedPartition| {
             let from = match partition.checkpoint.gaps.missed_from? {
-                // Kafka has deleted the offsets of an idle group.
-                LogPoint::At(0) if partition.committed == 0 => {
-                    offset_of(&self.run.past.committed, id)
-                }
-                LogPoint::At(from) => from,
                 LogPoint::Origin => 0,
+                // Kafka has deleted the offsets of an idle group.
+                LogPoint::At(0) if partition.committed == 0 => offset_of(saved, id),
+                LogPoint::At(from) => from,
             };
             Some(from.max(partition.checkpoint.delivered.began)..partition.done)
         };
         self.partitions.get(&id).and_then(of).unwrap_or_default()
     }
 
-    /// Returns the failed features with their partitions, except those that unread records can replace.
-    fn failures_without_news(&self, worker: &Worker) -> Result<BTreeMap<String, i32>, Fault> {
+    /// Lists the failed features, except those for which an unread record wins.
+    fn find_retried(&mut self, reader: &StateReader, worker: &Worker) -> Result<(), Fault> {
         let ends = self.now.span.ends();
-        let mut failed = BTreeMap::new();
         let mut unread = BTreeMap::new();
         for (id, partition) in &self.partitions {
             for feature in &partition.checkpoint.gaps.failed {
-                failed.insert(feature.clone(), *id);
+                self.retried.insert(feature.clone(), *id);
                 unread.insert(*id, partition.done..offset_of(&ends, *id));
             }
         }
-        let mut lookup = self.region.reader.lookup(worker);
+        let mut lookup = reader.lookup(worker);
         let mut last = BTreeMap::new();
-        for id in failed.keys() {
+        for id in self.retried.keys() {
             last.extend(lookup.entry(id)?.map(|entry| (id.clone(), entry)));
         }
         self.now.entries_in(&unread, worker, |record| {
@@ -324,35 +255,51 @@ impl HandlerResync {
             let is_last = before.is_some_and(|it| it.position == record.position);
             let id = record.feature_id.clone();
             if is_last || record.after(before).is_some() {
-                failed.remove(&id);
+                self.retried.remove(&id);
             }
             Ok(())
         })?;
-        Ok(failed)
+        Ok(())
     }
 
-    /// Records the features whose uncommitted records the sink can have had under an earlier selection, and for
-    /// which that makes a difference. There are none after a clean end.
-    fn find_ambiguous(&self, moved: &HashSet<i64>, worker: &Worker) -> Result<(), Fault> {
-        let moving = self
-            .partitions
-            .iter()
-            .filter(|(_, it)| !it.checkpoint.selection.earlier.is_empty());
-        let uncommitted =
-            moving.map(|(id, it)| (*id, it.done..it.checkpoint.selection.moved_before));
-        let mark = |row: FeatureRow| {
-            let id = row.entry.position.partition;
-            let digest = number_of(row.entry.feature_id.as_bytes());
-            let is_moved = |partition| moved.contains(&digest) || self.is_moved(partition, &row);
-            if self.partitions.get(&id).is_some_and(is_moved)
-                && let Some(partition) = self.run.state.lock().taking_over(id)
-            {
-                partition.checkpoint.selection.ambiguous.insert(digest);
-            }
-            Ok(())
-        };
-        self.now
-            .rows_in(&uncommitted.collect(), |_| true, worker, mark)
-            .map(drop)
+    /// Returns the uncommitted records that the sink can have had under an earlier selection. There
+    /// are none after a clean end.
+    pub(super) fn uncommitted(&self) -> BTreeMap<i32, Range<i64>> {
+        let all = self.partitions.iter();
+        all.filter(|(_, it)| it.checkpoint.is_moving())
+            .map(|(id, it)| (*id, it.done..it.checkpoint.selection.moved_before))
+            .collect()
+    }
+
+    /// Lists the feature of such a record in the checkpoint, if the move makes a difference to it.
+    pub(super) fn mark_if_ambiguous(&self, row: &FeatureRow) {
+        let id = row.entry.position.partition;
+        let digest = number_of(row.entry.feature_id.as_bytes());
+        if let Some(found) = self.partitions.get(&id)
+            && (self.moved.contains(&digest) || self.is_moved(&found.checkpoint, row))
+            && let Some(partition) = self.run.state.lock().taking_over(id)
+        {
+            partition.checkpoint.selection.ambiguous.insert(digest);
+        }
+    }
+}
+
+/// Returns the partition and the offset at which a change counts. One from before a recreation of
+/// the topic precedes all records of the first partition.
+fn place_of(entry: &StateEntry) -> (i32, i64) {
+    match entry.position.partition {
+        ..0 => (0, LogPoint::Origin.into()),
+        partition => (partition, entry.position.offset),
+    }
+}
+
+fn removal(partition: i32, entry: &StateEntry) -> AwaitedChange {
+    AwaitedChange {
+        partition,
+        offset: place_of(entry).1,
+        event: event_hash(&entry.event_id),
+        is_near: false,
+        is_move: false,
+        was_held: true,
     }
 }

@@ -14,7 +14,7 @@ use super::{
     baseline::Baseline,
     checkpoint::{PartitionCheckpoint, StoredName},
     checkpoint_store::{CheckpointStore, GroupPast},
-    deliveries::Deliveries,
+    deliveries::{AwaitedChange, Deliveries},
     outline::name_of,
     repeats::RepeatedRanges,
 };
@@ -183,6 +183,14 @@ impl OwnedPartition {
         self.phase == TakeoverPhase::Done
     }
 
+    /// Clears what a resync has passed on. A failed feature stays listed until the sink has it.
+    pub(super) fn end_resync(&mut self) {
+        self.plan = TakeoverPlan::Continue;
+        self.checkpoint.selection.earlier.clear();
+        self.checkpoint.gaps.missed_from = None;
+        self.checkpoint.gaps.failed_from = None;
+    }
+
     pub(super) fn gap(&self) -> Option<CopyGap> {
         if self.checkpoint.gaps.has_lost_log {
             return Some(CopyGap::LostRecords);
@@ -192,6 +200,15 @@ impl OwnedPartition {
 }
 
 impl OrderState {
+    /// Announces a change of a resync. Returns `false` if this member has lost the partition.
+    pub(super) fn announce(&mut self, id: &str, change: AwaitedChange) -> bool {
+        let is_owned = self.taking_over(change.partition).is_some();
+        if is_owned {
+            self.deliveries.announce(id, change);
+        }
+        is_owned
+    }
+
     /// Returns a partition of the running takeover, unless the group has revoked it since.
     pub(super) fn taking_over(&mut self, id: i32) -> Option<&mut OwnedPartition> {
         let partition = self.partitions.get_mut(&id);

@@ -12,6 +12,7 @@ use super::{
     Offsets,
     baseline::Baseline,
     offset_of,
+    resync::HandlerResync,
     run::{OrderedRun, TakeoverPhase},
 };
 use crate::{
@@ -180,7 +181,8 @@ impl OrderedRun {
         };
         let baseline = Worker::run(&context.progress, catch_up).await?;
         if !lacking.is_empty() {
-            match self.resync(&baseline.state, &now, lacking).await {
+            let resync = HandlerResync::open(self, now, lacking).await?;
+            match resync.run(&baseline.state).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
                     damaged.insert(baseline.state.manifest.number, fault);
                     self.work.notify_one();
@@ -194,7 +196,7 @@ impl OrderedRun {
     }
 
     /// Takes the histories, so that all records wait. Also returns the partitions to take over.
-    fn begin_takeover(&self) -> (Option<Baseline>, Vec<i32>) {
+    pub(super) fn begin_takeover(&self) -> (Option<Baseline>, Vec<i32>) {
         let mut state = self.state.lock();
         let mut taken = Vec::new();
         for (id, partition) in &mut state.partitions {
@@ -206,7 +208,7 @@ impl OrderedRun {
         (state.baseline.take(), taken)
     }
 
-    fn end_takeover(&self, baseline: Baseline) {
+    pub(super) fn end_takeover(&self, baseline: Baseline) {
         let mut state = self.state.lock();
         for partition in state.partitions.values_mut() {
             partition.skips_from = partition.polled;
@@ -221,7 +223,7 @@ impl OrderedRun {
 
     /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
     /// unless the group has begun with it. Returns the records that tell it then.
-    fn set_unknown_ranges(
+    pub(super) fn set_unknown_ranges(
         &self,
         baseline: &Baseline,
         now: &CurrentState,

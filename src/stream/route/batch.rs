@@ -106,12 +106,12 @@ impl RouterRun {
         snapshots: &mut SourceSnapshots,
         routed: &mut RoutedRecord,
     ) -> Result<(), Fault> {
-        let record = &routed.record;
+        let record = &stored(&routed.record);
         let topic = self.router.source.connection.topic_name();
-        let Some(decoded) = RecordedChange::of(topic, &stored(record)) else {
+        let Some(decoded) = RecordedChange::of(topic, record) else {
             return Ok(());
         };
-        let decoded = match &record.defect {
+        let decoded = match &routed.record.defect {
             Some(defect) => Err(defect.fault.clone()),
             None => decoded,
         };
@@ -248,8 +248,8 @@ fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
 }
 
 /// Returns what the regional topics get for a change that wins.
-fn copies_of(
-    record: &IncomingRecord,
+pub(super) fn copies_of(
+    record: &StoredRecord,
     mut envelope: Envelope,
     areas: &[RegionNumber],
     destinations: &Destinations,
@@ -258,11 +258,7 @@ fn copies_of(
         envelope.version = None;
     }
     if destinations.needs_new_id {
-        let suffix = format!(
-            "route-{}-{}",
-            record.ticket.partition(),
-            record.ticket.offset()
-        );
+        let suffix = format!("route-{}-{}", record.partition, record.offset);
         envelope.event_id = derived_id(&envelope.event_id, &suffix);
     }
     let id = &envelope.feature_id;
@@ -285,12 +281,8 @@ fn copies_of(
             ..Envelope::deleted(id, &envelope.event_id)
         }),
     };
-    let reopening = || {
-        record_of(&Envelope::deleted(
-            id,
-            derived_id(&envelope.event_id, "reopen"),
-        ))
-    };
+    let reopen_id = || derived_id(&envelope.event_id, "reopen");
+    let reopening = || record_of(&Envelope::deleted(id, reopen_id()));
     let mut copies = Vec::new();
     copies.extend(destinations.left.iter().map(|it| (*it, removal())));
     copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));

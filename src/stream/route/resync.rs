@@ -10,7 +10,7 @@ use std::{
 use geoclaim_common::{
     Envelope, Fault,
     order::{Arrival, Ruling},
-    stream::{OutgoingRecord, PartitionProgress},
+    stream::{LogPosition, OutgoingRecord, PartitionProgress},
 };
 use geoclaim_consumer::areas::AreaSet;
 
@@ -41,7 +41,7 @@ pub(super) struct RouterResync {
 }
 
 /// The comparison of one regional topic.
-struct ResyncedTopic {
+pub(super) struct ResyncedTopic {
     number: RegionNumber,
     /// Makes an event id new to the topic.
     suffix: String,
@@ -88,14 +88,7 @@ impl RouterResync {
         Worker::run(&progress, move |worker| {
             let wanted = self.wanted(&region, worker)?;
             for (number, target) in targets {
-                let mut topic = ResyncedTopic {
-                    number,
-                    suffix: format!("route-{}", target.span.ends().values().sum::<i64>()),
-                    has_forgotten: !target.manifest.forgotten.is_empty(),
-                    has_same_partitions: target.span.offsets.len() == span.offsets.len(),
-                    sent: 0,
-                    removed: 0,
-                };
+                let mut topic = ResyncedTopic::new(number, &target, span.offsets.len());
                 let held = StateReader::of_entries(target, worker)?;
                 self.compare(&mut topic, &wanted, &held, &mut features, worker)?;
                 self.send()?;
@@ -174,70 +167,28 @@ impl RouterResync {
                 features.add_regional(before)?;
             }
             let row = if order.is_ge() { rows.take()? } else { None };
-            match (before, row) {
-                (before, Some(row)) => self.upsert(topic, before.as_ref(), row)?,
-                (Some(before), None) => self.remove(topic, &before, features)?,
-                (None, None) => {}
+            let record = match (before, row) {
+                (before, Some(row)) => topic.upsert(before.as_ref(), row)?,
+                (Some(held), None) if held.content.is_some() => {
+                    let last = features.get(&held.feature_id)?.map(|it| it.0.position);
+                    self.owns(topic, &held, last).then(|| topic.remove(&held))
+                }
+                (_, None) => None,
+            };
+            if let Some(record) = record {
+                self.add((topic.number, record))?;
             }
         }
     }
 
-    fn upsert(
-        &mut self,
-        topic: &mut ResyncedTopic,
-        before: Option<&StateEntry>,
-        row: FeatureRow,
-    ) -> Result<(), Fault> {
-        if before.is_some_and(|it| it.content == row.entry.content) {
-            return Ok(());
-        }
-        let mut envelope = Envelope::decode_shared(&row.envelope)?;
-        let history = before.map(StateEntry::history);
-        let arrival = Arrival::new(&envelope.event_id, envelope.version);
-        let is_new = history
-            .as_ref()
-            .map_or(!topic.has_forgotten, |it| it.judge(arrival) == Ruling::Wins);
-        let mut record = OutgoingRecord {
-            key: Some(row.entry.feature_id.into()),
-            value: Some(row.envelope),
-            headers: Vec::new(),
-        };
-        if !is_new {
-            envelope.event_id = derived_id(&envelope.event_id, &topic.suffix);
-            let versions = history.map(|it| it.versions).unwrap_or_default();
-            if versions.hides(envelope.version) {
-                envelope.version = None;
-            }
-            record = record_of(&envelope);
-        }
-        topic.sent += 1;
-        self.add((topic.number, record))
-    }
-
-    fn remove(
-        &mut self,
-        topic: &mut ResyncedTopic,
-        held: &StateEntry,
-        features: &mut FeatureRoutes,
-    ) -> Result<(), Fault> {
-        if held.content.is_none() {
-            return Ok(());
-        }
-        let is_ours = match features.get(&held.feature_id)? {
-            Some((last, _)) => self.covers(last.position.partition, topic.number),
+    /// Returns whether the feature of an entry in a regional topic belongs to this resync.
+    fn owns(&self, topic: &ResyncedTopic, held: &StateEntry, last: Option<LogPosition>) -> bool {
+        match last {
+            Some(last) => self.covers(last.partition, topic.number),
             // The source has forgotten its deletion.
-            None => {
-                !topic.has_same_partitions || self.covers(held.position.partition, topic.number)
-            }
-        };
-        if !is_ours {
-            return Ok(());
+            None if topic.has_same_partitions => self.covers(held.position.partition, topic.number),
+            None => true,
         }
-        // Without a version, so that the feature can come back with the one that it has.
-        let event_id = derived_id(&held.event_id, &topic.suffix);
-        let removal = record_of(&Envelope::deleted(&held.feature_id, event_id));
-        topic.removed += 1;
-        self.add((topic.number, removal))
     }
 
     fn add(&mut self, record: RegionalRecord) -> Result<(), Fault> {
@@ -268,5 +219,58 @@ impl RouterResync {
                 removed: topic.removed,
             });
         }
+    }
+}
+
+impl ResyncedTopic {
+    pub(super) fn new(number: RegionNumber, state: &CurrentState, partitions: usize) -> Self {
+        Self {
+            number,
+            suffix: format!("route-{}", state.span.ends().values().sum::<i64>()),
+            has_forgotten: !state.manifest.forgotten.is_empty(),
+            has_same_partitions: state.span.offsets.len() == partitions,
+            sent: 0,
+            removed: 0,
+        }
+    }
+
+    /// Returns the record that gives the topic a feature of the source, unless it has that.
+    pub(super) fn upsert(
+        &mut self,
+
+        before: Option<&StateEntry>,
+        row: FeatureRow,
+    ) -> Result<Option<OutgoingRecord>, Fault> {
+        if before.is_some_and(|it| it.content == row.entry.content) {
+            return Ok(None);
+        }
+        let mut envelope = Envelope::decode_shared(&row.envelope)?;
+        let history = before.map(StateEntry::history);
+        let arrival = Arrival::new(&envelope.event_id, envelope.version);
+        let is_new = history
+            .as_ref()
+            .map_or(!self.has_forgotten, |it| it.judge(arrival) == Ruling::Wins);
+        let mut record = OutgoingRecord {
+            key: Some(row.entry.feature_id.into()),
+            value: Some(row.envelope),
+            headers: Vec::new(),
+        };
+        if !is_new {
+            envelope.event_id = derived_id(&envelope.event_id, &self.suffix);
+            let versions = history.map(|it| it.versions).unwrap_or_default();
+            if versions.hides(envelope.version) {
+                envelope.version = None;
+            }
+            record = record_of(&envelope);
+        }
+        self.sent += 1;
+        Ok(Some(record))
+    }
+
+    /// Returns a removal without a version, so that the feature can come back with its own.
+    pub(super) fn remove(&mut self, held: &StateEntry) -> OutgoingRecord {
+        self.removed += 1;
+        let event_id = derived_id(&held.event_id, &self.suffix);
+        record_of(&Envelope::deleted(&held.feature_id, event_id))
     }
 }
