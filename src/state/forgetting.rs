@@ -1,10 +1,17 @@
 //! Which deletions the state has forgotten. Its snapshots decide that, not the time alone.
+//!
+//! The writer of a snapshot drops them in [`next_entry`]. Handlers and the router keep their
+//! histories across snapshots, so they ask [`ForgottenDeletions`] what that writer has done.
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Timestamp, order::is_forgotten};
+use geoclaim_common::{
+    Clock as _, Fault, FaultKind, Timestamp, clock::SystemClock, order::is_forgotten,
+    stream::LogPosition,
+};
 
-use crate::parts::{StateEntry, entry::fold};
+use super::CurrentState;
+use crate::parts::{Manifest, StateEntry, entry::fold};
 
 /// Returns the entry of a feature in a snapshot that is written `now`, from its entry in the
 /// snapshot `before` and its records since. Drops an old deletion, and adds it to `forgotten`.
@@ -27,4 +34,88 @@ pub(super) fn next_entry(
         *end = (at.offset + 1).max(*end);
     }
     None
+}
+
+/// What a snapshot and all later ones have dropped.
+#[derive(Debug, Default)]
+pub(crate) struct ForgottenDeletions {
+    /// Manifests without their parts, by their numbers.
+    snapshots: BTreeMap<u64, Manifest>,
+    /// The records before these offsets were in the log when the snapshots were last listed.
+    listed_at: BTreeMap<i32, i64>,
+    /// A later record, which waits for the next [refresh](Self::refresh).
+    pub(crate) waiting: Option<LogPosition>,
+}
+
+impl ForgottenDeletions {
+    pub(crate) fn since(first: &Manifest) -> Self {
+        let mut forgotten = Self::default();
+        forgotten.add(first);
+        forgotten
+    }
+
+    pub(crate) fn add(&mut self, manifest: &Manifest) {
+        let mut short = manifest.clone();
+        short.parts = Vec::new();
+        short.index = Vec::new();
+        self.snapshots.insert(manifest.number, short);
+    }
+
+    /// Reads the manifests that are new in a state, which the caller has just found.
+    pub(crate) async fn refresh(&mut self, now: &CurrentState) -> Result<(), Fault> {
+        self.add(&now.manifest);
+        for number in &now.list.numbers {
+            let known = self.snapshots.range(..=number).next_back();
+            if known.is_some_and(|(earlier, _)| earlier < number) {
+                match now.snapshots.manifest(*number).await {
+                    Err(fault) if fault.kind == FaultKind::Corrupt => {}
+                    manifest => self.add(&manifest?),
+                }
+            }
+        }
+        // The waiting record gets its answer also if the log has lost it meanwhile.
+        let waiting = self.waiting.take().map(|at| (at.partition, at.offset + 1));
+        for (id, end) in now.span.ends().into_iter().chain(waiting) {
+            let listed = self.listed_at.entry(id).or_default();
+            *listed = end.max(*listed);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the last snapshot before a record has dropped a deletion. Returns `None` if
+    /// a newer snapshot can have done so: refresh, and ask again.
+    pub(crate) fn includes(&mut self, deletion: LogPosition, at: LogPosition) -> Option<bool> {
+        let mut all = self.snapshots.values();
+        let before = all.rfind(|it| it.offset(at.partition) <= at.offset);
+        // A sweep can have deleted the wanted snapshot: of 4, 5 and 6, only 4 and 6 are known. Then
+        // 6 stands in for 5, unless the record came too early for any snapshot to have dropped it.
+        let next = before.map_or(0, |it| it.number + 1);
+        let after = self.snapshots.range(next..).next().map(|(_, it)| it);
+        let stand_in = after.filter(|it| it.number > next && has_expired(deletion, at));
+        if stand_in.or(before).is_some_and(|it| it.drops(deletion)) {
+            return Some(true);
+        }
+        let is_listed = self.listed_at.get(&at.partition) > Some(&at.offset);
+        if is_listed || !is_forgotten(deletion.timestamp, SystemClock.now()) {
+            return Some(false);
+        }
+        self.waiting = Some(at);
+        None
+    }
+}
+
+/// Returns whether a deletion is old enough to be forgotten at the time of a record.
+pub(crate) fn has_expired(deletion: LogPosition, record: LogPosition) -> bool {
+    let is_old = |now| is_forgotten(deletion.timestamp, now);
+    record.timestamp.is_some_and(is_old)
+}
+
+impl Manifest {
+    /// Returns whether this snapshot lacks a deletion, if that is the last change of its feature.
+    pub(crate) fn drops(&self, deletion: LogPosition) -> bool {
+        let end = self.forgotten.get(&deletion.partition);
+        // A deletion from before a recreation of the topic has no partition.
+        let is_reached = deletion.partition < 0 || end.is_some_and(|end| deletion.offset < *end);
+        is_reached && is_forgotten(deletion.timestamp, Timestamp::from_millis(self.written_ms))
+    }
 }

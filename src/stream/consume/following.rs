@@ -80,7 +80,7 @@ impl<'a> EngineRun<'a> {
             }
             if let Some(order) = order {
                 order.forget_released();
-                order.limit_journal(&state);
+                order.observe(&state);
                 parts.show_gap_of(order);
             }
             if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{FeatureRow, near_rows, reaches},
-    state::CurrentState,
+    state::{CurrentState, ForgottenDeletions},
     stream::copy::CopyContext,
 };
 
@@ -72,6 +72,7 @@ impl Baseline {
             histories: Histories {
                 journal,
                 snapshot: state.manifest.clone(),
+                forgotten: None,
                 tail,
                 parts: BTreeSet::new(),
                 is_complete: state.is_complete(),
@@ -79,6 +80,13 @@ impl Baseline {
             outline: outline.clone(),
             state,
         })
+    }
+
+    /// Learns which deletions the snapshots since its own have dropped.
+    pub(super) async fn list_snapshots(&mut self, now: &CurrentState) -> Result<(), Fault> {
+        let first = || ForgottenDeletions::since(&self.state.manifest);
+        let forgotten = self.histories.forgotten.get_or_insert_with(first);
+        forgotten.refresh(now).await
     }
 
     /// Returns whether the log still has the records that lead to these offsets.

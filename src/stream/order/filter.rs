@@ -89,6 +89,10 @@ impl Referee for OrderedRun {
         }
         let (ruling, was_near) = match histories.judge(id, &entry, original)? {
             Judgement::Ruled { ruling, was_near } => (ruling, was_near),
+            Judgement::NeedsSnapshots => {
+                self.work.notify_one();
+                return Ok(Admission::Undecided);
+            }
             Judgement::NeedsPart(part) => {
                 if state.wanted_parts.insert(part) {
                     self.work.notify_one();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use geoclaim_common::{
     Fault,
-    order::{Arrival, EARLIER_EVENTS, EventHash, FeatureHistory, Ruling, is_forgotten},
+    order::{Arrival, EARLIER_EVENTS, EventHash, FeatureHistory, Ruling},
     stream::LogPosition,
 };
 
@@ -17,7 +17,10 @@ use super::{
     journal::{EventJournal, JournalEntry},
     offset_of,
 };
-use crate::parts::{Manifest, StateEntry, in_order_of_time};
+use crate::{
+    parts::{Manifest, StateEntry, in_order_of_time},
+    state::{ForgottenDeletions, has_expired},
+};
 
 /// Number of entries of a feature from which their result is stored, so that later records need not read them.
 const FOLDED_FROM: usize = 8;
@@ -32,6 +35,8 @@ pub(super) enum Judgement {
     },
     /// This part of the index of the snapshot must be read first.
     NeedsPart(usize),
+    /// The snapshots must be listed again, because a new one can have dropped a deletion.
+    NeedsSnapshots,
 }
 
 /// The histories of all features of a topic.
@@ -39,6 +44,8 @@ pub(super) enum Judgement {
 pub(super) struct Histories {
     pub(super) journal: EventJournal,
     pub(super) snapshot: Manifest,
+    /// `None` for a topic without a state, where the time alone decides.
+    pub(super) forgotten: Option<ForgottenDeletions>,
     /// Offsets of the first records that the snapshot does not stand for.
     pub(super) tail: Offsets,
     /// Parts of its index that the journal has.
@@ -91,7 +98,9 @@ impl Histories {
             earlier.folded.filter(|_| !is_in_snapshot).or(base.clone())
         };
         let records = earlier.records.iter().filter(|it| may_win(it));
-        let before = records.fold(first, |last, next| next.onto(last));
+        let Some(before) = self.fold(first, records, at) else {
+            return Ok(Judgement::NeedsSnapshots);
+        };
 
         let ruling = match record.ruling(before.as_ref(), original.unwrap_or(at)) {
             _ if is_ahead
@@ -121,6 +130,30 @@ impl Histories {
             self.journal.add(id, record)?;
         }
         Ok(Judgement::Ruled { ruling, was_near })
+    }
+
+    /// Applies records to the `last` change, and returns what the state remembers of the result at
+    /// a position. The outer `None` says that the snapshots must be listed again.
+    fn fold<'a>(
+        &mut self,
+        mut last: Option<JournalEntry>,
+        records: impl Iterator<Item = &'a JournalEntry>,
+        at: LogPosition,
+    ) -> Option<Option<JournalEntry>> {
+        let mut remembered = |last: Option<JournalEntry>, at| {
+            let is_dropped = match (&last, &mut self.forgotten) {
+                (Some(last), Some(state)) if last.is_deletion => {
+                    state.includes(last.position, at)?
+                }
+                (Some(last), None) if last.is_deletion => has_expired(last.position, at),
+                _ => false,
+            };
+            Some(last.filter(|_| !is_dropped))
+        };
+        for record in records {
+            last = record.onto(remembered(last, record.position)?);
+        }
+        remembered(last, at)
     }
 
     /// Adds a part of the index. The journal has its features near the areas already.
@@ -202,15 +235,9 @@ impl JournalEntry {
         }
     }
 
-    /// Returns whether this change still counts for a later record.
-    fn counts_for(&self, record: &Self) -> bool {
-        let is_old = |now| is_forgotten(self.position.timestamp, now);
-        !(self.is_deletion && record.position.timestamp.is_some_and(is_old))
-    }
-
     /// Applies the rule to this record, as if it were at a position.
     pub(crate) fn ruling(&self, before: Option<&Self>, at: LogPosition) -> Ruling {
-        let Some(before) = before.filter(|it| it.counts_for(self)) else {
+        let Some(before) = before else {
             return Ruling::Wins;
         };
         // Partitions are read side by side, so only the times order the records of two.
@@ -227,7 +254,7 @@ impl JournalEntry {
         if self.ruling(before.as_ref(), self.position) != Ruling::Wins {
             return before;
         }
-        let before = before.filter(|it| it.counts_for(self)).map(|it| it.history);
+        let before = before.map(|it| it.history);
         Some(Self {
             history: FeatureHistory::after(before.as_ref(), self.arrival()),
             ..*self

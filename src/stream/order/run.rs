@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     CopyGap,
+    state::ForgottenDeletions,
     stream::{copy::CopyContext, takeover_plan::TakeoverPlan},
 };
 
@@ -200,6 +201,15 @@ impl OwnedPartition {
 }
 
 impl OrderState {
+    pub(super) fn forgotten(&mut self) -> Option<&mut ForgottenDeletions> {
+        self.baseline.as_mut()?.histories.forgotten.as_mut()
+    }
+
+    /// Returns whether records wait for the histories, or for a new list of the snapshots.
+    pub(super) fn lacks_histories(&mut self) -> bool {
+        self.baseline.is_none() || self.forgotten().is_some_and(|it| it.waiting.is_some())
+    }
+
     /// Announces a change of a resync. Returns `false` if this member has lost the partition.
     pub(super) fn announce(&mut self, id: &str, change: AwaitedChange) -> bool {
         let is_owned = self.taking_over(change.partition).is_some();

@@ -65,7 +65,8 @@ impl OrderedRun {
             if failures == 0 {
                 self.work.notified().await;
             }
-            let lacks_histories = self.state.lock().baseline.is_none();
+            // A takeover also lists the snapshots. Without a new partition, it does little else.
+            let lacks_histories = self.state.lock().lacks_histories();
             let done = if lacks_histories || self.is_busy() {
                 Box::pin(self.take_over(&mut damaged)).await
             } else {
@@ -84,8 +85,12 @@ impl OrderedRun {
         }
     }
 
-    /// Begins anew with a later snapshot if the journal has become large.
-    pub(crate) fn limit_journal(&self, now: &CurrentState) {
+    /// Learns of the current snapshot, and begins anew with it if the journal has become large.
+    pub(crate) fn observe(&self, now: &CurrentState) {
+        // A skipped record can be judged months later, when a sweep has deleted this manifest.
+        if let Some(forgotten) = self.state.lock().forgotten() {
+            forgotten.add(&now.manifest);
+        }
         let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
         let mut reached = self.reached().into_iter();
         let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
@@ -172,6 +177,9 @@ impl OrderedRun {
         };
         if let Some(fault) = damaged.get(&baseline.state.manifest.number) {
             return Err(fault.clone());
+        }
+        if self.has_state {
+            baseline.list_snapshots(&now).await?;
         }
         let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
         self.save_acquired(&taken).await?;

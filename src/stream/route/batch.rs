@@ -17,7 +17,6 @@ use geoclaim_consumer::{Outcome, dead_letter::Origin};
 
 use super::{
     features::{Destinations, FeatureRoutes},
-    forgetting::SourceSnapshots,
     regions::RegionNumber,
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
@@ -47,9 +46,9 @@ impl RouterRun {
         records: Vec<IncomingRecord>,
     ) -> Result<FeatureRoutes, Fault> {
         let run = Arc::clone(self);
-        let mut snapshots = SourceSnapshots::new(&self.router);
+
         let (features, routed) = blocking(move || {
-            let routed = run.judge_all(&mut features, &mut snapshots, records)?;
+            let routed = run.judge_all(&mut features, records)?;
             Ok((features, routed))
         })
         .await?;
@@ -73,7 +72,7 @@ impl RouterRun {
     fn judge_all(
         &self,
         features: &mut FeatureRoutes,
-        snapshots: &mut SourceSnapshots,
+
         records: Vec<IncomingRecord>,
     ) -> Result<Vec<RoutedRecord>, Fault> {
         let partitions = self.share.all();
@@ -93,19 +92,14 @@ impl RouterRun {
             };
             // A resync stands for earlier records.
             if offset >= partition.next {
-                self.judge(features, snapshots, &mut routed)?;
+                self.judge(features, &mut routed)?;
             }
             all.push(routed);
         }
         Ok(all)
     }
 
-    fn judge(
-        &self,
-        features: &mut FeatureRoutes,
-        snapshots: &mut SourceSnapshots,
-        routed: &mut RoutedRecord,
-    ) -> Result<(), Fault> {
+    fn judge(&self, features: &mut FeatureRoutes, routed: &mut RoutedRecord) -> Result<(), Fault> {
         let record = &stored(&routed.record);
         let topic = self.router.source.connection.topic_name();
         let Some(decoded) = RecordedChange::of(topic, record) else {
@@ -123,9 +117,7 @@ impl RouterRun {
             }
         };
         let areas = self.regions.touched_by(&envelope);
-        let judged = features.judge(&envelope, position, &areas, |deletion| {
-            snapshots.lacks(deletion, position)
-        })?;
+        let judged = features.judge(&envelope, position, &areas, |it| self.router.refresh(it))?;
         routed.outcome = Ok(match judged {
             Err(Ruling::Loses) => Outcome::Stale,
             Err(_) => Outcome::Duplicate,

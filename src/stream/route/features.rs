@@ -9,7 +9,11 @@ use geoclaim_common::{
 };
 
 use super::{past::RegionalPast, regions::RegionNumber, slots::SlotFile};
-use crate::{parts::StateEntry, stream::order::JournalEntry};
+use crate::{
+    parts::{Manifest, StateEntry},
+    state::ForgottenDeletions,
+    stream::order::JournalEntry,
+};
 
 /// Sizes of the two tables of slots that stay in memory, in bytes.
 const ROUTES_BYTES: usize = 64 << 20;
@@ -34,24 +38,26 @@ pub(super) struct FeatureRoutes {
     routes: SlotFile,
     /// Few features have a [`RegionalPast`].
     pasts: SlotFile,
+    forgotten: ForgottenDeletions,
 }
 
 impl FeatureRoutes {
-    pub(super) fn new(spool: &Spool) -> Result<Self, Fault> {
+    pub(super) fn new(snapshot: &Manifest, spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
             routes: SlotFile::new(ROUTES_BYTES, spool)?,
             pasts: SlotFile::new(PASTS_BYTES, spool)?,
+            forgotten: ForgottenDeletions::since(snapshot),
         })
     }
 
     /// Applies the ordering rule to an event that touches some areas. Returns the ruling if it does not win.
-    /// `is_forgotten` tells whether the source has forgotten the deletion at a position before this event.
+    /// `refresh` lists the snapshots of the source again.
     pub(super) fn judge(
         &mut self,
         envelope: &Envelope,
         position: LogPosition,
         areas: &[RegionNumber],
-        is_forgotten: impl FnOnce(LogPosition) -> Result<bool, Fault>,
+        refresh: impl FnOnce(&mut ForgottenDeletions) -> Result<(), Fault>,
     ) -> Result<Result<Destinations, Ruling>, Fault> {
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
         let record = JournalEntry {
@@ -64,10 +70,15 @@ impl FeatureRoutes {
         let id = &envelope.feature_id;
         let (mut before, had) = self.get(id)?.unzip();
         let had = had.unwrap_or_default();
-        if let Some(deletion) = before.as_mut().filter(|last| last.is_deletion) {
-            // The entry would otherwise expire by its time alone.
-            deletion.is_deletion = false;
-            if is_forgotten(deletion.position)? {
+        if let Some(deletion) = before.as_ref().filter(|last| last.is_deletion) {
+            if self
+                .forgotten
+                .includes(deletion.position, position)
+                .is_none()
+            {
+                refresh(&mut self.forgotten)?;
+            }
+            if self.forgotten.includes(deletion.position, position) == Some(true) {
                 self.add_past(id, &deletion.history, None)?;
                 before = None;
             }
@@ -175,14 +186,14 @@ mod tests {
             timestamp: Some(Timestamp::from_millis(1)),
         };
         let judged = routes
-            .judge(&envelope, position, areas, |_| Ok(false))
+            .judge(&envelope, position, areas, |_| Ok(()))
             .unwrap();
         judged.map(|it| [it.left, it.reopened])
     }
 
     #[test]
     fn only_a_winning_change_leaves_the_areas_that_had_its_feature() {
-        let routes = &mut FeatureRoutes::new(&Spool::default()).unwrap();
+        let routes = &mut FeatureRoutes::new(&Manifest::default(), &Spool::default()).unwrap();
         assert_eq!(judge(routes, 0, Some(5), &[1, 2]), Ok([vec![], vec![]]));
         assert_eq!(judge(routes, 1, Some(4), &[7]), Err(Ruling::Loses));
         assert_eq!(judge(routes, 2, Some(6), &[2, 3]), Ok([vec![1], vec![]]));
@@ -193,7 +204,7 @@ mod tests {
 
     #[test]
     fn the_file_stops_growing_when_the_history_of_a_feature_is_full() {
-        let routes = &mut FeatureRoutes::new(&Spool::default()).unwrap();
+        let routes = &mut FeatureRoutes::new(&Manifest::default(), &Spool::default()).unwrap();
         let sizes = [0..200, 200..2_000].map(|offsets| {
             for offset in offsets {
                 assert!(judge(routes, offset, None, &[1]).is_ok());

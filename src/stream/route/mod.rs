@@ -13,7 +13,7 @@
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
 //! - `enlarged.rs`: when a new or enlarged topic has all features of its area.
 //! - `features.rs`, `slots.rs`: the history and the areas of each feature.
-//! - `forgetting.rs`, `past.rs`: what the source has forgotten, and regional topics have not.
+//! - `past.rs`: what the source has forgotten, and regional topics have not.
 //! - `share.rs`: the partitions of this member.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `router.rs`: what a job has, and what one of its runs has.
@@ -23,7 +23,7 @@ mod batch;
 mod checkpoint;
 mod enlarged;
 mod features;
-mod forgetting;
+
 mod group;
 mod names;
 mod past;

@@ -13,7 +13,6 @@ use object_store::PutMode;
 use super::{
     checkpoint::RouteCheckpoint,
     features::FeatureRoutes,
-    forgetting::SourceSnapshots,
     regions::{RegionNumber, RegionStates, TOPICS_AT_ONCE},
     resync::RouterResync,
     router::RouterRun,
@@ -73,9 +72,9 @@ impl RouterRun {
         tail.retain(|id, _| needs_all || owned.contains_key(id));
         let run = Arc::clone(self);
         let source = state.clone();
-        let mut snapshots = SourceSnapshots::new(&self.router);
+
         let read = move |worker: &Worker| {
-            let mut features = run.read_features(&source, &tail, &mut snapshots, worker)?;
+            let mut features = run.read_features(&source, &tail, worker)?;
             run.read_pasts(others, &mut features, worker)?;
             Ok(features)
         };
@@ -230,10 +229,10 @@ impl RouterRun {
         &self,
         state: &CurrentState,
         tail: &BTreeMap<i32, std::ops::Range<i64>>,
-        snapshots: &mut SourceSnapshots,
+
         worker: &Worker,
     ) -> Result<FeatureRoutes, Fault> {
-        let mut features = FeatureRoutes::new(worker.spool())?;
+        let mut features = FeatureRoutes::new(&state.manifest, worker.spool())?;
         let manifest = &state.manifest;
         near_rows(&state.snapshots, &manifest.parts, None, worker, |row| {
             let envelope = Envelope::decode_shared(&row.envelope)?;
@@ -252,9 +251,8 @@ impl RouterRun {
             worker.count()?;
             if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
                 let areas = self.regions.touched_by(&change.envelope);
-                let is_forgotten = |deletion| snapshots.lacks(deletion, change.position);
-                let judged =
-                    features.judge(&change.envelope, change.position, &areas, is_forgotten);
+                let refresh = |it: &mut _| self.router.refresh(it);
+                let judged = features.judge(&change.envelope, change.position, &areas, refresh);
                 return judged.map(drop);
             }
             Ok(())

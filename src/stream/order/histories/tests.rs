@@ -26,6 +26,7 @@ fn after_snapshot(records: &[JournalEntry]) -> Histories {
     Histories {
         journal,
         snapshot: Manifest::default(),
+        forgotten: None,
         tail: [(0, records.len() as i64)].into(),
         parts: BTreeSet::new(),
         is_complete: true,
@@ -35,7 +36,7 @@ fn after_snapshot(records: &[JournalEntry]) -> Histories {
 fn ruling(histories: &mut Histories, record: &JournalEntry) -> Ruling {
     match histories.judge("f", record, None).unwrap() {
         Judgement::Ruled { ruling, .. } => ruling,
-        Judgement::NeedsPart(_) => panic!("the snapshot has no index"),
+        other => panic!("the topic has no snapshots, but the result is {other:?}"),
     }
 }
 
@@ -108,7 +109,7 @@ fn a_redriven_record_loses_also_if_its_event_is_forgotten() {
 }
 
 #[test]
-fn only_a_deleted_feature_loses_its_version_after_five_weeks() {
+fn without_a_state_only_a_deleted_feature_loses_its_version_after_five_weeks() {
     for (is_deletion, day, expected) in [
         (true, 35, Ruling::Loses),
         (true, 36, Ruling::Wins),
