@@ -21,6 +21,8 @@ pub(crate) mod publish;
 #[cfg(feature = "kafka")]
 pub(crate) mod route;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod stored_json;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod takeover_plan;
 
 pub use geoclaim_common::stream::*;

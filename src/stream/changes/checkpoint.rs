@@ -5,9 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     retention::{output_status, portable_key},
-    store,
 };
-use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -16,17 +14,15 @@ use crate::{
     stream::{
         copy::CopyContext,
         order::{GroupPast, name_of},
+        stored_json::StoredJson,
     },
 };
 
 /// Offset of the next record in each partition.
 pub(crate) type GroupOffsets = BTreeMap<i32, i64>;
 
-/// Maximum size of a checkpoint, in bytes.
-const FILE_BYTES: u64 = 1 << 20;
-
 /// Checkpoint of a group. It enters the store before the group moves.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct GroupCheckpoint {
     topic_id: String,
     /// Digest of the edges of the areas.
@@ -45,15 +41,19 @@ pub(super) struct GroupCheckpoint {
     /// Whether the group has moved past deletions that its sink has not got.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_missed_deletions: bool,
-    /// Store and key of the checkpoint; `None` if the store does not have it.
+    /// `None` if the store does not take the checkpoint.
     #[serde(skip)]
-    place: Option<(store::Store, Path)>,
+    file: Option<GroupFile>,
 }
 
-async fn key_of(store: &store::Store, group: &str, now: &CurrentState) -> Result<Path, Fault> {
+type GroupFile = Arc<StoredJson<GroupCheckpoint>>;
+
+async fn file_of(group: &str, now: &CurrentState) -> Result<GroupFile, Fault> {
+    let store = &now.snapshots.store;
     // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
     let names = format!("{}\n{group}", now.snapshots.folder);
-    portable_key(store, output_status(Digest::of(names.as_bytes()))).await
+    let key = portable_key(store, output_status(Digest::of(names.as_bytes()))).await?;
+    Ok(Arc::new(StoredJson::new(store, key)))
 }
 
 impl GroupCheckpoint {
@@ -65,16 +65,8 @@ impl GroupCheckpoint {
             clip,
             log: now.span.starts(),
             snapshot: now.manifest.offsets.clone(),
-            committed: GroupOffsets::new(),
-            first_batch: GroupOffsets::new(),
-            has_missed_deletions: false,
-            place: None,
+            ..Self::default()
         }
-    }
-
-    async fn read(store: &store::Store, key: &Path) -> Result<Option<Self>, Fault> {
-        let text = store::read(store, key, FILE_BYTES).await?;
-        Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
     }
 
     /// Reads the checkpoint of a group whose sink may have any areas. A new one is stored only when it has something to say.
@@ -83,14 +75,11 @@ impl GroupCheckpoint {
         group: &str,
         now: &CurrentState,
     ) -> Result<Self, Fault> {
-        let key = key_of(&context.store, group, now).await?;
-        let stored = match Self::read(&context.store, &key).await {
-            // Without the right to list, a bucket refuses the request for a missing file.
-            Err(fault) if fault.kind != FaultKind::Unavailable => None,
-            stored => stored?.filter(|it| now.span.has_id(&it.topic_id)),
-        };
+        let file = file_of(group, now).await?;
+        let stored = file.read().await?.intact().unwrap_or_default();
+        let stored = stored.filter(|it| now.span.has_id(&it.topic_id));
         Ok(Self {
-            place: Some((Arc::clone(&context.store), key)),
+            file: Some(file),
             ..stored.unwrap_or_else(|| Self::new(context, now))
         })
     }
@@ -101,34 +90,21 @@ impl GroupCheckpoint {
         group: &str,
         now: &CurrentState,
     ) -> Result<Self, Fault> {
-        let key = key_of(&context.store, group, now).await?;
-        let mut new = Self::new(context, now);
-        let stored = async {
-            let mut stored = Self::read(&context.store, &key).await?;
+        let file = file_of(group, now).await?;
+        let new = Self::new(context, now);
+        let mut own = new.clone();
+        let open = |stored: Option<Self>| {
+            own = stored.clone().unwrap_or_else(|| new.clone());
             // After an upgrade of the brokers, the longer id also tells a recreated topic.
-            let is_upgraded = |checkpoint: &&mut Self| {
-                now.span.has_id(&checkpoint.topic_id)
-                    && checkpoint.topic_id.len() < new.topic_id.len()
-            };
-            let is_new = stored.is_none();
-            let text = match stored.as_mut().filter(is_upgraded) {
-                Some(checkpoint) => {
-                    checkpoint.topic_id.clone_from(&new.topic_id);
-                    serde_json::json!(checkpoint)
-                }
-                None if is_new => serde_json::json!(new),
-                None => return Ok(stored),
-            };
-            context.store.put(&key, text.to_string().into()).await?;
-            Ok::<_, Fault>(stored)
-        };
-        let place = Some((Arc::clone(&context.store), key.clone()));
-        match stored.await {
-            Ok(Some(stored)) => {
-                stored.check(&new, now, group)?;
-                return Ok(Self { place, ..stored });
+            let id = &mut own.topic_id;
+            let is_upgraded = now.span.has_id(id) && id.len() < new.topic_id.len();
+            if is_upgraded {
+                id.clone_from(&new.topic_id);
             }
-            Ok(None) => new.place = place,
+            Ok((stored.is_none() || is_upgraded).then(|| own.clone()))
+        };
+        match file.update(open).await.flatten() {
+            Ok(()) => own.file = Some(file),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
             Err(fault) => {
@@ -136,14 +112,20 @@ impl GroupCheckpoint {
                 context.notices.give(Notice::UnnotedGroup { cause });
             }
         }
-        Ok(new)
+        own.check(&new, now, group).map(|()| own)
     }
 
     /// Stores the offsets of the group, unless it has none.
     pub(super) async fn keep(&mut self, offsets: GroupOffsets) -> Result<(), Fault> {
         if offsets != self.committed && offsets.values().any(|next| *next > 0) {
-            self.store_with("committed", &offsets).await?;
-            self.committed = offsets;
+            let mut first_read = None;
+            let advance = |it: &mut Self| {
+                // A member that comes in between has later offsets, which must stay.
+                if *first_read.get_or_insert_with(|| it.committed.clone()) == it.committed {
+                    it.committed.clone_from(&offsets);
+                }
+            };
+            self.change(advance).await?;
         }
         Ok(())
     }
@@ -151,16 +133,18 @@ impl GroupCheckpoint {
     /// Stores where the log begins, unless the checkpoint already shows that the group has had features.
     pub(super) async fn keep_first_batch(&mut self, log: GroupOffsets) -> Result<(), Fault> {
         if self.committed.is_empty() && self.first_batch.is_empty() {
-            self.store_with("first_batch", &log).await?;
-            self.first_batch = log;
+            self.change(|it| {
+                if it.first_batch.is_empty() {
+                    it.first_batch.clone_from(&log);
+                }
+            })
+            .await?;
         }
         Ok(())
     }
 
     pub(super) async fn keep_loss(&mut self) -> Result<(), Fault> {
-        self.store_with("has_missed_deletions", &true).await?;
-        self.has_missed_deletions = true;
-        Ok(())
+        self.change(|it| it.has_missed_deletions = true).await
     }
 
     /// Returns the last offsets of the group, or else those of its first batch.
@@ -170,17 +154,22 @@ impl GroupCheckpoint {
             .find(|it| !it.is_empty())
     }
 
-    async fn store_with(&self, member: &str, value: &(impl Serialize + Sync)) -> Result<(), Fault> {
-        if let Some((store, key)) = &self.place {
-            let mut checkpoint = serde_json::json!(self);
-            // Another member of the group can have recorded a loss meanwhile.
-            let stored = Self::read(store, key).await.ok().flatten();
-            if stored.is_some_and(|it| it.has_missed_deletions && it.topic_id == self.topic_id) {
-                checkpoint["has_missed_deletions"] = true.into();
-            }
-            checkpoint[member] = serde_json::json!(value);
-            store.put(key, checkpoint.to_string().into()).await?;
-        }
+    /// Changes the stored checkpoint, so that what other members of the group have added stays.
+    async fn change(&mut self, mut change: impl FnMut(&mut Self)) -> Result<(), Fault> {
+        let Some(file) = self.file.clone() else {
+            change(self);
+            return Ok(());
+        };
+        let mut changed = self.clone();
+        let apply = |stored: Option<Self>| {
+            let stored = stored.filter(|it| it.topic_id == self.topic_id);
+            changed = stored.unwrap_or_else(|| self.clone());
+            change(&mut changed);
+            Ok(Some(changed.clone()))
+        };
+        file.update(apply).await??;
+        changed.file = Some(file);
+        *self = changed;
         Ok(())
     }
 

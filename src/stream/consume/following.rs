@@ -203,6 +203,7 @@ impl<'a> EngineRun<'a> {
             self.parts.show_gap_of(order);
         }
         match ended {
+            _ if order.as_ref().is_some_and(|it| it.is_fenced()) => Ok(Some(Step::Restart)),
             Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
             Err(fault) if self.parts.is_fenced(&fault) => Ok(Some(Step::Restart)),
             Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),

@@ -1,4 +1,4 @@
-//! Acquires assigned partitions: reads their checkpoints, plans their takeovers, and stores this
+//! Acquires assigned partitions: reads their checkpoints, plans their takeovers, and enters this
 //! member as their owner.
 
 use std::ops::Range;
@@ -75,8 +75,10 @@ impl OrderedRun {
         let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
         partition.checkpoint = stored.unwrap_or_else(first);
         let checkpoint = &mut partition.checkpoint;
-        checkpoint.gaps.has_lost_log |=
-            lost.is_some_and(|it| it.gaps.has_lost_log || !it.delivered.is_empty());
+        if let Some(lost) = lost {
+            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || !lost.delivered.is_empty();
+            checkpoint.predecessor = lost.predecessor;
+        }
         partition.is_new = !checkpoint.has_owner() && checkpoint.delivered.is_empty();
         // The last owner ended at 40, but the group is at 60. An unordered job has read the records
         // between, and has not listed their failures.
@@ -92,17 +94,6 @@ impl OrderedRun {
         partition.delivered_to = repeated.end;
         partition.plan_takeover(unread, now);
         repeated
-    }
-
-    /// Stores the checkpoints of acquired partitions, before the sink gets anything of them.
-    pub(super) async fn save_acquired(&self, taken: &[i32]) -> Result<(), Fault> {
-        let _saving = self.saving.lock().await;
-        let of = |id: &i32| Some((*id, self.state.lock().taking_over(*id)?.checkpoint.clone()));
-        let checkpoints = Vec::from_iter(taken.iter().filter_map(of));
-        let writes = checkpoints
-            .iter()
-            .map(|(id, it)| self.checkpoints.write(*id, it));
-        try_join_all(writes).await.map(drop)
     }
 }
 

@@ -11,7 +11,7 @@ use geoclaim_common::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::run::{OrderedRun, OwnedPartition};
+use super::run::{OrderHalt, OrderedRun, OwnedPartition};
 
 /// Time for which a partition that is given up waits for the sink and for its checkpoint.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
@@ -86,7 +86,7 @@ impl OrderedRun {
             let applied = self.state.lock().repeats.release(id);
             checkpoint.delivered.release(end, applied);
             let _saving = self.saving.lock().await;
-            if let Err(fault) = self.checkpoints.update(id, &checkpoint).await {
+            if let Err(fault) = self.checkpoints.write(id, &checkpoint).await {
                 telemetry::minor_failure("save the end of a partition", &fault);
             }
         };
@@ -131,7 +131,7 @@ impl PositionKeeper for AssignmentListener {
 
     fn advance(&self, id: i32, next: i64) -> Option<i64> {
         let mut state = self.run.state.lock();
-        if state.has_missed {
+        if state.halt.is_some() {
             return None;
         }
         state.ready(id)?.done = next;
@@ -153,7 +153,7 @@ impl PositionKeeper for AssignmentListener {
             // No other run follows.
             (None, None) => return,
         }
-        self.run.state.lock().has_missed = true;
+        self.run.state.lock().halt.get_or_insert(OrderHalt::Trimmed);
     }
 
     fn is_busy(&self) -> bool {

@@ -34,8 +34,11 @@ pub(super) enum StoredName {
 pub(super) struct PartitionCheckpoint {
     /// The topic to which all offsets belong.
     pub(super) topic_id: StoredName,
-    /// Random name of the last takeover. A member that finds another name has lost the partition.
+    /// Random name of the last takeover. It fences all earlier owners.
     pub(super) owner: StoredName,
+    /// The owner that the store had at that takeover: the only other one that it may replace.
+    #[serde(skip)]
+    pub(super) predecessor: StoredName,
     #[serde(flatten)]
     pub(super) selection: SelectionHistory,
     #[serde(flatten)]
@@ -111,17 +114,15 @@ impl PartitionCheckpoint {
         checkpoint
     }
 
-    /// Returns the stored text, without the lists of features if it would exceed `most_bytes`.
-    pub(super) fn encode(&self, most_bytes: u64) -> serde_json::Result<Vec<u8>> {
-        let text = serde_json::to_vec(self)?;
-        if text.len() as u64 <= most_bytes {
-            return Ok(text);
+    /// Returns what is stored. That lacks the lists of features if they exceed `most_bytes`.
+    pub(super) fn within(&self, most_bytes: u64) -> Self {
+        let mut stored = self.clone();
+        if serde_json::to_vec(self).is_ok_and(|text| text.len() as u64 > most_bytes) {
+            stored.selection.ambiguous.clear();
+            stored.gaps.failed.clear();
+            stored.gaps.lacks_lists = true;
         }
-        let mut short = self.clone();
-        short.selection.ambiguous.clear();
-        short.gaps.failed.clear();
-        short.gaps.lacks_lists = true;
-        serde_json::to_vec(&short)
+        stored
     }
 
     /// Returns whether a member has ever acquired it.
@@ -260,14 +261,14 @@ mod tests {
             checkpoint
         };
         let mut full = after(APPLIED_REPEATS);
-        assert!(full.encode(u64::MAX).unwrap().len() < 4_400_000);
+        assert!(serde_json::to_vec(&full).unwrap().len() < 4_400_000);
         let repeated = full.delivered.acquire(10..70, "x");
         assert_eq!(repeated.end, 50);
         assert_eq!(repeated.applied.len(), APPLIED_REPEATS);
         assert_eq!(repeated.resend_as, None);
 
         let mut checkpoint = after(APPLIED_REPEATS + 1);
-        assert!(checkpoint.encode(u64::MAX).unwrap().len() < 1_000);
+        assert!(serde_json::to_vec(&checkpoint).unwrap().len() < 1_000);
         // The second takeover follows a kill.
         for (unread, resends) in [
             (10..50, true),
@@ -286,7 +287,7 @@ mod tests {
         checkpoint.gaps.failed = (0..1_000).map(|n| n.to_string()).collect();
         checkpoint.selection.ambiguous = (0..1_000).collect();
         let read = |most_bytes: u64| {
-            let text = checkpoint.encode(most_bytes).unwrap();
+            let text = serde_json::to_vec(&checkpoint.within(most_bytes)).unwrap();
             assert!(text.len() as u64 <= most_bytes);
             serde_json::from_slice::<PartitionCheckpoint>(&text).unwrap()
         };

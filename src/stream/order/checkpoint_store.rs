@@ -1,19 +1,15 @@
 //! Keeps the checkpoints of the partitions of a group, and its selections, in the store.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Range,
-};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use bytes::Bytes;
 use geoclaim_common::{
     Clock as _, Digest, Fault, FaultKind,
     clock::SystemClock,
     retention::{output_status, without_colon},
-    store::{self, Store},
+    store::Store,
 };
-use object_store::{Error, ObjectStore as _, PutMode, path::Path};
-use parking_lot::Mutex;
+use object_store::{ObjectStoreExt as _, memory::InMemory, path::Path};
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     Offsets,
@@ -22,12 +18,14 @@ use super::{
     outline::{SelectionOutline, StoredOutline, name_of},
 };
 use crate::{
-    Notice, base::selection::Selection, notice::NoticeList, release::ReleaseFiles,
-    state::CurrentState, stream::copy::CopyContext,
+    Notice,
+    base::selection::Selection,
+    notice::NoticeList,
+    release::ReleaseFiles,
+    state::CurrentState,
+    stream::copy::CopyContext,
+    stream::stored_json::{FILE_BYTES, JsonContent, StoredJson},
 };
-
-/// Maximum size of a checkpoint or a selection, in bytes.
-const FILE_BYTES: u64 = 256 << 20;
 
 /// What is known about a group that has run without checkpoints of its partitions.
 #[derive(Clone, Debug, Default)]
@@ -43,15 +41,14 @@ pub(crate) struct GroupPast {
 /// The files of one group.
 #[derive(Debug)]
 pub(crate) struct CheckpointStore {
-    /// `None` if each job begins anew.
-    store: Option<Store>,
+    /// It is in memory if each job begins anew.
+    store: Store,
     pub(super) group: String,
     folder: String,
     /// The files that the store does not take. They last as long as the job.
-    unstored: Mutex<HashMap<Path, Bytes>>,
-    /// The files whose last read the store has refused. They count as missing, but are never replaced.
-    refused: Mutex<HashMap<Path, Fault>>,
-    notices: NoticeList,
+    unstored: Store,
+    /// Receives the first refusal of the store.
+    notices: parking_lot::Mutex<Option<NoticeList>>,
 }
 
 impl CheckpointStore {
@@ -61,44 +58,44 @@ impl CheckpointStore {
         group: &str,
         continues: bool,
     ) -> Self {
+        let store = continues.then(|| context.store.clone());
         Self {
-            store: continues.then(|| context.store.clone()),
+            store: store.unwrap_or_else(|| Arc::new(InMemory::new())),
             group: group.to_owned(),
             folder: state.snapshots.folder.to_string(),
-            unstored: Mutex::default(),
-            refused: Mutex::default(),
-            notices: context.notices.clone(),
+            unstored: Arc::new(InMemory::new()),
+            notices: Some(context.notices.clone()).into(),
         }
     }
 
     /// Reads the checkpoint of a partition.
     pub(super) async fn read(&self, partition: i32) -> Result<Option<PartitionCheckpoint>, Fault> {
-        let text = self.read_file(&partition.to_string()).await?;
-        Ok(text.map(|text| {
-            serde_json::from_slice(&text)
-                .unwrap_or_else(|_| PartitionCheckpoint::replacing(SystemClock.now()))
-        }))
+        let key = self.key(&partition.to_string());
+        let stored = match StoredJson::new(&self.store, key.clone()).read().await? {
+            JsonContent::Found(checkpoint) => Some(checkpoint),
+            JsonContent::Damaged => Some(PartitionCheckpoint::replacing(SystemClock.now())),
+            JsonContent::Missing | JsonContent::Refused(_) => None,
+        };
+        let owner = stored.as_ref().map(|it| it.owner.clone());
+        let predecessor = owner.unwrap_or_default();
+        let unstored = StoredJson::new(&self.unstored, key).read().await?;
+        let latest = unstored.intact()?.or(stored);
+        Ok(latest.map(|it| PartitionCheckpoint { predecessor, ..it }))
     }
 
-    pub(super) async fn write(
-        &self,
-        partition: i32,
-        checkpoint: &PartitionCheckpoint,
-    ) -> Result<(), Fault> {
-        self.write_file(&partition.to_string(), checkpoint.encode(FILE_BYTES))
-            .await
-    }
-
-    /// Writes a checkpoint, unless another member has taken the partition over.
-    pub(super) async fn update(
-        &self,
-        partition: i32,
-        checkpoint: &PartitionCheckpoint,
-    ) -> Result<(), Fault> {
-        match self.read(partition).await? {
-            Some(stored) if stored.owner != checkpoint.owner => Ok(()),
-            _ => self.write(partition, checkpoint).await,
-        }
+    /// Writes a checkpoint. Returns [`FaultKind::Fenced`] if another member has acquired it.
+    pub(super) async fn write(&self, id: i32, own: &PartitionCheckpoint) -> Result<(), Fault> {
+        let replaceable = [&own.owner, &own.predecessor, &StoredName::Unknown];
+        let replace = |stored: Option<PartitionCheckpoint>| {
+            if stored.is_none_or(|it| replaceable.contains(&&it.owner)) {
+                return Ok(Some(own.within(FILE_BYTES)));
+            }
+            let detail = format!(
+                "cannot save the checkpoint of partition {id}: another member has acquired it"
+            );
+            Err(Fault::new(FaultKind::Fenced, detail))
+        };
+        self.update(&id.to_string(), replace).await
     }
 
     /// Records trimmed records for the next takeover, before a position that is not the group's passes them.
@@ -112,16 +109,20 @@ impl CheckpointStore {
         self.write_outline(selection).await?;
         for (id, range) in missed {
             let stored = self.read(*id).await?;
-            let mut checkpoint = stored.unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
-            checkpoint.gaps.miss_from(range.start);
-            self.write(*id, &checkpoint).await?;
+            let known = stored.unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
+            let add = |stored: Option<PartitionCheckpoint>| {
+                let mut checkpoint = stored.unwrap_or_else(|| known.clone());
+                checkpoint.gaps.miss_from(range.start);
+                Ok(Some(checkpoint.within(FILE_BYTES)))
+            };
+            self.update(&id.to_string(), add).await?;
         }
         Ok(())
     }
 
     pub(super) async fn write_outline(&self, selection: &Selection) -> Result<(), Fault> {
-        let text = serde_json::to_vec(&StoredOutline::of(selection));
-        self.write_file(&name_of(selection.shape()), text).await
+        let outline = |_| Ok(Some(StoredOutline::of(selection)));
+        self.update(&name_of(selection.shape()), outline).await
     }
 
     pub(super) async fn read_outline(
@@ -132,17 +133,19 @@ impl CheckpointStore {
         let StoredName::Known(name) = name else {
             return Ok(SelectionOutline::unknown());
         };
-        let text = self.read_file(name).await?.unwrap_or_default();
-        let Ok(mut stored) = serde_json::from_slice::<StoredOutline>(&text) else {
-            return Ok(SelectionOutline::unknown());
-        };
-        // In a dataset, a filter depends on the types that the columns had at its time.
-        let files = ReleaseFiles::of(&context.store, context.connection.topic_name());
-        if stored.filter.is_some() && files.is_dataset().await? {
-            stored.filter = None;
-            stored.exact = false;
+        for store in [&self.unstored, &self.store] {
+            let file = StoredJson::<StoredOutline>::new(store, self.key(name));
+            if let JsonContent::Found(mut stored) = file.read().await? {
+                // In a dataset, a filter depends on the types that the columns had at its time.
+                let files = ReleaseFiles::of(&context.store, context.connection.topic_name());
+                if stored.filter.is_some() && files.is_dataset().await? {
+                    stored.filter = None;
+                    stored.exact = false;
+                }
+                return Ok(stored.into_outline());
+            }
         }
-        Ok(stored.into_outline())
+        Ok(SelectionOutline::unknown())
     }
 
     fn key(&self, name: &str) -> Path {
@@ -150,58 +153,24 @@ impl CheckpointStore {
         without_colon(&output_status(Digest::of(names.as_bytes())))
     }
 
-    async fn read_file(&self, name: &str) -> Result<Option<Bytes>, Fault> {
-        let key = self.key(name);
-        let unstored = self.unstored.lock().get(&key).cloned();
-        let Some(store) = self.store.as_ref().filter(|_| unstored.is_none()) else {
-            return Ok(unstored);
+    /// Changes a file. If the store allows this client to read only, keeps the result in memory.
+    async fn update<T: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        change: impl Fn(Option<T>) -> Result<Option<T>, Fault>,
+    ) -> Result<(), Fault> {
+        let file = |store| StoredJson::new(store, self.key(name));
+        let Err(refusal) = file(&self.store).update(&change).await? else {
+            return Ok(self.unstored.delete(&self.key(name)).await?);
         };
-        self.refused.lock().remove(&key);
-        match store::read(store, &key, FILE_BYTES).await {
-            // Without the right to list, a bucket refuses the request for a missing file.
-            Err(fault) if fault.kind != FaultKind::Unavailable => {
-                self.refused.lock().insert(key, fault);
-                Ok(None)
-            }
-            text => text,
-        }
-    }
-
-    async fn write_file(&self, name: &str, text: serde_json::Result<Vec<u8>>) -> Result<(), Fault> {
-        let key = self.key(name);
-        let cannot = |error| Fault::configuration(format!("cannot write {key}: {error}"));
-        let text = Bytes::from(text.map_err(cannot)?);
-        if let Some(store) = &self.store {
-            let refusal = self.refused.lock().get(&key).cloned();
-            let mode = refusal
-                .as_ref()
-                .map_or(PutMode::Overwrite, |_| PutMode::Create);
-            let written = store.put_opts(&key, text.clone().into(), mode.into()).await;
-            if let Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) = written
-                && let Some(refusal) = refusal
-            {
-                return Err(refusal);
-            }
-            match written.map_err(Fault::from) {
-                Ok(_) => {
-                    self.unstored.lock().remove(&key);
-                    return Ok(());
-                }
-                Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
-                // The store may allow this client to read only.
-                Err(fault) => self.report_refusal(&fault),
-            }
-        }
-        self.unstored.lock().insert(key, text);
-        Ok(())
-    }
-
-    fn report_refusal(&self, fault: &Fault) {
         let is_same = |it: &Notice| matches!(it, Notice::UnnotedGroup { .. });
-        if self.unstored.lock().is_empty() && !self.notices.all().iter().any(is_same) {
-            let cause = fault.one_line();
-            self.notices.give(Notice::UnnotedGroup { cause });
+        if let Some(notices) = self.notices.lock().take()
+            && !notices.all().iter().any(is_same)
+        {
+            let cause = refusal.one_line();
+            notices.give(Notice::UnnotedGroup { cause });
         }
+        file(&self.unstored).update(|_| change(None)).await?
     }
 }
 

@@ -79,7 +79,7 @@ impl Referee for OrderedRun {
         let at = record.position;
         let state = &mut *self.state.lock();
         let partition = state.partitions.get_mut(&at.partition);
-        let partition = partition.filter(|it| it.is_ready() && !state.has_missed);
+        let partition = partition.filter(|it| it.is_ready() && state.halt.is_none());
         let Some((partition, baseline)) = partition.zip(state.baseline.as_mut()) else {
             return Ok(Admission::Undecided);
         };
@@ -149,7 +149,9 @@ impl Referee for OrderedRun {
         };
         let Some(partition) = add() else { return };
         let mut failures = 0;
-        while let Err(fault) = self.save(partition).await {
+        while let Err(fault) = self.save(&[partition]).await
+            && !self.is_fenced()
+        {
             failures += 1;
             // The text is a released label of a metric.
             telemetry::retried("note a dead letter", &fault, failures);

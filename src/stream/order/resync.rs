@@ -100,13 +100,12 @@ impl HandlerResync {
         run.state.lock().has_engine_failed = applied.is_err();
         let (sent, _) = applied?;
         sent?;
-        for id in ids {
-            if is_final && let Some(partition) = run.state.lock().taking_over(id) {
+        for id in &ids {
+            if is_final && let Some(partition) = run.state.lock().taking_over(*id) {
                 partition.end_resync();
             }
-            run.save(id).await?;
         }
-        Ok(())
+        run.save(&ids).await
     }
 
     /// Sends the rows. The first region is that of the present selection. Blocks.

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::Fault;
+use futures_util::future::try_join_all;
+use geoclaim_common::{Fault, FaultKind};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -33,6 +34,15 @@ pub(super) enum TakeoverPhase {
     Running,
     /// Its records are judged, and its offset advances.
     Done,
+}
+
+/// Why all records and offsets wait for the next run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OrderHalt {
+    /// The topic has deleted records ahead of the source.
+    Trimmed,
+    /// Another member has acquired a checkpoint of this one.
+    Fenced,
 }
 
 /// A partition that this member has.
@@ -68,8 +78,7 @@ pub(super) struct OrderState {
     pub(super) repeats: RepeatedRanges,
     /// Parts of the index for which records wait.
     pub(super) wanted_parts: BTreeSet<usize>,
-    /// Whether the topic has deleted records ahead of the source. All records then wait for the next run.
-    pub(super) has_missed: bool,
+    pub(super) halt: Option<OrderHalt>,
     /// Whether the last release of a partition has run out of time.
     pub(super) is_stalled: bool,
     /// Why the sink may be wrong in each partition that this run has given up.
@@ -162,19 +171,32 @@ impl OrderedRun {
         Ok(checkpoint.is_none_or(|it| it.selection.current == self.selection && !it.is_moving()))
     }
 
-    /// Stores the checkpoint of a partition, if this member still has it.
-    pub(super) async fn save(&self, partition: i32) -> Result<(), Fault> {
+    /// Stores the checkpoints of those of some partitions that this member still has.
+    ///
+    /// If another member has acquired one, only the group can tell which of the two has the
+    /// partition. So the run commits nothing more and stops, and the job joins the group again.
+    pub(super) async fn save(&self, partitions: &[i32]) -> Result<(), Fault> {
         let _saving = self.saving.lock().await;
-        let checkpoint = self
-            .state
-            .lock()
-            .partitions
-            .get(&partition)
-            .map(|it| it.checkpoint.clone());
-        match checkpoint.filter(|it| it.has_owner()) {
-            Some(checkpoint) => self.checkpoints.update(partition, &checkpoint).await,
-            None => Ok(()),
+        let write = |id: i32| async move {
+            let partition = self.state.lock().partitions.get(&id).cloned();
+            match partition.filter(|it| it.checkpoint.has_owner()) {
+                Some(partition) => self.checkpoints.write(id, &partition.checkpoint).await,
+                None => Ok(()),
+            }
+        };
+        let saved = try_join_all(partitions.iter().copied().map(write)).await;
+        if let Err(fault) = &saved
+            && fault.kind == FaultKind::Fenced
+        {
+            tracing::warn!("{}; joining the group again", fault.one_line());
+            self.state.lock().halt = Some(OrderHalt::Fenced);
+            self.failed.notify_one();
         }
+        saved.map(drop)
+    }
+
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.state.lock().halt == Some(OrderHalt::Fenced)
     }
 }
 

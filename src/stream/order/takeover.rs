@@ -182,7 +182,8 @@ impl OrderedRun {
             baseline.list_snapshots(&now).await?;
         }
         let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
-        self.save_acquired(&taken).await?;
+        // From here on, the last owners are fenced. The sink has had nothing of this one yet.
+        self.save(&taken).await?;
         let catch_up = move |worker: &Worker| {
             baseline.add_records(&covered, worker)?;
             baseline.catch_up(&ends, worker).map(|()| baseline)

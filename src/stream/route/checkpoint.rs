@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use geoclaim_common::{Fault, store};
-use object_store::{Error, ObjectStore as _, PutMode};
+use geoclaim_common::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::regions::{RegionNumber, RegionalTopics, RouteSource};
-use crate::{state::CurrentState, stream::takeover_plan::LogPoint};
-
-/// Maximum size of a checkpoint, in bytes.
-const FILE_BYTES: u64 = 16 << 20;
+use crate::{
+    state::CurrentState,
+    stream::{stored_json::StoredJson, takeover_plan::LogPoint},
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct RouteCheckpoint {
@@ -42,6 +41,21 @@ impl RouteCheckpoint {
         }
     }
 
+    /// Stores it in place of the `known` checkpoint. Returns `false` if the store has another one.
+    pub(super) async fn replace(
+        &self,
+        known: Option<&Self>,
+        file: &StoredJson<Self>,
+    ) -> Result<bool, Fault> {
+        let mut is_own = false;
+        let replace = |stored: Option<Self>| {
+            // It can be there already, if the answer to an earlier attempt was lost.
+            is_own = [known, Some(self)].contains(&stored.as_ref());
+            Ok(is_own.then(|| self.clone()))
+        };
+        file.update(replace).await?.map(|()| is_own)
+    }
+
     /// Returns whether it was written for this state of the source.
     pub(super) fn is_of(&self, source: &CurrentState) -> bool {
         source.has_basis(&self.basis)
@@ -63,26 +77,11 @@ impl RouteCheckpoint {
 
 impl RouteSource {
     /// Returns `None` if the checkpoint is missing or damaged. All topics are then resynced.
-    pub(super) async fn checkpoint(
-        &self,
-        partition: i32,
-    ) -> Result<Option<RouteCheckpoint>, Fault> {
-        let text = store::read(&self.store, &self.checkpoint_key(partition), FILE_BYTES).await?;
-        Ok(text.and_then(|it| serde_json::from_slice(&it).ok()))
+    pub(super) async fn checkpoint(&self, id: i32) -> Result<Option<RouteCheckpoint>, Fault> {
+        self.checkpoint_file(id).read().await?.intact()
     }
 
-    /// Stores a checkpoint. With [`PutMode::Create`], an existing one stays.
-    pub(super) async fn save(
-        &self,
-        partition: i32,
-        checkpoint: &RouteCheckpoint,
-        mode: PutMode,
-    ) -> Result<(), Fault> {
-        let key = self.checkpoint_key(partition);
-        let text = serde_json::to_vec(checkpoint).unwrap_or_default();
-        match self.store.put_opts(&key, text.into(), mode.into()).await {
-            Ok(_) | Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+    pub(super) fn checkpoint_file(&self, id: i32) -> StoredJson<RouteCheckpoint> {
+        StoredJson::new(&self.store, self.checkpoint_key(id))
     }
 }

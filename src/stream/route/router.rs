@@ -13,7 +13,6 @@ use geoclaim_common::{
     stream::{OutgoingRecord, PartitionProgress},
 };
 use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
-use object_store::PutMode;
 
 use super::{
     checkpoint::RouteCheckpoint,
@@ -75,7 +74,9 @@ impl Router {
             let committed = self.committed().await?;
             for id in first.span.offsets.keys() {
                 if committed.get(id).is_none_or(|offset| offset.next == 0) {
-                    source.save(*id, &checkpoint, PutMode::Create).await?;
+                    checkpoint
+                        .replace(None, &source.checkpoint_file(*id))
+                        .await?;
                 }
             }
         }

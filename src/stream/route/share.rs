@@ -14,6 +14,8 @@ use geoclaim_common::stream::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::checkpoint::RouteCheckpoint;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct RoutedPartition {
     pub(super) assignment: Arc<Assignment>,
@@ -23,6 +25,8 @@ pub(super) struct RoutedPartition {
     pub(super) is_ready: bool,
     /// Whether its records from `next` on cannot be routed one by one.
     pub(super) has_gap: bool,
+    /// What the running takeover has last read from the store, or written.
+    pub(super) checkpoint: Option<RouteCheckpoint>,
     /// Changes whenever it needs another takeover.
     round: u64,
 }

@@ -8,7 +8,6 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Envelope, Fault, FaultKind, kafka::CommittedOffset};
-use object_store::PutMode;
 
 use super::{
     checkpoint::RouteCheckpoint,
@@ -81,12 +80,12 @@ impl RouterRun {
         let mut features = Worker::run(&self.router.progress, read).await?;
 
         self.commit_starts(&owned, &committed).await?;
-        self.save_all(&owned, &now, &outdated).await?;
+        self.save_all(&mut owned, &now, &outdated).await?;
         if !targets.is_empty() {
             let resync = RouterResync::new(self, &owned, outdated.clone());
             features = resync.run(state, targets, features).await?;
             let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
-            self.save_all(&owned, &now, &none.collect()).await?;
+            self.save_all(&mut owned, &now, &none.collect()).await?;
         }
         let source = &self.router.source;
         source.record_enlargements(&self.regions, &now).await?;
@@ -112,8 +111,8 @@ impl RouterRun {
             // The group has got another offset since the assignment.
             partition.has_gap |= offset.is_some_and(|it| it.next != partition.next);
             let start = offset.map_or(LogPoint::Origin, |it| LogPoint::At(it.next));
-            let stored = source.checkpoint(*id).await?;
-            let usable = stored.as_ref().filter(|it| it.is_of(now));
+            partition.checkpoint = source.checkpoint(*id).await?;
+            let usable = partition.checkpoint.as_ref().filter(|it| it.is_of(now));
             let outdated =
                 BTreeSet::from_iter(usable.iter().flat_map(|it| it.outdated(&self.regions)));
             let facts = AssignmentFacts {
@@ -203,23 +202,23 @@ impl RouterRun {
         Ok(())
     }
 
+    /// Stores that the partitions vouch for all topics but the outdated ones.
     async fn save_all(
         &self,
-        owned: &RoutedPartitions,
+        owned: &mut RoutedPartitions,
         now: &CurrentState,
         outdated: &OutdatedTopics,
     ) -> Result<(), Fault> {
-        for (id, topics) in outdated {
-            let partition = &owned[id];
-            if partition.assignment.is_revoked() {
+        for (id, partition) in owned.iter_mut().filter(|it| outdated.contains_key(it.0)) {
+            let from = LogPoint::At(partition.next);
+            let new = RouteCheckpoint::new(now, from, &self.regions, &outdated[id]);
+            let known = partition.checkpoint.replace(new.clone());
+            let file = self.router.source.checkpoint_file(*id);
+            if partition.assignment.is_revoked() || !new.replace(known.as_ref(), &file).await? {
                 return Err(Fault::unavailable(format!(
                     "cannot take partition {id} over: another member has it by now"
                 )));
             }
-            let checkpoint =
-                RouteCheckpoint::new(now, partition.next.into(), &self.regions, topics);
-            let source = &self.router.source;
-            source.save(*id, &checkpoint, PutMode::Overwrite).await?;
         }
         Ok(())
     }
