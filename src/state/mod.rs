@@ -41,3 +41,6 @@ pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};
 pub(crate) use topic::{CurrentState, positions, span};
+
+#[cfg(all(test, feature = "kafka"))]
+pub(crate) use topic::tests::ListedLog;

@@ -398,3 +398,6 @@ pub(crate) async fn positions(
     let group = group.to_owned();
     blocking(move || place.positions(&topic, &group)?()).await
 }
+
+#[cfg(all(test, feature = "kafka"))]
+pub(super) mod tests;

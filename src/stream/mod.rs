@@ -26,3 +26,6 @@ mod stored_json;
 mod takeover_plan;
 
 pub use geoclaim_common::stream::*;
+
+#[cfg(all(test, feature = "kafka"))]
+mod tests;

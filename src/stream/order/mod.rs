@@ -48,3 +48,6 @@ type Offsets = std::collections::BTreeMap<i32, i64>;
 fn offset_of(offsets: &Offsets, partition: i32) -> i64 {
     offsets.get(&partition).copied().unwrap_or(0)
 }
+
+#[cfg(all(test, feature = "kafka"))]
+pub(super) mod tests;

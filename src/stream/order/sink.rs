@@ -13,9 +13,9 @@ use super::run::{OrderState, OrderedRun};
 
 /// It does not ask the sink what it has applied: an earlier change that comes again can still replace that.
 #[derive(Debug)]
-struct OrderedSink {
-    run: Arc<OrderedRun>,
-    sink: Arc<dyn Sink>,
+pub(super) struct OrderedSink {
+    pub(super) run: Arc<OrderedRun>,
+    pub(super) sink: Arc<dyn Sink>,
 }
 
 impl OrderedRun {

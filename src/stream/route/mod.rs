@@ -38,3 +38,6 @@ mod takeover;
 pub(crate) use names::{PLACEHOLDER, topics_of};
 pub(crate) use regions::RouteSource;
 pub(crate) use router::{Router, RouterRun};
+
+#[cfg(test)]
+pub(super) mod tests;

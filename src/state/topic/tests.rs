@@ -1,0 +1,173 @@
+//! The state's side of the property test in `src/stream/tests.rs`.
+
+use std::sync::Arc;
+
+use geoclaim_common::stream::{OutgoingRecord, StoredRecord};
+use object_store::{ObjectStoreExt as _, memory::InMemory};
+
+use super::*;
+use crate::{
+    parts::{FeatureRow, StateEntry, entry::fold, manifest::PartFile},
+    state::forgetting::next_entry,
+};
+
+/// Entries by their feature ids.
+type Index = BTreeMap<String, StateEntry>;
+
+/// Records and snapshots in lists, in place of a broker and Parquet files. The code of the state
+/// decodes the records, folds them, and drops deletions.
+pub(crate) struct ListedLog {
+    pub(crate) now: CurrentState,
+    partitions: Vec<Vec<(StoredRecord, FeatureRow)>>,
+    /// All that were ever written, by their numbers.
+    pub(crate) snapshots: Vec<(Manifest, Index)>,
+}
+
+impl ListedLog {
+    pub(crate) fn new(partitions: i32) -> Self {
+        let store: Store = Arc::new(InMemory::new());
+        let span = LogSpan {
+            id: "log".into(),
+            offsets: (0..partitions).map(|id| (id, 0..0)).collect(),
+            is_kept_forever: true,
+            is_compacted: false,
+        };
+        let now = CurrentState {
+            connection: Connection::dataset("memory://", "log"),
+            snapshots: Snapshots::of(&store, "log", None),
+            list: SnapshotList::default(),
+            manifest: CurrentState::origin(&span),
+            span,
+            damage: None,
+            ahead: None,
+            is_tied: Some(true),
+        };
+        Self {
+            partitions: vec![Vec::new(); partitions as usize],
+            snapshots: vec![(now.manifest.clone(), Index::new())],
+            now,
+        }
+    }
+
+    pub(crate) fn append(&mut self, partition: i32, sent: OutgoingRecord, time: Timestamp) {
+        let log = self.now.span.offsets.get_mut(&partition).unwrap();
+        let record = StoredRecord {
+            partition,
+            offset: log.end,
+            timestamp: Some(time),
+            key: sent.key,
+            value: sent.value,
+            headers: sent.headers,
+        };
+        log.end += 1;
+        let row = FeatureRow::of_record("log", record.clone(), |_| true).unwrap();
+        self.partitions[partition as usize].push((record, row));
+    }
+
+    /// Returns the records in some ranges, which must not be trimmed.
+    pub(crate) fn read(
+        &self,
+        ranges: impl IntoIterator<Item = (i32, Range<i64>)>,
+    ) -> impl Iterator<Item = &(StoredRecord, FeatureRow)> {
+        ranges.into_iter().flat_map(move |(id, range)| {
+            assert!(range.is_empty() || range.start >= self.now.span.offsets[&id].start);
+            range.map(move |offset| &self.partitions[id as usize][offset as usize])
+        })
+    }
+
+    /// Returns an entry with the envelope of its record.
+    pub(crate) fn row_of(&self, entry: &StateEntry) -> FeatureRow {
+        let at = entry.position;
+        let (_, row) = &self.partitions[at.partition as usize][at.offset as usize];
+        FeatureRow {
+            entry: entry.clone(),
+            ..row.clone()
+        }
+    }
+
+    pub(crate) fn index_of(&self, state: &CurrentState) -> impl Iterator<Item = &StateEntry> {
+        self.snapshots[state.manifest.number as usize].1.values()
+    }
+
+    /// Returns each feature of a state with its entry in the snapshot, and its records in the tail.
+    fn changes(
+        &self,
+        state: &CurrentState,
+    ) -> impl Iterator<Item = (Option<StateEntry>, Vec<StateEntry>)> {
+        let mut all = BTreeMap::<&str, (Option<_>, Vec<_>)>::new();
+        for entry in self.index_of(state) {
+            all.entry(&entry.feature_id).or_default().0 = Some(entry.clone());
+        }
+        for (_, FeatureRow { entry, .. }) in self.read(state.tail()) {
+            all.entry(&entry.feature_id)
+                .or_default()
+                .1
+                .push(entry.clone());
+        }
+        all.into_values()
+    }
+
+    /// Returns the last change of each feature of a state, also of the deleted ones.
+    pub(crate) fn rows(&self, state: &CurrentState) -> Vec<FeatureRow> {
+        self.changes(state)
+            .filter_map(|(before, records)| fold(before.as_ref(), records).or(before))
+            .map(|entry| self.row_of(&entry))
+            .collect()
+    }
+
+    /// Returns the rows of an earlier state, each from the last snapshot of its partition. The product
+    /// folds all partitions onto one snapshot, and the manual states the limit that follows.
+    pub(crate) fn rows_for_resync(&self, state: &CurrentState) -> Vec<FeatureRow> {
+        let mut rows = Vec::new();
+        for (id, log) in &state.span.offsets {
+            let mut manifests = self.snapshots.iter().map(|(manifest, _)| manifest);
+            let mut own = state.clone();
+            own.manifest = manifests
+                .rfind(|it| it.offset(*id) <= log.end)
+                .unwrap()
+                .clone();
+            own.manifest.offsets.retain(|other, _| other == id);
+            own.span.offsets.retain(|other, _| other == id);
+            rows.extend(
+                self.rows(&own)
+                    .into_iter()
+                    .filter(|it| it.entry.position.partition == *id),
+            );
+        }
+        rows
+    }
+
+    pub(crate) async fn write_snapshot(&mut self, time: Timestamp) {
+        let mut manifest = Manifest {
+            number: self.now.manifest.number + 1,
+            offsets: self.now.span.ends(),
+            written_ms: time.as_millis(),
+            index: vec![PartFile::of_index("")],
+            ..self.now.manifest.clone()
+        };
+        let index = self
+            .changes(&self.now)
+            .filter_map(|(before, tail)| next_entry(before, tail, time, &mut manifest.forgotten))
+            .map(|entry| (entry.feature_id.clone(), entry))
+            .collect();
+        let files = &self.now.snapshots;
+        let text = manifest.encode().unwrap();
+        files
+            .store
+            .put(&files.key(manifest.number), text.into())
+            .await
+            .unwrap();
+        self.now.list.numbers.push(manifest.number);
+        self.now.manifest = manifest.clone();
+        self.snapshots.push((manifest, index));
+    }
+
+    /// Deletes all snapshots but the last, and those of its records that are before some offsets.
+    pub(crate) fn sweep(&mut self, before: &BTreeMap<i32, i64>) {
+        let now = &mut self.now;
+        now.list.numbers.retain(|it| *it == now.manifest.number);
+        for (id, log) in &mut now.span.offsets {
+            log.start = before[id].clamp(log.start, now.manifest.offset(*id));
+        }
+    }
+}

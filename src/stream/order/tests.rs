@@ -1,0 +1,359 @@
+//! The handler's side of the property test in `src/stream/tests.rs`, and the tests of its fence.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use geoclaim_common::{
+    Fault, FaultKind, Spool,
+    envelope::Identity,
+    store::Store,
+    stream::{Decision, Prefilter, RecordView},
+};
+use geoclaim_consumer::{
+    Admission, Consumer, Referee as _, StateRow, SubmittedRecord,
+    areas::AreaSet,
+    sink::{Change, ChangeKind, Effect, Sink},
+};
+use parking_lot::Mutex;
+
+use super::{
+    baseline::Baseline, histories::Histories, journal::EventJournal, outline::SelectionOutline,
+    resync::HandlerResync, sink::OrderedSink, *,
+};
+use crate::{
+    Connection, Notice, StateProgress,
+    base::selection::Selection,
+    notice::NoticeList,
+    parts::FeatureRow,
+    state::{CurrentState, ListedLog},
+    stream::{copy::CopyContext, stored_json::tests::LimitedClient, takeover_plan::TakeoverPlan},
+};
+
+/// A sink that keeps what it gets.
+#[derive(Debug, Default)]
+pub(in crate::stream) struct Inbox(pub(in crate::stream) Mutex<Vec<Change>>);
+
+#[async_trait::async_trait]
+impl Sink for Inbox {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        self.0.lock().extend(batch.iter().cloned());
+        Ok(vec![Effect::Applied; batch.len()])
+    }
+}
+
+struct NoPrefilter;
+
+impl Prefilter for NoPrefilter {
+    fn decide(&self, _: &RecordView<'_>) -> Decision {
+        Decision::Process
+    }
+}
+
+/// A member of a group. It calls a real [`OrderedRun`] as the source and the engine do.
+pub(in crate::stream) struct HandlerMember {
+    run: Arc<OrderedRun>,
+    listener: Arc<dyn Prefilter>,
+    outline: SelectionOutline,
+}
+
+impl HandlerMember {
+    pub(in crate::stream) fn new(
+        log: &ListedLog,
+        store: Store,
+        areas: &Arc<AreaSet>,
+        sink: &Arc<Inbox>,
+    ) -> Self {
+        let context = CopyContext {
+            connection: Connection::dataset("memory://", "log"),
+            engine: Consumer::builder(store.clone(), Inbox::default()),
+            store,
+            sink: sink.clone(),
+            selection: Selection {
+                areas: Arc::clone(areas),
+                clip_bytes: None,
+                keeps_systems: false,
+            },
+            marks: false,
+            has_end: false,
+            counters: Arc::default(),
+            progress: StateProgress::default(),
+            notices: NoticeList::new(Arc::new(|_| {})),
+        };
+        let checkpoints = CheckpointStore::new(&context, &log.now, "group", true);
+        let run = OrderedRun::new(context, Arc::new(checkpoints), GroupPast::default(), true);
+        Self {
+            listener: run.watching(Arc::new(NoPrefilter), None),
+            outline: SelectionOutline::of(&run.context.selection),
+            run,
+        }
+    }
+
+    /// Takes all partitions over, in the steps of `takeover.rs`. Returns the offsets of its snapshot.
+    pub(in crate::stream) async fn take_over(
+        &self,
+        log: &ListedLog,
+        committed: &Offsets,
+    ) -> Result<Offsets, Fault> {
+        let run = &self.run;
+        for (id, offset) in committed {
+            self.listener.keeper().unwrap().start(*id, *offset);
+        }
+        let (_, taken) = run.begin_takeover();
+        run.acquire(&taken, &log.now).await?;
+        let mut owned = run.state.lock().partitions.clone();
+        let starts = Offsets::from_iter(owned.iter().map(|(id, it)| (*id, it.done)));
+        let mut baseline = self.baseline(log, &starts).await?;
+        baseline.list_snapshots(&log.now).await?;
+        let covered = run.set_unknown_ranges(&baseline, &log.now, &starts, true);
+        run.save(&taken).await?;
+        for (_, row) in log.read(covered).chain(log.read(baseline.state.tail())) {
+            let entry = JournalEntry::of_state(&row.entry, self.outline.is_near(row));
+            baseline
+                .histories
+                .journal
+                .add(&row.entry.feature_id, &entry)?;
+        }
+        owned.retain(|_, it| it.plan != TakeoverPlan::Continue);
+        if !owned.is_empty() {
+            let resync = HandlerResync::open(run, log.now.clone(), owned).await?;
+            self.resync(resync, log, &baseline.state).await;
+            run.save(&taken).await?;
+        }
+        let snapshot = baseline.histories.tail.clone();
+        run.end_takeover(baseline);
+        Ok(snapshot)
+    }
+
+    async fn baseline(&self, log: &ListedLog, starts: &Offsets) -> Result<Baseline, Fault> {
+        let mut state = log.now.before(starts).await?.unwrap_or(log.now.clone());
+        for (id, range) in &mut state.span.offsets {
+            range.end = starts[id].max(state.manifest.offset(*id));
+        }
+        let mut journal = EventJournal::new(&Spool::default())?;
+        for entry in log.index_of(&state) {
+            if self.outline.is_near(&log.row_of(entry)) {
+                journal.set_base(&entry.feature_id, &JournalEntry::of_state(entry, true))?;
+            }
+        }
+        Ok(Baseline {
+            histories: Histories {
+                journal,
+                snapshot: state.manifest.clone(),
+                forgotten: None,
+                tail: state.manifest.offsets.clone(),
+                parts: BTreeSet::new(),
+                is_complete: true,
+            },
+            reached: starts.clone(),
+            outline: self.outline.clone(),
+            state,
+        })
+    }
+
+    async fn resync(&self, mut resync: HandlerResync, log: &ListedLog, state: &CurrentState) {
+        let mut changes = Vec::new();
+        for row in log.rows_for_resync(state) {
+            let was_near = resync.earlier.values().any(|it| it.is_near(&row));
+            let needed = if was_near || self.outline.is_near(&row) {
+                resync.change_for(&row)
+            } else {
+                resync.removal_for(&row.entry, true)
+            };
+            if let Some(change) = needed {
+                assert!(
+                    self.run
+                        .state
+                        .lock()
+                        .announce(&row.entry.feature_id, change)
+                );
+                changes.push(self.change_of(&row));
+            }
+        }
+        self.apply(changes).await;
+        for (_, row) in log.read(resync.uncommitted()) {
+            resync.mark_if_ambiguous(row);
+        }
+        for partition in self.run.state.lock().partitions.values_mut() {
+            partition.end_resync();
+        }
+    }
+
+    pub(in crate::stream) fn offsets(&self) -> Offsets {
+        self.run.reached()
+    }
+
+    /// Reads a partition up to an offset, as one batch.
+    pub(in crate::stream) async fn read(&self, log: &ListedLog, id: i32, end: i64) {
+        let changes = self.admit(log, id, end).await;
+        self.apply(changes).await;
+        assert_eq!(self.listener.keeper().unwrap().advance(id, end), Some(end));
+    }
+
+    async fn admit(&self, log: &ListedLog, id: i32, end: i64) -> Vec<Change> {
+        let mut polled = Vec::new();
+        for (_, row) in log.read([(id, self.offsets()[&id]..end)]) {
+            let record = SubmittedRecord {
+                identity: Identity {
+                    feature_id: row.entry.feature_id.as_bytes(),
+                    event_id: row.entry.event_id.as_bytes(),
+                    version: row.entry.version,
+                },
+                position: row.entry.position,
+                is_near: self.outline.is_near(row),
+                is_deletion: row.entry.content.is_none(),
+                is_listed: false,
+            };
+            if !self.run.skips(&record) {
+                polled.push((record, row));
+            }
+        }
+        let mut changes = Vec::new();
+        for (record, row) in polled {
+            loop {
+                match self.run.judge(&record, None).unwrap() {
+                    Admission::Undecided => {
+                        self.serve(log).await;
+                        continue;
+                    }
+                    Admission::Passes => changes.push(self.change_of(row)),
+                    Admission::Ends(_) => {}
+                }
+                break;
+            }
+        }
+        changes
+    }
+
+    /// Reads what an undecided record waits for.
+    async fn serve(&self, log: &ListedLog) {
+        let needs_snapshots = self.run.state.lock().lacks_histories();
+        let (baseline, _) = self.run.begin_takeover();
+        let mut baseline = baseline.unwrap();
+        if needs_snapshots {
+            baseline.list_snapshots(&log.now).await.unwrap();
+        } else {
+            assert_eq!(self.run.state.lock().wanted_parts, [0].into());
+            let index = Vec::from_iter(log.index_of(&baseline.state).cloned());
+            baseline.histories.add_index_part(0, &index).unwrap();
+        }
+        self.run.end_takeover(baseline);
+    }
+
+    fn change_of(&self, row: &FeatureRow) -> Change {
+        let position = row.entry.position;
+        StateRow::examine(&row.envelope, position, &self.outline.areas).unwrap_or_else(|| Change {
+            feature_id: row.entry.feature_id.clone(),
+            event_id: row.entry.event_id.clone(),
+            version: None,
+            occurred_at: None,
+            position,
+            near_areas: None,
+            kind: ChangeKind::Leave,
+        })
+    }
+
+    async fn apply(&self, changes: Vec<Change>) {
+        let sink = OrderedSink {
+            run: Arc::clone(&self.run),
+            sink: Arc::clone(&self.run.context.sink),
+        };
+        sink.apply(Arc::new(changes)).await.unwrap();
+    }
+
+    pub(in crate::stream) fn observe(&self, state: &CurrentState) {
+        self.run.observe(state);
+    }
+
+    pub(in crate::stream) async fn release(&self) {
+        self.run.close().await;
+    }
+
+    /// Lets the records before an offset become dead letters.
+    async fn fail(&self, log: &ListedLog, end: i64) {
+        for change in self.admit(log, 0, end).await {
+            self.run.note_failure(&change.feature_id).await;
+        }
+    }
+}
+
+/// Returns a log with the features `f0` and `f1`.
+fn two_features() -> ListedLog {
+    let mut log = ListedLog::new(1);
+    for feature in 0..2 {
+        let event = crate::stream::tests::Event {
+            feature,
+            place: Some(0),
+            version: None,
+        };
+        log.append(
+            0,
+            event.record(feature),
+            geoclaim_common::Timestamp::from_millis(0),
+        );
+    }
+    log
+}
+
+fn member(log: &ListedLog, store: Store) -> HandlerMember {
+    HandlerMember::new(log, store, &Arc::new(AreaSet::world()), &Arc::default())
+}
+
+#[tokio::test]
+async fn no_delayed_write_of_a_former_owner_replaces_the_checkpoint_of_its_successor() {
+    for delayed in ["failure", "release", "takeover"] {
+        let log = two_features();
+        let store = &log.now.snapshots.store;
+        let client = Arc::new(LimitedClient::of(store));
+        let former = member(&log, client.clone());
+        let start = BTreeMap::from([(0, 0)]);
+        former.take_over(&log, &start).await.unwrap();
+        let write = async {
+            match delayed {
+                "failure" => former.fail(&log, 1).await,
+                "release" => former.release().await,
+                _ => assert_eq!(
+                    former.take_over(&log, &start).await.unwrap_err().kind,
+                    FaultKind::Fenced
+                ),
+            }
+        };
+        let successor = member(&log, store.clone());
+        let overtake = async {
+            successor.take_over(&log, &start).await.unwrap();
+            successor.read(&log, 0, 1).await;
+            successor.fail(&log, 2).await;
+        };
+        client.delay(write, overtake).await;
+
+        let stored = successor.run.checkpoints.read(0).await.unwrap().unwrap();
+        assert_eq!(Vec::from_iter(stored.gaps.failed), ["f1"], "{delayed}");
+        assert_eq!(former.listener.keeper().unwrap().advance(0, 1), None);
+        assert_eq!(successor.run.save(&[0]).await, Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() {
+    let log = two_features();
+    let store = &log.now.snapshots.store;
+    let reader = member(&log, Arc::new(LimitedClient::read_only(store)));
+    for next in [0, 1] {
+        let start = BTreeMap::from([(0, next)]);
+        member(&log, store.clone())
+            .take_over(&log, &start)
+            .await
+            .unwrap();
+        reader.take_over(&log, &start).await.unwrap();
+        reader.fail(&log, next + 1).await;
+        reader.release().await;
+    }
+    let kept = reader.run.checkpoints.read(0).await.unwrap().unwrap();
+    assert_eq!(Vec::from_iter(kept.gaps.failed), ["f0", "f1"]);
+    assert!(!reader.run.is_fenced());
+    assert!(matches!(
+        reader.run.context.notices.all()[..],
+        [Notice::UnnotedGroup { .. }]
+    ));
+}
