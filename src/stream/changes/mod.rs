@@ -3,7 +3,7 @@
 //! This is an [ordered](crate::stream::order) consume job whose sink hands each batch to the caller, and returns when that has committed it.
 
 mod checkpoint;
-mod group;
+
 mod token;
 mod tracker;
 
@@ -18,7 +18,7 @@ use geoclaim_consumer::{
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::{Connection, ConsumeJob, RegionFeature, topics::blocking};
-pub(crate) use group::ChangesGroup;
+
 pub(crate) use token::check_token;
 pub(crate) use tracker::GroupTracker;
 
@@ -78,11 +78,7 @@ impl Connection {
     /// recreated topic.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
-        let shared = Arc::new(Mutex::new(ChangesGroup {
-            tracker: GroupTracker::new(self.clone(), group),
-            topic_id: String::new(),
-            spool: Spool::default(),
-        }));
+        let shared = Arc::new(Mutex::new(GroupTracker::new(self.clone(), group)));
         let sink = BatchSink {
             batches,
             group: Arc::clone(&shared),
@@ -98,7 +94,7 @@ impl Connection {
 #[derive(Debug)]
 struct BatchSink {
     batches: mpsc::Sender<ChangeBatch>,
-    group: Arc<Mutex<ChangesGroup>>,
+    group: Arc<Mutex<GroupTracker>>,
 }
 
 /// Returns the last change of each feature.
@@ -120,7 +116,7 @@ impl Sink for BatchSink {
         let mut group = self.group.lock().await;
         let token = token::token_of(&group.topic_id, &batch);
         let spool = group.spool.clone();
-        group.tracker.save_first_batch().await;
+        group.save_first_batch().await;
         drop(group);
         let features = blocking(move || last_changes(&batch, &spool)).await?;
         let (commit, committed) = oneshot::channel();

@@ -1,56 +1,89 @@
-//! Keeps the [checkpoint](GroupCheckpoint) of a group up to date, for a sink that cannot be compared with the state.
+//! Keeps the [checkpoint](GroupCheckpoint) of a group up to date, for a sink that cannot be compared
+//! with the state. All members of the group write it.
 
 use std::time::Duration;
 
-use geoclaim_common::{Fault, FaultKind, telemetry};
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Spool,
+    retention::{output_status, portable_key},
+    telemetry,
+};
 
 use super::checkpoint::{GroupCheckpoint, GroupOffsets};
 use crate::{
     Connection, Notice,
     notice::NoticeList,
     state::{CurrentState, positions},
-    stream::{copy::CopyContext, order::GroupPast},
+    stream::{copy::CopyContext, order::GroupPast, stored_json::StoredJson},
 };
 
 /// Time for which the first batch waits for its checkpoint.
 const SAVING_TIME: Duration = Duration::from_secs(5);
 
 /// How far a group has come, also after Kafka has deleted its offsets.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupTracker {
-    connection: Connection,
     group: String,
+    /// The topic, if it deletes the offsets of an idle group, which then looks new. Kafka does.
+    expiring: Option<Connection>,
     /// `None` before the first run.
     checkpoint: Option<GroupCheckpoint>,
+    /// `None` if the store does not take the checkpoint.
+    file: Option<StoredJson<GroupCheckpoint>>,
     /// First offsets of the log at the start of the run, until its first batch.
     unsaved_log: Option<GroupOffsets>,
     /// Receives the first refusal of the store.
     notices: Option<NoticeList>,
+    /// The topic and the temporary files of a run of `changes`, for its batches.
+    pub(super) topic_id: String,
+    pub(super) spool: Spool,
 }
 
 impl GroupTracker {
     pub(crate) fn new(connection: Connection, group: &str) -> Self {
         Self {
-            connection,
             group: group.to_owned(),
-            checkpoint: None,
-            unsaved_log: None,
-            notices: None,
+            expiring: Some(connection).filter(|it| !it.place().is_local()),
+            ..Self::default()
         }
     }
 
-    /// Begins a run of `changes`. Refuses a group that cannot continue.
-    pub(super) async fn begin_changes(
+    /// Begins a run of `changes`, and stores its first checkpoint. Refuses a group that cannot continue.
+    pub(crate) async fn begin_changes(
         &mut self,
         context: &CopyContext,
         now: &CurrentState,
     ) -> Result<(), Fault> {
-        let checkpoint = GroupCheckpoint::open(context, &self.group, now).await?;
-        self.begin(checkpoint, now).await;
+        self.topic_id.clone_from(&now.span.id);
+        self.spool.clone_from(context.progress.spool());
+        let file = self.find_file(now).await?;
+        let new = GroupCheckpoint::new(context, now);
+        let mut own = new.clone();
+        let open = |stored: Option<GroupCheckpoint>| {
+            own = stored.clone().unwrap_or_else(|| new.clone());
+            // After an upgrade of the brokers, the longer id also tells a recreated topic.
+            if now.span.has_id(&own.topic_id) && own.topic_id.len() < new.topic_id.len() {
+                own.topic_id.clone_from(&new.topic_id);
+            }
+            Ok((stored.as_ref() != Some(&own)).then(|| own.clone()))
+        };
+        self.file = match file.update(open).await.flatten() {
+            Ok(()) => Some(file),
+            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
+            // The store may allow this client to read only.
+            Err(fault) => {
+                let cause = fault.one_line();
+                context.notices.give(Notice::UnnotedGroup { cause });
+                None
+            }
+        };
+        own.check(&new, now, &self.group)?;
+        self.begin(own, now).await;
         Ok(())
     }
 
-    /// Begins a run with any other sink. Its areas may change.
+    /// Begins a run with any other sink. Its areas may change, so a new checkpoint is stored only
+    /// when it has something to say.
     pub(crate) async fn begin_sink(
         &mut self,
         context: &CopyContext,
@@ -59,87 +92,113 @@ impl GroupTracker {
         if self.checkpoint.is_none() {
             self.notices = Some(context.notices.clone());
         }
-        let checkpoint = GroupCheckpoint::of_sink(context, &self.group, now).await?;
+        let file = self.file.insert(self.find_file(now).await?);
+        let stored = file.read().await?.intact().unwrap_or_default();
+        let stored = stored.filter(|it| now.span.has_id(&it.topic_id));
+        let checkpoint = stored.unwrap_or_else(|| GroupCheckpoint::new(context, now));
         self.begin(checkpoint, now).await;
-        // Such a sink records its first batch in advance, and an empty topic has none.
+        // Such a sink saves its first batch in advance, and an empty topic has none.
         self.unsaved_log
             .take_if(|_| now.span.ends().values().all(|end| *end == 0));
         Ok(())
     }
 
+    async fn find_file(&self, now: &CurrentState) -> Result<StoredJson<GroupCheckpoint>, Fault> {
+        let store = &now.snapshots.store;
+        // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
+        let names = format!("{}\n{}", now.snapshots.folder, self.group);
+        let key = portable_key(store, output_status(Digest::of(names.as_bytes()))).await?;
+        Ok(StoredJson::new(store, key))
+    }
+
     async fn begin(&mut self, checkpoint: GroupCheckpoint, now: &CurrentState) {
         self.checkpoint = Some(checkpoint);
         self.save_offsets().await;
-        self.unsaved_log = self.can_expire().then(|| now.span.starts());
+        let is_new = self.expiring.is_some() && self.saved_offsets().is_none();
+        self.unsaved_log = is_new.then(|| now.span.starts());
     }
 
-    /// Returns whether the topic deletes the offsets of an idle group, which then looks new. Kafka does.
-    fn can_expire(&self) -> bool {
-        #[cfg(feature = "kafka")]
-        return self.connection.place().kafka().is_some();
-        #[cfg(not(feature = "kafka"))]
-        false
+    /// Changes the stored checkpoint, so that what other members have added stays.
+    async fn change(&mut self, mut change: impl FnMut(&mut GroupCheckpoint)) -> Result<(), Fault> {
+        let (Some(own), Some(file)) = (&self.checkpoint, &self.file) else {
+            self.checkpoint.iter_mut().for_each(change);
+            return Ok(());
+        };
+        let mut changed = None;
+        let apply = |stored: Option<GroupCheckpoint>| {
+            changed = stored.filter(|it| it.topic_id == own.topic_id);
+            change(changed.get_or_insert_with(|| own.clone()));
+            Ok(changed.clone())
+        };
+        file.update(apply).await??;
+        self.checkpoint = changed;
+        Ok(())
     }
 
     fn report(&mut self, action: &'static str, saved: Result<(), Fault>) {
         let Err(fault) = saved else { return };
-        match self
-            .notices
-            .take_if(|_| fault.kind != FaultKind::Unavailable)
-        {
-            Some(notices) => notices.give(Notice::UnnotedGroup {
-                cause: fault.one_line(),
-            }),
+        let is_refused = fault.kind != FaultKind::Unavailable;
+        let cause = fault.one_line();
+        match self.notices.take_if(|_| is_refused) {
+            Some(notices) => notices.give(Notice::UnnotedGroup { cause }),
             None => telemetry::minor_failure(action, &fault),
         }
     }
 
-    /// Records the offsets of the group in the store, where they do not expire.
+    /// Saves the offsets of the group in the store, where they do not expire.
     pub(crate) async fn save_offsets(&mut self) {
-        if !self.can_expire() || self.checkpoint.is_none() {
-            return;
-        }
-        let saved = match (self.group_offsets().await, &mut self.checkpoint) {
-            (Ok(offsets), Some(checkpoint)) => checkpoint.keep(offsets).await,
-            (offsets, _) => offsets.map(drop),
-        };
+        let saved = self.try_save_offsets().await;
         self.report("save the offsets of the group", saved);
     }
 
-    /// Records in the store that the sink gets features. A run that is killed before the group has offsets
-    /// leaves no other trace of that.
-    pub(crate) async fn save_first_batch(&mut self) {
-        let Some((log, checkpoint)) = self.unsaved_log.take().zip(self.checkpoint.as_mut()) else {
-            return;
+    async fn try_save_offsets(&mut self) -> Result<(), Fault> {
+        let (Some(topic), Some(own)) = (&self.expiring, &self.checkpoint) else {
+            return Ok(());
         };
-        let saved = tokio::time::timeout(SAVING_TIME, checkpoint.keep_first_batch(log)).await;
-        let late = |_| Err(Fault::unavailable("the store has not answered in time"));
-        self.report(
-            "save the first batch of the group",
-            saved.unwrap_or_else(late),
-        );
+        let group = positions(topic, &self.group).await?.into_iter();
+        let offsets = GroupOffsets::from_iter(group.map(|(id, at)| (id, at.next - at.missed)));
+        if offsets == own.committed || !offsets.values().any(|next| *next > 0) {
+            return Ok(());
+        }
+        let mut first_read = None;
+        let advance = |it: &mut GroupCheckpoint| {
+            // A member that overtakes this write has later offsets, which must stay.
+            if *first_read.get_or_insert_with(|| it.committed.clone()) == it.committed {
+                it.committed.clone_from(&offsets);
+            }
+        };
+        self.change(advance).await
     }
 
-    /// Records that the sink has features whose deletions are forgotten. Returns whether later runs know it.
-    pub(crate) async fn save_loss(&mut self) -> bool {
-        if let Some(checkpoint) = &mut self.checkpoint {
-            let saved = checkpoint.keep_loss().await;
-            self.report("save the missed deletions of the group", saved);
+    /// Saves that the sink gets features. A run that is killed before the group has offsets leaves
+    /// no other trace of that.
+    pub(crate) async fn save_first_batch(&mut self) {
+        if let Some(log) = self.unsaved_log.take() {
+            let saving = self.change(|it| {
+                if it.offsets().is_none() {
+                    it.first_batch.clone_from(&log);
+                }
+            });
+            let late = Err(Fault::unavailable("the store has not answered in time"));
+            let saved = tokio::time::timeout(SAVING_TIME, saving).await;
+            self.report("save the first batch of the group", saved.unwrap_or(late));
         }
+    }
+
+    /// Saves that the sink has features whose deletions are forgotten. Returns whether later runs know it.
+    pub(crate) async fn save_loss(&mut self) -> bool {
+        let saved = self.change(|it| it.has_missed_deletions = true).await;
+        self.report("save the missed deletions of the group", saved);
         self.has_loss()
     }
 
     pub(crate) fn past(&self) -> GroupPast {
-        self.checkpoint
-            .as_ref()
-            .map(GroupCheckpoint::past)
-            .unwrap_or_default()
+        let checkpoint = self.checkpoint.as_ref();
+        checkpoint.map(GroupCheckpoint::past).unwrap_or_default()
     }
 
     pub(crate) fn has_loss(&self) -> bool {
-        self.checkpoint
-            .as_ref()
-            .is_some_and(|checkpoint| checkpoint.has_missed_deletions)
+        matches!(&self.checkpoint, Some(own) if own.has_missed_deletions)
     }
 
     /// Returns the offsets that the group has had, if it has had any that can expire.
@@ -147,15 +206,40 @@ impl GroupTracker {
         self.checkpoint.as_ref()?.offsets()
     }
 
-    /// For a group without offsets, returns whether the state has forgotten a deletion after those in its checkpoint.
+    /// For a group without offsets, returns whether the state has forgotten a deletion after the saved ones.
     pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
-        let checkpoint = self.checkpoint.as_ref().filter(|_| self.can_expire());
-        checkpoint.is_some_and(|checkpoint| checkpoint.lacks_forgotten(now))
+        let checkpoint = self.checkpoint.as_ref();
+        self.expiring.is_some() && checkpoint.is_some_and(|it| it.lacks_forgotten(now))
     }
+}
 
-    pub(crate) async fn group_offsets(&self) -> Result<GroupOffsets, Fault> {
-        let positions = positions(&self.connection, &self.group).await?;
-        let committed = positions.iter().map(|(id, at)| (*id, at.next - at.missed));
-        Ok(committed.collect())
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use geoclaim_common::store::Store;
+
+    use super::*;
+    use crate::stream::stored_json::tests::LimitedClient;
+
+    #[tokio::test]
+    async fn a_delayed_write_keeps_the_loss_that_another_member_has_saved() {
+        let store: Store = Arc::new(object_store::memory::InMemory::new());
+        let client = Arc::new(LimitedClient::of(&store));
+        let [mut slow, mut other] = [client.clone(), store].map(|store: Store| GroupTracker {
+            checkpoint: Some(GroupCheckpoint::default()),
+            file: Some(StoredJson::new(&store, "group".into())),
+            unsaved_log: Some([(0, 7)].into()),
+            ..GroupTracker::default()
+        });
+        client
+            .delay(slow.save_first_batch(), async {
+                assert!(other.save_loss().await)
+            })
+            .await;
+        let stored = other.file.unwrap().read().await.unwrap();
+        let stored = stored.intact().unwrap().unwrap();
+        assert!(stored.has_missed_deletions);
+        assert_eq!(stored.first_batch, [(0, 7)].into());
     }
 }

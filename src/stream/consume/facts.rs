@@ -66,11 +66,8 @@ impl RunStart {
             sink = SinkFacts::Output { is_outdated };
         }
         let looks_new = !self.has_offsets() && self.bookmarks.is_none();
-        let has_lost = match (&parts.job.changes, &parts.tracker) {
-            (Some(changes), _) if looks_new => {
-                changes.lock().await.tracker.lacks_forgotten(&self.state)
-            }
-            (_, Some(tracker)) if looks_new => tracker.lock().await.lacks_forgotten(&self.state),
+        let has_lost = match parts.any_tracker() {
+            Some(tracker) if looks_new => tracker.lock().await.lacks_forgotten(&self.state),
             _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
             _ => can_lose && self.state.has_forgotten(&missed),
         };

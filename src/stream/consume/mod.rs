@@ -51,7 +51,7 @@ use tokio::sync::Mutex;
 use crate::{
     Connection, JobFuture, RegionEvent, SelectionHandle, SendHandler,
     sink::{SinkOptions, SinkUrl},
-    stream::{changes::ChangesGroup, handler::HandlerSink},
+    stream::{changes::GroupTracker, handler::HandlerSink},
 };
 pub use layers::ConsumedLayer;
 pub use opened::OpenConsume;
@@ -100,7 +100,7 @@ pub struct ConsumeJob {
     /// The sink, for [`Connection::consume_with`].
     handler: Option<Arc<HandlerSink>>,
     /// For [`Connection::changes`].
-    changes: Option<Arc<Mutex<ChangesGroup>>>,
+    changes: Option<Arc<Mutex<GroupTracker>>>,
     token: Option<String>,
 }
 
@@ -211,7 +211,7 @@ impl ConsumeJob {
     }
 
     /// Sets what the job shares with the sink of [`Connection::changes`].
-    pub(crate) fn of_changes(mut self, changes: Arc<Mutex<ChangesGroup>>) -> Self {
+    pub(crate) fn of_changes(mut self, changes: Arc<Mutex<GroupTracker>>) -> Self {
         self.changes = Some(changes);
         self
     }

@@ -76,21 +76,15 @@ impl JobParts {
     pub(super) async fn ordered_run(&self, has_state: bool) -> Option<Arc<OrderedRun>> {
         let checkpoints = self.checkpoints.clone()?;
         let past = self.group_past().await;
-        Some(OrderedRun::new(
-            self.context.clone(),
-            checkpoints,
-            past,
-            has_state,
-        ))
+        let context = self.context.clone();
+        Some(OrderedRun::new(context, checkpoints, past, has_state))
     }
 
     /// Returns what the checkpoint of the whole group knows.
     pub(super) async fn group_past(&self) -> GroupPast {
-        match (&self.job.changes, &self.tracker) {
-            _ if self.job.replay.is_some() => GroupPast::default(),
-            (Some(changes), _) => changes.lock().await.tracker.past(),
-            (_, Some(tracker)) => GroupPast {
-                was_unordered: true,
+        match self.any_tracker() {
+            Some(tracker) if self.job.replay.is_none() => GroupPast {
+                was_unordered: self.job.changes.is_none(),
                 ..tracker.lock().await.past()
             },
             _ => GroupPast::default(),

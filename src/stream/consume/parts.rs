@@ -44,6 +44,11 @@ pub(super) struct JobParts {
 }
 
 impl JobParts {
+    /// Returns the tracker of the group, also that of `changes`.
+    pub(super) fn any_tracker(&self) -> Option<&tokio::sync::Mutex<GroupTracker>> {
+        self.job.changes.as_deref().or(self.tracker.as_ref())
+    }
+
     pub(super) fn reading(&self) -> Reading {
         let areas = &self.context.selection.areas;
         let has_all_areas = areas.selected_digests().count() == areas.digests().len();

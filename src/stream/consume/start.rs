@@ -54,7 +54,8 @@ impl RunStart {
     pub(super) async fn read(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let job = &parts.job;
         if let Some(changes) = &job.changes {
-            changes.lock().await.begin(&parts.context, &state).await?;
+            let mut tracker = changes.lock().await;
+            tracker.begin_changes(&parts.context, &state).await?;
         }
         let mut start = Self {
             kind: parts.kind_of(&state).await,

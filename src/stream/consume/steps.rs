@@ -243,10 +243,8 @@ impl JobParts {
     /// Records the offsets of the group in the store, unless the sink is a copy.
     pub(super) async fn save_offsets(&self) {
         let save = async {
-            match (&self.job.changes, &self.tracker) {
-                (Some(changes), _) => changes.lock().await.tracker.save_offsets().await,
-                (_, Some(tracker)) => tracker.lock().await.save_offsets().await,
-                _ => {}
+            if let Some(tracker) = self.any_tracker() {
+                tracker.lock().await.save_offsets().await;
             }
         };
         // The sink can wait for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
