@@ -36,7 +36,8 @@ pub(super) fn next_entry(
     None
 }
 
-/// What a snapshot and all later ones have dropped.
+/// What a snapshot and all later ones have dropped. The default is for a topic without a state,
+/// where the time alone decides.
 #[derive(Debug, Default)]
 pub(crate) struct ForgottenDeletions {
     /// Manifests without their parts, by their numbers.
@@ -48,12 +49,6 @@ pub(crate) struct ForgottenDeletions {
 }
 
 impl ForgottenDeletions {
-    pub(crate) fn since(first: &Manifest) -> Self {
-        let mut forgotten = Self::default();
-        forgotten.add(first);
-        forgotten
-    }
-
     pub(crate) fn add(&mut self, manifest: &Manifest) {
         let mut short = manifest.clone();
         short.parts = Vec::new();
@@ -82,32 +77,28 @@ impl ForgottenDeletions {
         Ok(())
     }
 
-    /// Returns whether the last snapshot before a record has dropped a deletion. Returns `None` if
-    /// a newer snapshot can have done so: refresh, and ask again.
-    pub(crate) fn includes(&mut self, deletion: LogPosition, at: LogPosition) -> Option<bool> {
+    /// Returns whether the last snapshot before a record has dropped a deletion. If the record is
+    /// [waiting](Self::waiting) afterwards, a newer snapshot can have done so: refresh, and ask again.
+    pub(crate) fn includes(&mut self, deletion: LogPosition, at: LogPosition) -> bool {
+        let is_old = |now| is_forgotten(deletion.timestamp, now);
+        let has_expired = at.timestamp.is_some_and(is_old);
+        if self.snapshots.is_empty() {
+            return has_expired;
+        }
         let mut all = self.snapshots.values();
         let before = all.rfind(|it| it.offset(at.partition) <= at.offset);
         // A sweep can have deleted the wanted snapshot: of 4, 5 and 6, only 4 and 6 are known. Then
         // 6 stands in for 5, unless the record came too early for any snapshot to have dropped it.
         let next = before.map_or(0, |it| it.number + 1);
         let after = self.snapshots.range(next..).next().map(|(_, it)| it);
-        let stand_in = after.filter(|it| it.number > next && has_expired(deletion, at));
-        if stand_in.or(before).is_some_and(|it| it.drops(deletion)) {
-            return Some(true);
-        }
+        let stand_in = after.filter(|it| it.number > next && has_expired);
+        let is_dropped = stand_in.or(before).is_some_and(|it| it.drops(deletion));
         let is_listed = self.listed_at.get(&at.partition) > Some(&at.offset);
-        if is_listed || !is_forgotten(deletion.timestamp, SystemClock.now()) {
-            return Some(false);
+        if !is_dropped && !is_listed && is_old(SystemClock.now()) {
+            self.waiting = Some(at);
         }
-        self.waiting = Some(at);
-        None
+        is_dropped
     }
-}
-
-/// Returns whether a deletion is old enough to be forgotten at the time of a record.
-pub(crate) fn has_expired(deletion: LogPosition, record: LogPosition) -> bool {
-    let is_old = |now| is_forgotten(deletion.timestamp, now);
-    record.timestamp.is_some_and(is_old)
 }
 
 impl Manifest {

@@ -34,7 +34,7 @@ mod topic;
 mod write;
 
 pub(crate) use extent::StateExtent;
-pub(crate) use forgetting::{ForgottenDeletions, has_expired};
+pub(crate) use forgetting::ForgottenDeletions;
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use reader::{EntryLookup, StateReader};

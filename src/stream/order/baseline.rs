@@ -72,7 +72,7 @@ impl Baseline {
             histories: Histories {
                 journal,
                 snapshot: state.manifest.clone(),
-                forgotten: None,
+                forgotten: ForgottenDeletions::default(),
                 tail,
                 parts: BTreeSet::new(),
                 is_complete: state.is_complete(),
@@ -84,17 +84,15 @@ impl Baseline {
 
     /// Learns which deletions the snapshots since its own have dropped.
     pub(super) async fn list_snapshots(&mut self, now: &CurrentState) -> Result<(), Fault> {
-        let first = || ForgottenDeletions::since(&self.state.manifest);
-        let forgotten = self.histories.forgotten.get_or_insert_with(first);
-        forgotten.refresh(now).await
+        self.histories.forgotten.add(&self.state.manifest);
+        self.histories.forgotten.refresh(now).await
     }
 
     /// Returns whether the log still has the records that lead to these offsets.
     pub(super) fn leads_to(&self, now: &CurrentState, ends: &Offsets) -> bool {
         let starts = now.span.starts();
-        self.ranges_to(ends)
-            .iter()
-            .all(|(id, range)| range.start >= offset_of(&starts, *id))
+        let mut ranges = self.ranges_to(ends).into_iter();
+        ranges.all(|(id, range)| range.start >= offset_of(&starts, id))
     }
 
     /// Adds the records of the tail before these offsets.

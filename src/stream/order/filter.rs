@@ -1,4 +1,4 @@
-//! Decides which records the engine passes on, before their bodies are fetched.
+//! The ordering filter: decides which records the engine passes on, before their bodies are fetched.
 
 use async_trait::async_trait;
 use geoclaim_common::{
@@ -52,10 +52,8 @@ impl Referee for OrderedRun {
             return false;
         };
         partition.polled = record.position.offset + 1;
-        let (Some(baseline), Ok(id)) = (
-            &mut state.baseline,
-            str::from_utf8(record.identity.feature_id),
-        ) else {
+        let id = str::from_utf8(record.identity.feature_id);
+        let (Some(baseline), Ok(id)) = (&mut state.baseline, id) else {
             return false;
         };
         // After an error, the record goes on to `judge`, which reports it.
@@ -79,11 +77,13 @@ impl Referee for OrderedRun {
         let at = record.position;
         let state = &mut *self.state.lock();
         let partition = state.partitions.get_mut(&at.partition);
+        // The record waits for the end of a takeover, or for the next run. The engine asks again.
         let partition = partition.filter(|it| it.is_ready() && state.halt.is_none());
         let Some((partition, baseline)) = partition.zip(state.baseline.as_mut()) else {
             return Ok(Admission::Undecided);
         };
         let histories = &mut baseline.histories;
+        // The sink has never had the feature. The record only counts for the day on which it enters.
         if partition.is_distant(id, record) && histories.journal.add_distant(id, &entry)? {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
@@ -100,18 +100,20 @@ impl Referee for OrderedRun {
                 return Ok(Admission::Undecided);
             }
         };
+        let gaps = &partition.checkpoint.gaps;
         match ruling {
             Ruling::Wins => {}
             // The sink can lack the last change, if that became a dead letter.
-            Ruling::IsLast if partition.checkpoint.gaps.failed.contains(id) => {}
-            Ruling::IsLast
-                if original
-                    .is_some_and(|it| it.offset < partition.checkpoint.gaps.tracked_from) => {}
+            Ruling::IsLast if gaps.failed.contains(id) => {}
+            // So can a redriven one from the time when the group did not list its failures.
+            Ruling::IsLast if original.is_some_and(|it| it.offset < gaps.tracked_from) => {}
             Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
             Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
         }
+        // If the history cannot tell, a needless removal is better than a feature that stays for good.
         let was_held = was_near.unwrap_or(at.offset < partition.unknown_before)
             || partition.may_hold(id, record);
+        // The feature was outside, and stays there. For one with a recent change, `sink.rs` decides.
         if !record.is_near && !was_held && state.deliveries.get(id).is_none() {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
@@ -136,16 +138,11 @@ impl Referee for OrderedRun {
     async fn note_failure(&self, feature_id: &str) {
         let add = || {
             let mut state = self.state.lock();
-            let awaited = state
-                .deliveries
-                .get(feature_id)
-                .filter(|it| it.is_open())?
-                .awaited;
-            let checkpoint = &mut state.partitions.get_mut(&awaited.partition)?.checkpoint;
-            checkpoint
-                .gaps
-                .fail(feature_id, awaited.offset)
-                .then_some(awaited.partition)
+            let delivery = state.deliveries.get(feature_id)?;
+            let change = delivery.is_open().then_some(delivery.awaited)?;
+            let partition = state.partitions.get_mut(&change.partition)?;
+            let must_save = partition.checkpoint.gaps.fail(feature_id, change.offset);
+            must_save.then_some(change.partition)
         };
         let Some(partition) = add() else { return };
         let mut failures = 0;

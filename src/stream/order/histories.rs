@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     parts::{Manifest, StateEntry, in_order_of_time},
-    state::{ForgottenDeletions, has_expired},
+    state::ForgottenDeletions,
 };
 
 /// Number of entries of a feature from which their result is stored, so that later records need not read them.
@@ -44,8 +44,7 @@ pub(super) enum Judgement {
 pub(super) struct Histories {
     pub(super) journal: EventJournal,
     pub(super) snapshot: Manifest,
-    /// `None` for a topic without a state, where the time alone decides.
-    pub(super) forgotten: Option<ForgottenDeletions>,
+    pub(super) forgotten: ForgottenDeletions,
     /// Offsets of the first records that the snapshot does not stand for.
     pub(super) tail: Offsets,
     /// Parts of its index that the journal has.
@@ -67,9 +66,10 @@ struct EarlierEntries {
 }
 
 impl Histories {
-    /// Judges a record, and records it if it wins. The journal must have all records before it.
+    /// Judges a record, and adds it to the journal if it wins. The journal must have all records before it.
     ///
     /// A redriven record has an `original`, which has counted in its place.
+    /// In the examples, the snapshot ends at offset 100.
     pub(super) fn judge(
         &mut self,
         id: &str,
@@ -78,51 +78,58 @@ impl Histories {
     ) -> Result<Judgement, Fault> {
         let links = self.journal.links(id)?;
         let base = self.journal.read(links.base)?.map(|(entry, _)| entry);
+        // The journal begins with the near features. One that enters can have a higher version far away.
         let part = self.snapshot.index_part_of(id);
         if base.is_none() && part < self.snapshot.index.len() && !self.parts.contains(&part) {
             return Ok(Judgement::NeedsPart(part));
         }
         let at = record.position;
         let is_in_snapshot = self.is_in_snapshot(at.partition, at.offset);
+        // The record is at 70, and the snapshot has the change at 90. That entry is then the future of
+        // the record, and not its past. With the change at 60, the record has lost.
         let is_ahead = is_in_snapshot && base.as_ref().is_none_or(|it| it.is_from(at));
-        let may_win = |record: &JournalEntry| {
-            !is_in_snapshot
-                || base
-                    .as_ref()
-                    .is_none_or(|it| is_ahead && it.may_follow(record))
+        let future = base.as_ref().filter(|_| is_ahead);
+        // The snapshot has judged its records already, and lists the events that have won.
+        let may_win = |record: &JournalEntry| match future {
+            Some(last) => last.may_follow(record),
+            None => !is_in_snapshot || is_ahead,
         };
         let earlier = self.entries_before(links.last, at)?;
-        let first = if is_ahead {
+        let mut before = if is_ahead {
             earlier.folded
         } else {
             earlier.folded.filter(|_| !is_in_snapshot).or(base.clone())
         };
-        let records = earlier.records.iter().filter(|it| may_win(it));
-        let Some(before) = self.fold(first, records, at) else {
+        // A deletion at 80 counts for the record at 130, unless a snapshot up to 130 has dropped it.
+        for next in earlier.records.iter().filter(|it| may_win(it)) {
+            before.take_if(|it| it.is_forgotten(&mut self.forgotten, next.position));
+            before = next.onto(before);
+        }
+        before.take_if(|it| it.is_forgotten(&mut self.forgotten, at));
+        if self.forgotten.waiting.is_some() {
             return Ok(Judgement::NeedsSnapshots);
-        };
+        }
 
         let ruling = match record.ruling(before.as_ref(), original.unwrap_or(at)) {
-            _ if is_ahead
-                && base
-                    .as_ref()
-                    .is_some_and(|it| it.position.offset == at.offset) =>
-            {
-                Ruling::Wins
-            }
+            // The record at 90 itself. It wins whatever the journal says, so that the sink ends right.
+            _ if future.is_some_and(|it| it.position.offset == at.offset) => Ruling::Wins,
+            // Version 4 at 70 has lost against version 9 at 20, which the log no longer has.
             Ruling::Wins if !may_win(record) => Ruling::Loses,
+            // A complete history has counted the original. It looks new only if it is very old.
             Ruling::Wins if original.is_some() && self.is_complete => Ruling::Loses,
             ruling => ruling,
         };
         let was_near = match &before {
             Some(before) if before.is_near => Some(true),
+            // The lost records 100..120 can have brought the feature near.
             _ if !self.is_complete && before == base => None,
-            _ if is_ahead && base.is_none_or(|it| !it.history.earlier.is_empty()) => None,
+            // So can the trimmed records before 70, unless the feature has had only one change.
+            _ if is_ahead && future.is_none_or(|it| !it.history.earlier.is_empty()) => None,
             _ => Some(false),
         };
-        if let Some(mut folded) =
-            before.filter(|_| earlier.read >= FOLDED_FROM && !earlier.has_later)
-        {
+        // A folded entry hides those before it, so it must not follow one of a later record.
+        let can_fold = earlier.read >= FOLDED_FROM && !earlier.has_later;
+        if can_fold && let Some(mut folded) = before {
             folded.folded_to = Some((at.partition, at.offset - 1));
             self.journal.add(id, &folded)?;
         }
@@ -130,30 +137,6 @@ impl Histories {
             self.journal.add(id, record)?;
         }
         Ok(Judgement::Ruled { ruling, was_near })
-    }
-
-    /// Applies records to the `last` change, and returns what the state remembers of the result at
-    /// a position. The outer `None` says that the snapshots must be listed again.
-    fn fold<'a>(
-        &mut self,
-        mut last: Option<JournalEntry>,
-        records: impl Iterator<Item = &'a JournalEntry>,
-        at: LogPosition,
-    ) -> Option<Option<JournalEntry>> {
-        let mut remembered = |last: Option<JournalEntry>, at| {
-            let is_dropped = match (&last, &mut self.forgotten) {
-                (Some(last), Some(state)) if last.is_deletion => {
-                    state.includes(last.position, at)?
-                }
-                (Some(last), None) if last.is_deletion => has_expired(last.position, at),
-                _ => false,
-            };
-            Some(last.filter(|_| !is_dropped))
-        };
-        for record in records {
-            last = record.onto(remembered(last, record.position)?);
-        }
-        remembered(last, at)
     }
 
     /// Adds a part of the index. The journal has its features near the areas already.
@@ -233,6 +216,11 @@ impl JournalEntry {
             version: self.history.versions.highest,
             is_overtaken: false,
         }
+    }
+
+    /// Returns whether this is a deletion that the state has dropped before a position.
+    pub(crate) fn is_forgotten(&self, state: &mut ForgottenDeletions, at: LogPosition) -> bool {
+        self.is_deletion && state.includes(self.position, at)
     }
 
     /// Applies the rule to this record, as if it were at a position.

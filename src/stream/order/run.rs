@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     CopyGap,
-    state::ForgottenDeletions,
     stream::{copy::CopyContext, takeover_plan::TakeoverPlan},
 };
 
@@ -99,9 +98,9 @@ pub(crate) struct OrderedRun {
     /// Whether the topic keeps a state. Otherwise the run knows only the records that are left.
     pub(super) has_state: bool,
     pub(super) state: Mutex<OrderState>,
-    /// Signals a new partition or a wanted part.
+    /// Signals a new partition, or a record that waits for more of the state.
     pub(super) work: Notify,
-    /// Signals that this work has failed for good.
+    /// Signals that this work has failed for good, or that the run is fenced.
     pub(super) failed: Notify,
     /// Held while the sink applies a batch.
     pub(super) applying: tokio::sync::Mutex<()>,
@@ -135,11 +134,9 @@ impl OrderedRun {
         let state = self.state.lock();
         let owned = state.partitions.values().filter_map(OwnedPartition::gap);
         let incomplete = state.is_incomplete.then_some(CopyGap::IncompleteState);
-        let mut gaps = incomplete
-            .into_iter()
-            .chain(owned)
-            .chain(state.released.values().flatten().copied());
-        gaps.next().filter(|_| self.has_state)
+        let released = state.released.values().flatten().copied();
+        let gap = incomplete.or(owned.chain(released).next());
+        gap.filter(|_| self.has_state)
     }
 
     /// Forgets the gaps of partitions that other members have now.
@@ -223,13 +220,10 @@ impl OwnedPartition {
 }
 
 impl OrderState {
-    pub(super) fn forgotten(&mut self) -> Option<&mut ForgottenDeletions> {
-        self.baseline.as_mut()?.histories.forgotten.as_mut()
-    }
-
     /// Returns whether records wait for the histories, or for a new list of the snapshots.
-    pub(super) fn lacks_histories(&mut self) -> bool {
-        self.baseline.is_none() || self.forgotten().is_some_and(|it| it.waiting.is_some())
+    pub(super) fn lacks_histories(&self) -> bool {
+        let baseline = self.baseline.as_ref();
+        baseline.is_none_or(|it| it.histories.forgotten.waiting.is_some())
     }
 
     /// Announces a change of a resync. Returns `false` if this member has lost the partition.

@@ -88,8 +88,10 @@ impl OrderedRun {
     /// Learns of the current snapshot, and begins anew with it if the journal has become large.
     pub(crate) fn observe(&self, now: &CurrentState) {
         // A skipped record can be judged months later, when a sweep has deleted this manifest.
-        if let Some(forgotten) = self.state.lock().forgotten() {
-            forgotten.add(&now.manifest);
+        if self.has_state
+            && let Some(baseline) = &mut self.state.lock().baseline
+        {
+            baseline.histories.forgotten.add(&now.manifest);
         }
         let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
         let mut reached = self.reached().into_iter();
@@ -125,10 +127,10 @@ impl OrderedRun {
                 let entries = entries?;
                 let mut state = run.state.lock();
                 state.wanted_parts.remove(part);
-                let Some(Baseline { histories, .. }) = &mut state.baseline else {
+                let Some(baseline) = &mut state.baseline else {
                     break;
                 };
-                histories.add_index_part(*part, &entries)?;
+                baseline.histories.add_index_part(*part, &entries)?;
             }
             Ok(())
         };
@@ -165,9 +167,7 @@ impl OrderedRun {
             *next = log.start.max(log.end.min(*next));
         }
         let mut lacking = owned;
-        lacking.retain(|_, it| {
-            it.phase == TakeoverPhase::Running && it.plan != TakeoverPlan::Continue
-        });
+        lacking.retain(|_, it| !it.is_ready() && it.plan != TakeoverPlan::Continue);
 
         let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
         let is_anew = earlier.is_none();
@@ -252,8 +252,9 @@ impl OrderedRun {
             }
             let is_known =
                 delivered.first_snapshot == Some(tail) && offset_of(&log, *id) <= delivered.began;
-            if is_known && partition.done < tail {
-                covered.insert(*id, delivered.began..tail.min(offset_of(ends, *id)));
+            let read = delivered.began..tail.min(offset_of(ends, *id));
+            if is_known && partition.done < tail && !read.is_empty() {
+                covered.insert(*id, read);
             }
             partition.unknown_before = if is_known {
                 0
@@ -263,7 +264,7 @@ impl OrderedRun {
                 i64::MAX
             };
         }
-        covered.retain(|_, range| !range.is_empty());
+
         covered
     }
 }

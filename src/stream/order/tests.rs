@@ -141,7 +141,7 @@ impl HandlerMember {
             histories: Histories {
                 journal,
                 snapshot: state.manifest.clone(),
-                forgotten: None,
+                forgotten: Default::default(),
                 tail: state.manifest.offsets.clone(),
                 parts: BTreeSet::new(),
                 is_complete: true,

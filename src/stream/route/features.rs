@@ -43,10 +43,12 @@ pub(super) struct FeatureRoutes {
 
 impl FeatureRoutes {
     pub(super) fn new(snapshot: &Manifest, spool: &Spool) -> Result<Self, Fault> {
+        let mut forgotten = ForgottenDeletions::default();
+        forgotten.add(snapshot);
         Ok(Self {
             routes: SlotFile::new(ROUTES_BYTES, spool)?,
             pasts: SlotFile::new(PASTS_BYTES, spool)?,
-            forgotten: ForgottenDeletions::since(snapshot),
+            forgotten,
         })
     }
 
@@ -70,19 +72,17 @@ impl FeatureRoutes {
         let id = &envelope.feature_id;
         let (mut before, had) = self.get(id)?.unzip();
         let had = had.unwrap_or_default();
-        if let Some(deletion) = before.as_ref().filter(|last| last.is_deletion) {
-            if self
-                .forgotten
-                .includes(deletion.position, position)
-                .is_none()
-            {
-                refresh(&mut self.forgotten)?;
-            }
-            if self.forgotten.includes(deletion.position, position) == Some(true) {
-                self.add_past(id, &deletion.history, None)?;
-                before = None;
-            }
+        let mut dropped = before.take_if(|it| it.is_forgotten(&mut self.forgotten, position));
+        if self.forgotten.waiting.is_some() {
+            refresh(&mut self.forgotten)?;
+            dropped = before.take_if(|it| it.is_forgotten(&mut self.forgotten, position));
         }
+        // The source has forgotten version 5 with its deletion, so version 3 wins. A region has other
+        // snapshots, and can still remember both.
+        if let Some(deletion) = dropped {
+            self.add_past(id, &deletion.history, None)?;
+        }
+        // A loser goes nowhere: a region that has not seen version 9 far away would accept version 4.
         match record.ruling(before.as_ref(), position) {
             Ruling::Wins => {}
             ruling => return Ok(Err(ruling)),
@@ -90,11 +90,17 @@ impl FeatureRoutes {
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
         let past = self.past(id)?;
         let mut destinations = Destinations {
+            // The envelope does not say where the feature was, so only this table knows who has it.
             left: without(&had, areas),
             reopened: Vec::new(),
+            // A region that remembers version 5 would ignore version 3, but no change without one.
             needs_no_version: past.hides(envelope.version),
+            // The same for an event that it has had before the forgotten deletion.
             needs_new_id: past.has(arrival.event),
         };
+        // Version 6 leaves the west, is deleted in the east, and returns to the west. The source accepts
+        // it, because the deletion had no version. The west has only seen a removal with version 6, so
+        // it first needs such a deletion too.
         if highest.is_some() && envelope.version == highest && !destinations.needs_no_version {
             destinations.reopened = without(areas, &had);
         }

@@ -26,7 +26,7 @@ fn after_snapshot(records: &[JournalEntry]) -> Histories {
     Histories {
         journal,
         snapshot: Manifest::default(),
-        forgotten: None,
+        forgotten: Default::default(),
         tail: [(0, records.len() as i64)].into(),
         parts: BTreeSet::new(),
         is_complete: true,
