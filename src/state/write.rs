@@ -94,7 +94,6 @@ fn write_index(
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
     let (state, worker) = (&reader.state, files.worker());
     let most = index_rows(state.manifest.features() + state.tail_records());
-
     let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(

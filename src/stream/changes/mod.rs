@@ -1,9 +1,9 @@
 //! Follows the changes of a region in batches that the caller commits.
 //!
-//! This is an [ordered](crate::stream::order) consume job whose sink hands each batch to the caller, and returns when that has committed it.
+//! This is an [ordered](crate::stream::order) consume job whose sink hands each batch to the
+//! caller, and returns when that has committed it.
 
 mod checkpoint;
-
 mod token;
 mod tracker;
 

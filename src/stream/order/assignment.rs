@@ -90,7 +90,8 @@ impl OrderedRun {
                 telemetry::minor_failure("save the end of a partition", &fault);
             }
         };
-        // Without the checkpoint, the next owner acts as after a kill. An outage must not cost this time for each partition.
+        // Without the checkpoint, the next owner acts as after a kill. An outage must not cost this
+        // time for each partition.
         let is_stalled = self.state.lock().is_stalled;
         if !is_stalled && tokio::time::timeout(RELEASE_TIME, release).await.is_err() {
             self.state.lock().is_stalled = true;

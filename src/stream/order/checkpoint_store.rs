@@ -98,7 +98,8 @@ impl CheckpointStore {
         self.update(&id.to_string(), replace).await
     }
 
-    /// Records trimmed records for the next takeover, before a position that is not the group's passes them.
+    /// Saves the offsets of trimmed records for the next takeover, before a position that is not
+    /// the group's passes them.
     pub(crate) async fn save_missed(
         &self,
         selection: &Selection,
@@ -175,7 +176,8 @@ impl CheckpointStore {
 }
 
 impl GroupPast {
-    /// Returns the checkpoint of a partition that has none. `skipped` leads from the committed offset to the next record.
+    /// Returns the checkpoint of a partition that has none. `skipped` leads from the committed
+    /// offset to the next record.
     pub(super) fn first_checkpoint(
         &self,
         partition: i32,

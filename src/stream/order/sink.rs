@@ -117,20 +117,14 @@ impl OrderedSink {
         if changes.is_empty() {
             return Ok(Vec::new());
         }
-        let effects = self
-            .sink
-            .apply_with_progress(Arc::clone(&changes), progress)
-            .await?;
+        let batch = Arc::clone(&changes);
+        let effects = self.sink.apply_with_progress(batch, progress).await?;
         Effect::check_count(&effects, changes.len())?;
-        let overwritten = self
-            .run
-            .state
-            .lock()
-            .repeats
-            .overwritten(&changes, &effects);
+        let state = &self.run.state;
+        let overwritten = state.lock().repeats.overwritten(&changes, &effects);
         for again in overwritten {
             self.sink.apply(Arc::new(vec![again.clone()])).await?;
-            self.run.state.lock().repeats.mark_applied(&again);
+            state.lock().repeats.mark_applied(&again);
         }
         Ok(effects)
     }

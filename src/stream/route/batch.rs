@@ -17,7 +17,6 @@ use geoclaim_consumer::{Outcome, dead_letter::Origin};
 
 use super::{
     features::{Destinations, FeatureRoutes},
-    regions::RegionNumber,
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
 use crate::{parts::RecordedChange, topics::blocking};
@@ -46,7 +45,6 @@ impl RouterRun {
         records: Vec<IncomingRecord>,
     ) -> Result<FeatureRoutes, Fault> {
         let run = Arc::clone(self);
-
         let (features, routed) = blocking(move || {
             let routed = run.judge_all(&mut features, records)?;
             Ok((features, routed))
@@ -72,7 +70,6 @@ impl RouterRun {
     fn judge_all(
         &self,
         features: &mut FeatureRoutes,
-
         records: Vec<IncomingRecord>,
     ) -> Result<Vec<RoutedRecord>, Fault> {
         let partitions = self.share.all();
@@ -92,14 +89,31 @@ impl RouterRun {
             };
             // A resync stands for earlier records.
             if offset >= partition.next {
-                self.judge(features, &mut routed)?;
+                self.route_one(features, &mut routed)?;
             }
             all.push(routed);
         }
         Ok(all)
     }
 
-    fn judge(&self, features: &mut FeatureRoutes, routed: &mut RoutedRecord) -> Result<(), Fault> {
+    /// Applies the ordering rule to a change of the source. Blocks.
+    pub(super) fn judge(
+        &self,
+        features: &mut FeatureRoutes,
+        change: &RecordedChange,
+    ) -> Result<Result<Destinations, Ruling>, Fault> {
+        let areas = self.regions.touched_by(&change.envelope);
+        features.judge(&change.envelope, change.position, &areas, |forgotten| {
+            let read = async { forgotten.refresh(&self.router.source_state().await?).await };
+            tokio::runtime::Handle::current().block_on(read)
+        })
+    }
+
+    fn route_one(
+        &self,
+        features: &mut FeatureRoutes,
+        routed: &mut RoutedRecord,
+    ) -> Result<(), Fault> {
         let record = &stored(&routed.record);
         let topic = self.router.source.connection.topic_name();
         let Some(decoded) = RecordedChange::of(topic, record) else {
@@ -109,21 +123,19 @@ impl RouterRun {
             Some(defect) => Err(defect.fault.clone()),
             None => decoded,
         };
-        let RecordedChange { envelope, position } = match decoded {
+        let change = match decoded {
             Ok(change) => change,
             Err(fault) => {
                 routed.outcome = Err(fault);
                 return Ok(());
             }
         };
-        let areas = self.regions.touched_by(&envelope);
-        let judged = features.judge(&envelope, position, &areas, |it| self.router.refresh(it))?;
-        routed.outcome = Ok(match judged {
+        routed.outcome = Ok(match self.judge(features, &change)? {
             Err(Ruling::Loses) => Outcome::Stale,
             Err(_) => Outcome::Duplicate,
             Ok(destinations) => {
-                routed.copies = copies_of(record, envelope, &areas, &destinations);
-                if !areas.is_empty() {
+                routed.copies = copies_of(record, change.envelope, &destinations);
+                if !destinations.areas.is_empty() {
                     Outcome::Applied
                 } else if destinations.left.is_empty() {
                     Outcome::Discarded
@@ -243,7 +255,6 @@ fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
 pub(super) fn copies_of(
     record: &StoredRecord,
     mut envelope: Envelope,
-    areas: &[RegionNumber],
     destinations: &Destinations,
 ) -> Vec<RegionalRecord> {
     if destinations.needs_no_version {
@@ -278,6 +289,6 @@ pub(super) fn copies_of(
     let mut copies = Vec::new();
     copies.extend(destinations.left.iter().map(|it| (*it, removal())));
     copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));
-    copies.extend(areas.iter().map(|it| (*it, copy())));
+    copies.extend(destinations.areas.iter().map(|it| (*it, copy())));
     copies
 }

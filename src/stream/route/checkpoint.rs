@@ -32,12 +32,11 @@ impl RouteCheckpoint {
     ) -> Self {
         let numbered = regions.numbers().zip(&regions.topics);
         let right = numbered.filter(|it| !outdated.contains(&it.0));
+        let marks = right.map(|(_, it)| (it.name.clone(), it.mark.clone()));
         Self {
             basis: source.basis(),
             from,
-            marks: right
-                .map(|(_, it)| (it.name.clone(), it.mark.clone()))
-                .collect(),
+            marks: marks.collect(),
         }
     }
 

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Fault, FaultKind};
 
-use super::regions::{RegionalTopic, RegionalTopics, RouteSource, TOPICS_AT_ONCE};
+use super::regions::{RegionalTopic, RegionalTopics, RouteSource, for_topics};
 use crate::state::{CurrentState, route::RouteRecord, span};
 
 impl RouteSource {
@@ -29,10 +28,7 @@ impl RouteSource {
         }
         let topics = resynced.iter().map(|it| &regions.topics[usize::from(*it)]);
         let writing = Vec::from_iter(topics.map(|it| self.record_enlargement(it)));
-        stream::iter(writing)
-            .buffered(TOPICS_AT_ONCE)
-            .try_collect()
-            .await
+        for_topics(writing).await.map(drop)
     }
 
     async fn record_enlargement(&self, topic: &RegionalTopic) -> Result<(), Fault> {

@@ -22,6 +22,8 @@ const PASTS_BYTES: usize = 8 << 20;
 /// Where a change goes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Destinations {
+    /// Areas that get the feature.
+    pub(super) areas: Vec<RegionNumber>,
     /// Areas that have had the feature, and lose it.
     pub(super) left: Vec<RegionNumber>,
     /// Areas that it enters with a version that has been used before. One of them can have had a removal with that
@@ -90,6 +92,8 @@ impl FeatureRoutes {
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
         let past = self.past(id)?;
         let mut destinations = Destinations {
+            areas: areas.to_vec(),
+
             // The envelope does not say where the feature was, so only this table knows who has it.
             left: without(&had, areas),
             reopened: Vec::new(),

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use geoclaim_common::{Fault, Setting, kafka::CommittedOffset, telemetry};
 
 use super::router::{Router, RouterRun};
-use crate::{Notice, state::route::offset_label, topics::blocking};
+use crate::{state::route::offset_label, topics::blocking};
 
 /// Time between two looks at the offsets of the group.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -85,12 +85,10 @@ impl RouterRun {
         let source = &self.router.source;
         let owned = self.share.all();
         if let Some(partition) = foreign.keys().find(|id| !owned.contains_key(id)) {
-            source.notices.give(Notice::Routing {
-                cause: format!(
+            source.warn(format!(
                     "no router has taken over partition {partition} from another consumer, so the regional topics can lack its events; check that only routers with this sink use the group {}",
                     source.group
-                ),
-            });
+                ));
         }
     }
 }

@@ -23,7 +23,6 @@ mod batch;
 mod checkpoint;
 mod enlarged;
 mod features;
-
 mod group;
 mod names;
 mod past;

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Number of topics that are opened at the same time. Each needs a client, which mostly waits.
-pub(super) const TOPICS_AT_ONCE: usize = 16;
+const TOPICS_AT_ONCE: usize = 16;
 
 /// Additional record size of a new topic, for the longer ids of a resync.
 const ADDED_BYTES: usize = 4 << 10;
@@ -72,8 +72,7 @@ impl RegionalTopics {
         let names = topics_of(&source.connection, &source.pattern, &areas)?;
         let each = names.iter().cloned().zip(areas.all().areas());
         let opening = Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area)));
-        let opened = stream::iter(opening).buffered(TOPICS_AT_ONCE);
-        let mut topics: Vec<_> = opened.try_collect().await?;
+        let mut topics = for_topics(opening).await?;
         if areas.is_transformed() {
             topics.iter_mut().for_each(|it| it.mark += " with a margin");
         }
@@ -120,7 +119,19 @@ fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
         .about(Setting::Sink)
 }
 
+/// Awaits some work for each of several topics, and returns the results in the same order.
+pub(super) async fn for_topics<T>(
+    work: Vec<impl Future<Output = Result<T, Fault>>>,
+) -> Result<Vec<T>, Fault> {
+    let results = stream::iter(work).buffered(TOPICS_AT_ONCE);
+    results.try_collect().await
+}
+
 impl RouteSource {
+    pub(super) fn warn(&self, cause: String) {
+        self.notices.give(Notice::Routing { cause });
+    }
+
     /// Returns the state of a regional topic.
     pub(super) async fn state_of(&self, topic: &str) -> Result<CurrentState, Fault> {
         let connection = self.connection.clone().topic(topic);
@@ -270,12 +281,10 @@ impl RouteSource {
             if !names.contains(&name) {
                 record.is_retired = true;
                 record.write(&self.store, &name).await?;
-                self.notices.give(Notice::Routing {
-                    cause: format!(
+                self.warn(format!(
                         "topic {name} gets no further changes, because the area {:?} is gone; delete the topic when its consumers have stopped",
                         record.area
-                    ),
-                });
+                    ));
             }
         }
         Ok(())

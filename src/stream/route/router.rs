@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     StateProgress,
-    state::{CurrentState, ForgottenDeletions, route::check_areas},
+    state::{CurrentState, route::check_areas},
     stream::takeover_plan::LogPoint,
 };
 
@@ -111,12 +111,6 @@ impl Router {
             return Err(Fault::unavailable(detail).about(Setting::DeleteMissing));
         }
         Ok(state)
-    }
-
-    /// Reads what the latest snapshots of the source have dropped. Blocks.
-    pub(super) fn refresh(&self, forgotten: &mut ForgottenDeletions) -> Result<(), Fault> {
-        let read = async { forgotten.refresh(&self.source_state().await?).await };
-        tokio::runtime::Handle::current().block_on(read)
     }
 
     /// Returns whether the job goes on after a fault. One without an end outlives each outage.

@@ -17,7 +17,6 @@ use geoclaim_common::{
 };
 
 use super::{features::FeatureRoutes, router::RouterRun};
-use crate::Notice;
 
 /// Maximum number of records that are routed together. The source limits their size.
 const BATCH_RECORDS: usize = 10_000;
@@ -131,9 +130,7 @@ impl RouterRun {
                 is_same &= record.is_some_and(|it| it.has_same_route(&topic.record));
             }
             if !is_same {
-                source.notices.give(Notice::Routing {
-                    cause: format!("another router has started with other areas, or in another group than {}, so the regional topics can lack features; give all routers the same areas and group, and restart this one", source.group),
-                });
+                source.warn(format!("another router has started with other areas, or in another group than {}, so the regional topics can lack features; give all routers the same areas and group, and restart this one", source.group));
             }
         }
     }

@@ -6,19 +6,17 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Envelope, Fault, FaultKind, kafka::CommittedOffset};
 
 use super::{
     checkpoint::RouteCheckpoint,
     features::FeatureRoutes,
-    regions::{RegionNumber, RegionStates, TOPICS_AT_ONCE},
+    regions::{RegionNumber, RegionStates, for_topics},
     resync::RouterResync,
     router::RouterRun,
     share::RoutedPartitions,
 };
 use crate::{
-    Notice,
     base::worker::Worker,
     parts::{RecordedChange, near_rows},
     state::{CurrentState, StateReader},
@@ -71,7 +69,6 @@ impl RouterRun {
         tail.retain(|id, _| needs_all || owned.contains_key(id));
         let run = Arc::clone(self);
         let source = state.clone();
-
         let read = move |worker: &Worker| {
             let mut features = run.read_features(&source, &tail, worker)?;
             run.read_pasts(others, &mut features, worker)?;
@@ -125,25 +122,22 @@ impl RouterRun {
                 has_other_selection: !outdated.is_empty(),
                 ..AssignmentFacts::default()
             };
+            let can_stay = usable.is_some_and(|it| it.can_stay(&self.regions));
             let topics = match plan(&facts) {
                 TakeoverPlan::ResyncFrom(_) => {
                     partition.has_gap = true;
                     self.regions.numbers().collect()
                 }
-                TakeoverPlan::Continue if usable.is_some_and(|it| it.can_stay(&self.regions)) => {
-                    continue;
-                }
+                TakeoverPlan::Continue if can_stay => continue,
                 _ => outdated,
             };
             all.insert(*id, topics);
         }
         if has_foreign {
-            source.notices.give(Notice::Routing {
-                cause: format!(
+            source.warn(format!(
                     "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
                     source.group
-                ),
-            });
+                ));
         }
         Ok(all)
     }
@@ -168,23 +162,16 @@ impl RouterRun {
 
     /// Returns the states of some topics, with all that the last owners of the partitions have written.
     async fn states_of(&self, numbers: BTreeSet<RegionNumber>) -> Result<RegionStates, Fault> {
-        let reading = Vec::from_iter(numbers.into_iter().map(|it| self.settled_state(it)));
-        stream::iter(reading)
-            .buffered(TOPICS_AT_ONCE)
-            .try_collect()
-            .await
-    }
-
-    async fn settled_state(
-        &self,
-        number: RegionNumber,
-    ) -> Result<(RegionNumber, CurrentState), Fault> {
         let source = &self.router.source;
-        let topic = self.regions.name(number);
-        match wait_for_transactions(&source.kafka, topic, &source.notices).await? {
-            Some(fault) => Err(fault),
-            None => Ok((number, source.state_of(topic).await?)),
-        }
+        let read = |number| async move {
+            let topic = self.regions.name(number);
+            match wait_for_transactions(&source.kafka, topic, &source.notices).await? {
+                Some(fault) => Err(fault),
+                None => Ok((number, source.state_of(topic).await?)),
+            }
+        };
+        let reading = Vec::from_iter(numbers.into_iter().map(read));
+        for_topics(reading).await.map(RegionStates::from_iter)
     }
 
     /// Gives a gap to the partitions that are behind the snapshot, if the store has no earlier one.
@@ -228,7 +215,6 @@ impl RouterRun {
         &self,
         state: &CurrentState,
         tail: &BTreeMap<i32, std::ops::Range<i64>>,
-
         worker: &Worker,
     ) -> Result<FeatureRoutes, Fault> {
         let mut features = FeatureRoutes::new(&state.manifest, worker.spool())?;
@@ -249,10 +235,7 @@ impl RouterRun {
         connection.place().read_ranges(topic, tail, &mut |record| {
             worker.count()?;
             if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
-                let areas = self.regions.touched_by(&change.envelope);
-                let refresh = |it: &mut _| self.router.refresh(it);
-                let judged = features.judge(&change.envelope, change.position, &areas, refresh);
-                return judged.map(drop);
+                return self.judge(&mut features, &change).map(drop);
             }
             Ok(())
         })?;
@@ -275,9 +258,8 @@ impl RouterRun {
                 // The damaged snapshot of one region must not stop all others.
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
                     let topic = self.regions.name(number);
-                    self.router.source.notices.give(Notice::Routing {
-                        cause: format!("cannot read the state of topic {topic}: {fault}"),
-                    });
+                    let cause = format!("cannot read the state of topic {topic}: {fault}");
+                    self.router.source.warn(cause);
                 }
                 read => read?,
             }

@@ -159,7 +159,7 @@ impl RouterMember {
                     .unwrap()
             });
         match judged.unwrap() {
-            Ok(destinations) => copies_of(record, change.envelope, &areas, &destinations),
+            Ok(destinations) => copies_of(record, change.envelope, &destinations),
             Err(_) => Vec::new(),
         }
     }
