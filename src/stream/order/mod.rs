@@ -5,17 +5,21 @@
 //!
 //! 1. A record is judged against the state of the topic just before it. So each member of a group comes to
 //!    the same result, also for a record that it reads again.
-//! 2. Before the committed offset of a partition, the sink has the state within the selection that the checkpoint of
-//!    that partition names. The checkpoint lists the exceptions.
-//! 3. Only the member that has a partition passes on its features. It first *takes the partition over*: it
-//!    passes on what trimmed records, dead letters or a moved border have left out.
+//! 2. Before the committed offset of a partition, the sink has the state within the selection that
+//!    the checkpoint of that partition names. The checkpoint lists the exceptions.
+//! 3. Only the member that has a partition passes on its features. It first *takes the partition
+//!    over*: it acquires the checkpoint, which fences the last owner, and *resyncs* what trimmed
+//!    records, dead letters or a moved border have left out.
+//!
+//! `docs/internals/takeovers.md` follows one partition through these files:
 //!
 //! - `journal.rs`, `histories.rs`: the ids and versions of all records, and the ruling on one.
 //! - `baseline.rs`: fills them from a snapshot and the log.
-//! - `checkpoint.rs`, `checkpoint_store.rs`, `outline.rs`: what the store keeps of a partition and of a selection.
-//! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had before.
-//! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the engine
-//!   through `filter.rs` and `sink.rs`.
+//! - `checkpoint.rs`, `checkpoint_store.rs`, `outline.rs`: what the store keeps of a partition and
+//!   of a selection.
+//! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had.
+//! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the
+//!   engine through `filter.rs` and `sink.rs`.
 //! - `takeover.rs`, `acquire.rs`, `resync.rs`: the work beside the engine.
 
 mod acquire;

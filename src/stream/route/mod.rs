@@ -14,7 +14,7 @@
 //! - `enlarged.rs`: when a new or enlarged topic has all features of its area.
 //! - `features.rs`, `slots.rs`: the history and the areas of each feature.
 //! - `past.rs`: what the source has forgotten, and regional topics have not.
-//! - `share.rs`: the partitions of this member.
+//! - `share.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
