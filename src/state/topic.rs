@@ -213,7 +213,9 @@ impl CurrentState {
         }
         // After a recreation, the log alone lacks the features from before it.
         let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
-        Ok(is_whole.then_some(earlier))
+        // Nor does it tell when deletions were forgotten, once a sweep has deleted those snapshots.
+        let is_traceable = self.manifest.forgotten.is_empty() || self.list.numbers.contains(&1);
+        Ok((is_whole && is_traceable).then_some(earlier))
     }
 
     /// Lets a topic keep a state if nothing was ever written to it.

@@ -463,6 +463,55 @@ fn play(steps: &[Step]) {
     });
 }
 
+fn publish(place: Option<u8>, version: Option<i64>) -> Step {
+    Step::Publish(Event {
+        feature: 0,
+        place,
+        version,
+    })
+}
+
+const HANDLE: Step = Step::Handle {
+    partition: 0,
+    records: 9,
+    commits: true,
+};
+
+const WEEKS: Step = Step::Wait { days: 36 };
+
+#[test]
+fn a_late_event_brings_a_deleted_feature_back_only_after_a_snapshot_has_dropped_the_deletion() {
+    let late = publish(Some(0), Some(3));
+    play(&[
+        publish(Some(0), Some(5)),
+        publish(None, None),
+        Step::Snapshot,
+        WEEKS,
+        HANDLE,
+        late,
+        HANDLE,
+        Step::Snapshot,
+        late,
+    ]);
+}
+
+#[test]
+fn a_handler_behind_the_only_snapshot_loses_a_feature_whose_deletion_that_has_dropped() {
+    let first = publish(Some(0), Some(5));
+    let deletion = publish(None, None);
+    let forget = [Step::Snapshot, WEEKS, Step::Snapshot];
+    let sweep = [
+        Step::Snapshot,
+        Step::Sweep {
+            trims_unread: false,
+        },
+    ];
+    let late = publish(Some(0), Some(3));
+    play(&[&[first, deletion, HANDLE, late][..], &forget, &sweep].concat());
+    let far_away = publish(Some(3), None);
+    play(&[&[first, HANDLE, deletion][..], &forget, &[far_away], &sweep].concat());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 500,

@@ -89,10 +89,15 @@ impl Histories {
         // the record, and not its past. With the change at 60, the record has lost.
         let is_ahead = is_in_snapshot && base.as_ref().is_none_or(|it| it.is_from(at));
         let future = base.as_ref().filter(|_| is_ahead);
-        // The snapshot has judged its records already, and lists the events that have won.
+        // The snapshot has no trace of a deletion at 80 that it has dropped, but the sink needs it.
+        let is_dropped = |it: &JournalEntry| it.is_deletion && self.snapshot.drops(it.position);
         let may_win = |record: &JournalEntry| match future {
+            _ if !is_ahead => !is_in_snapshot,
+            _ if is_dropped(record) => true,
+            // The snapshot has judged its records already, and lists the events that have won.
             Some(last) => last.may_follow(record),
-            None => !is_in_snapshot || is_ahead,
+            // It has forgotten the feature, which a late event at 85 must not bring back.
+            None => self.snapshot.forgotten.is_empty(),
         };
         let earlier = self.entries_before(links.last, at)?;
         let mut before = if is_ahead {
@@ -125,6 +130,8 @@ impl Histories {
             _ if !self.is_complete && before == base => None,
             // So can the trimmed records before 70, unless the feature has had only one change.
             _ if is_ahead && future.is_none_or(|it| !it.history.earlier.is_empty()) => None,
+            // Or it has had others, which the snapshot has forgotten with this deletion.
+            _ if is_ahead && is_dropped(record) => None,
             _ => Some(false),
         };
         // A folded entry hides those before it, so it must not follow one of a later record.
