@@ -512,6 +512,24 @@ fn a_handler_behind_the_only_snapshot_loses_a_feature_whose_deletion_that_has_dr
     play(&[&[first, HANDLE, deletion][..], &forget, &[far_away], &sweep].concat());
 }
 
+#[test]
+fn a_move_after_a_kill_ends_right_although_the_uncommitted_records_are_then_trimmed() {
+    play(&[
+        publish(Some(1), None),
+        Step::Handle {
+            partition: 0,
+            records: 1,
+            commits: false,
+        },
+        Step::ReplaceHandler {
+            is_killed: true,
+            border: Some(1),
+        },
+        Step::Snapshot,
+        Step::Sweep { trims_unread: true },
+    ]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 500,

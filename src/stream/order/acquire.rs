@@ -107,7 +107,10 @@ impl OwnedPartition {
         }
         // Without the lists, the sink can lack any change, and have any feature.
         let lacks_lists = std::mem::take(&mut checkpoint.gaps.lacks_lists);
-        if lacks_lists {
+        // A move after a kill has left the ambiguous features to their records, which are trimmed now.
+        let is_move_cut_off = !checkpoint.selection.ambiguous.is_empty()
+            && self.committed < self.done.min(checkpoint.selection.moved_before);
+        if lacks_lists || is_move_cut_off {
             checkpoint.move_from(StoredName::Unknown);
         }
         // The records from before the last move are committed, so they do not come again.
