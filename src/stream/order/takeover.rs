@@ -268,3 +268,6 @@ impl OrderedRun {
         covered
     }
 }
+
+#[cfg(all(test, feature = "kafka", feature = "gpkg"))]
+mod tests;
