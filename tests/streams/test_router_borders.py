@@ -165,7 +165,7 @@ def test_verify_and_export_refuse_an_area_that_is_not_routed(world):
     assert exported(narrow) == within(NARROW)
 
 
-def record_without_renewal(world, name):
+def record_without_resync(world, name):
     """Kills a router after it has recorded an area. The broker refuses its session, so it gets no partition."""
     file = world.store / "state" / world.topic_of(name) / "route.json"
 
@@ -178,12 +178,12 @@ def record_without_renewal(world, name):
         router.process.kill()
 
 
-def test_a_larger_area_counts_only_after_its_renewal(world):
+def test_a_larger_area_counts_only_after_its_resync(world):
     program, topic = world.program, f"--topic={world.topic_of('west')}"
     verify = ["verify", "west.gpkg", topic, f"--group={world.name}-west", "--aoi", world.file_of({"west": WIDE})]
     route_west(world, NARROW)
     world.areas["west"] = WIDE
-    record_without_renewal(world, "west")
+    record_without_resync(world, "west")
 
     world.consume("west", code=1).says(UNSENT, INCOMPLETE)
     program.run(*verify, code=1).says(UNSENT)
@@ -199,18 +199,18 @@ def test_a_larger_area_counts_only_after_its_renewal(world):
 
 
 @pytest.mark.parametrize("name", ["new", "west"], ids=["new", "removed before"])
-def test_an_added_area_counts_only_after_its_renewal(world, name):
+def test_an_added_area_counts_only_after_its_resync(world, name):
     route_west(world, None)
     world.areas[name] = WIDE
-    record_without_renewal(world, name)
+    record_without_resync(world, name)
     world.consume(name, code=1).says(UNSENT, INCOMPLETE)
     world.route()
     assert set(world.copy_of(name)) == within(WIDE)
 
 
-def test_an_area_that_returns_before_any_renewal_is_complete(world):
+def test_an_area_that_returns_before_any_resync_is_complete(world):
     world.areas["west"] = NARROW
-    record_without_renewal(world, "west")
+    record_without_resync(world, "west")
     route_west(world, WIDE)
     assert set(world.copy_of("west")) == within(WIDE)
 

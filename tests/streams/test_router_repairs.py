@@ -58,7 +58,7 @@ def test_offsets_that_others_have_set_cost_no_change(world):
     assert all(at == end for _, at, end in world.positions())
     assert world.router_status("west")["lag"] is None
     report = world.route("--report=json").says(MOVED_OFFSETS).reports[-1]
-    assert report["consumed"] == 0, "a renewal consumes no event"
+    assert report["consumed"] == 0, "a resync consumes no event"
     assert_regions_have(world, "taken by a copy")
 
     change_all(world, "taken by another router")

@@ -143,16 +143,18 @@ async fn clipped_features_are_cut_anew_at_a_moved_border() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_whose_notes_are_damaged_still_follows_a_moved_border() {
+async fn a_group_whose_checkpoints_are_damaged_still_follows_a_moved_border() {
     let site = Site::local();
     let table = HandlerTable::default();
     let release = Release::of(4);
     site.publish(&release).await;
     table.follow(&site, WEST).await;
-    let mut notes = crate::support::files_below(&site.path("bodies/topics"));
-    notes.retain(|file| file.to_str().unwrap().contains("output="));
-    assert_eq!(notes.len(), 2);
-    notes.iter().for_each(|file| fs::write(file, "").unwrap());
+    let mut checkpoints = crate::support::files_below(&site.path("bodies/topics"));
+    checkpoints.retain(|file| file.to_str().unwrap().contains("output="));
+    assert_eq!(checkpoints.len(), 2);
+    checkpoints
+        .iter()
+        .for_each(|file| fs::write(file, "").unwrap());
     table.follow(&site, MIDDLE).await;
     assert_eq!(*table.rows.lock(), release.rows(MIDDLE, false));
 }

@@ -149,23 +149,28 @@ async fn the_next_owner_repairs_what_an_older_event_has_overwritten() {
     assert_eq!(*applied.lock(), ["a2", "a1", "a2@again"]);
 }
 
-/// Replaces some members of the note of a local group.
-fn edit_note(site: &Site, members: &serde_json::Value) {
+/// Replaces some members of the checkpoint of a local group.
+fn edit_checkpoint(site: &Site, members: &serde_json::Value) {
     let files = crate::support::files_below(&site.path("bodies/topics"));
-    let notes = Vec::from_iter(files.iter().filter_map(|file| {
-        let note: serde_json::Value = serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
-        note.get("horizon").is_some().then_some((file, note))
+    let checkpoints = Vec::from_iter(files.iter().filter_map(|file| {
+        let checkpoint: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
+        checkpoint
+            .get("horizon")
+            .is_some()
+            .then_some((file, checkpoint))
     }));
-    assert_eq!(notes.len(), 1);
-    let (file, mut note) = notes[0].clone();
+    assert_eq!(checkpoints.len(), 1);
+    let (file, mut checkpoint) = checkpoints[0].clone();
     for (name, value) in members.as_object().unwrap() {
-        note[name] = value.clone();
+        checkpoint[name] = value.clone();
     }
-    std::fs::write(file, note.to_string()).unwrap();
+    std::fs::write(file, checkpoint.to_string()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_owner_repeats_each_duplicate_if_the_applied_repeats_were_too_many_for_the_note() {
+async fn the_next_owner_repeats_each_duplicate_if_the_applied_repeats_were_too_many_for_the_checkpoint()
+ {
     let site = Site::local();
     send(&site, "a1:1 a2:2").await;
     let applied = Arc::default();
@@ -179,7 +184,7 @@ async fn the_next_owner_repeats_each_duplicate_if_the_applied_repeats_were_too_m
     };
     assert_eq!(follow().await, "a2");
     site.file_topic().group("once").rewind().unwrap();
-    edit_note(&site, &json!({"unlisted_before": 2}));
+    edit_checkpoint(&site, &json!({"unlisted_before": 2}));
     let repeat = follow().await;
     assert!(repeat.starts_with("a2@again-"), "{repeat}");
     send(&site, "a3:1").await;
@@ -187,7 +192,7 @@ async fn the_next_owner_repeats_each_duplicate_if_the_applied_repeats_were_too_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_changes_arrive_although_they_were_too_many_for_the_note() {
+async fn failed_changes_arrive_although_they_were_too_many_for_the_checkpoint() {
     let site = Site::local();
     let table = HandlerTable::default();
     send(&site, "a1:1 b1:1 c1:1").await;
@@ -195,7 +200,7 @@ async fn failed_changes_arrive_although_they_were_too_many_for_the_note() {
     send(&site, "a2:2 b2:25 c2:- d1:1").await;
     let consumed = table.checking(&site, WEST, reject).until_end().await;
     assert_eq!(consumed.unwrap().gap, Some(CopyGap::FailedFeatures));
-    edit_note(&site, &json!({"failed": [], "lacks_lists": true}));
+    edit_checkpoint(&site, &json!({"failed": [], "lacks_lists": true}));
     assert_eq!(
         table.follow(&site, WEST).await,
         "a2@move-1 -b2@move-1 -c2 d1@move-1"
