@@ -27,7 +27,7 @@ pub struct ConsumerBuilder {
     reports_progress: bool,
     waits_for_room: bool,
     removal_guard: Option<Arc<dyn crate::RemovalGuard>>,
-    referee: Option<Arc<dyn crate::Referee>>,
+    ordering: Option<Arc<dyn crate::OrderingFilter>>,
     bookmarks: Option<Arc<Bookmarks>>,
     knows_since: Option<Timestamp>,
     order: ConsumeOrder,
@@ -50,7 +50,7 @@ impl Consumer {
             reports_progress: true,
             waits_for_room: true,
             removal_guard: None,
-            referee: None,
+            ordering: None,
             bookmarks: None,
             knows_since: None,
             order: ConsumeOrder::default(),
@@ -86,10 +86,10 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets the judge of all records. Default: the sink applies the ordering rule, or does without it.
+    /// Sets the ordering filter. Default: the sink applies the ordering rule, or does without it.
     #[doc(hidden)]
-    pub fn referee(mut self, referee: Arc<dyn crate::Referee>) -> Self {
-        self.referee = Some(referee);
+    pub fn referee(mut self, ordering: Arc<dyn crate::OrderingFilter>) -> Self {
+        self.ordering = Some(ordering);
         self
     }
 
@@ -194,7 +194,7 @@ impl ConsumerBuilder {
             reports_progress: self.reports_progress,
             waits_for_room: self.waits_for_room,
             removal_guard: self.removal_guard,
-            referee: self.referee,
+            ordering: self.ordering,
         })
     }
 }

@@ -77,7 +77,8 @@ pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
 #[doc(hidden)]
 pub use engine::{
-    Admission, Referee, RemovalGuard, RowFaults, RowPurpose, StateRow, SubmittedRecord,
+    Admission, OrderingFilter, OrderingFilter as Referee, RemovalGuard, RowFaults, RowPurpose,
+    StateRow, SubmittedRecord,
 };
 pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;

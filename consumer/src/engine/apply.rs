@@ -252,9 +252,9 @@ async fn apply_part(
         let started = Stopwatch::start();
         let applied = async {
             let leaves = |change: &Change| {
-                let referee = context.referee.as_ref();
+                let ordering = context.ordering.as_ref();
                 matches!(change.kind, ChangeKind::Leave)
-                    && referee.is_none_or(|it| it.may_hold(&change.feature_id))
+                    && ordering.is_none_or(|it| it.may_hold(&change.feature_id))
             };
             if let Some(guard) = &context.removal_guard
                 && changes.iter().any(leaves)

@@ -12,8 +12,8 @@ use geoclaim_common::{
     telemetry::trace,
 };
 
+use super::ordering::{Admission, SubmittedRecord, UNDECIDED_PAUSE};
 use super::record::{EngineContext, InFlightRecord, ParsedRecord, RecordStep};
-use super::referee::{Admission, SubmittedRecord, UNDECIDED_PAUSE};
 use super::{check_body, prefilter::tombstone_event_id, ticket::RecordTicket};
 use crate::{
     Bookmarks, ConsumeOrder,
@@ -117,7 +117,7 @@ impl EngineContext {
             (None, None) => {
                 let tombstone = || self.tombstone(record.key.as_deref(), here, position);
                 match absence.map_or_else(tombstone, |change| Ok(*change)) {
-                    Ok(change) if self.referee.is_some() => {
+                    Ok(change) if self.ordering.is_some() => {
                         let deletion = Envelope::deleted(&change.feature_id, &change.event_id);
                         let end = self.early_end(&deletion, ticket, here, original).await;
                         end.map(|end| end.map_or(RecordStep::Tell(change), RecordStep::End))
@@ -146,7 +146,7 @@ impl EngineContext {
         original: Option<LogPosition>,
     ) -> Result<Option<Outcome>, Fault> {
         // A row of the state has won already.
-        let Some(referee) = self.referee.as_ref().filter(|_| self.rows.is_none()) else {
+        let Some(ordering) = self.ordering.as_ref().filter(|_| self.rows.is_none()) else {
             let is_stale = original.is_some_and(|at| self.is_overtaken(envelope, &at));
             return Ok(is_stale.then_some(Outcome::Stale));
         };
@@ -164,7 +164,7 @@ impl EngineContext {
             is_listed: self.features.known().has(feature_id),
         };
         while !ticket.is_fenced() && !self.overtaken.has_dropped_before(ticket) {
-            match referee.judge(&record, original)? {
+            match ordering.judge(&record, original)? {
                 Admission::Passes => return Ok(None),
                 Admission::Ends(outcome) => {
                     self.count_unfetched(envelope, outcome);

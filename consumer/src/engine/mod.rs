@@ -31,12 +31,12 @@ mod fetch_body;
 mod fetch_chunks;
 mod fetch_patch;
 mod keeper;
+mod ordering;
 mod outcome;
 mod partition;
 mod prefilter;
 mod process;
 mod record;
-mod referee;
 mod removal_guard;
 mod rows;
 mod slots;
@@ -62,10 +62,10 @@ use crate::{
     resolve::{BodyBudgets, BodyCache},
     sink::Sink,
 };
+pub use ordering::{Admission, OrderingFilter, SubmittedRecord};
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;
 pub use record::{RowFaults, RowPurpose};
-pub use referee::{Admission, Referee, SubmittedRecord};
 pub use removal_guard::RemovalGuard;
 pub use rows::StateRow;
 use tasks::{ConsumerTasks, LAST_WORK};
@@ -92,7 +92,7 @@ pub struct Consumer {
     pub(crate) reports_progress: bool,
     pub(crate) waits_for_room: bool,
     pub(crate) removal_guard: Option<Arc<dyn RemovalGuard>>,
-    pub(crate) referee: Option<Arc<dyn Referee>>,
+    pub(crate) ordering: Option<Arc<dyn OrderingFilter>>,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,
     pub(crate) knows_since: Option<Timestamp>,
     pub(crate) order: ConsumeOrder,

@@ -87,10 +87,10 @@ impl EngineContext {
             origin.partition,
             origin.offset,
         );
-        if let Some(referee) = self.referee.as_ref().filter(|_| defect.is_none())
+        if let Some(ordering) = self.ordering.as_ref().filter(|_| defect.is_none())
             && let Some(feature_id) = feature_of(&record)
         {
-            referee.note_failure(&feature_id).await;
+            ordering.note_failure(&feature_id).await;
         }
         if let Some(purpose) = self.rows {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());

@@ -13,7 +13,7 @@ use geoclaim_common::{
 use super::{
     Consumer,
     keeper::{SinkKeeper, wait_for_task},
-    referee::{Referee, SubmittedRecord},
+    ordering::{OrderingFilter, SubmittedRecord},
 };
 use crate::{
     areas::{AreaMatch, AreaSet, LiveAreas},
@@ -41,7 +41,7 @@ pub(super) struct AreaPrefilter {
     counters: Arc<ConsumeCounters>,
     runtime: tokio::runtime::Handle,
     keeper: Option<SinkKeeper>,
-    referee: Option<Arc<dyn Referee>>,
+    ordering: Option<Arc<dyn OrderingFilter>>,
 }
 
 impl AreaPrefilter {
@@ -56,7 +56,7 @@ impl AreaPrefilter {
             features,
             sink,
             counters,
-            referee,
+            ordering,
             ..
         } = consumer.clone();
         features.remember_at_most(settings.remembered_discards);
@@ -70,7 +70,7 @@ impl AreaPrefilter {
             counters,
             runtime,
             keeper: SinkKeeper::of(consumer),
-            referee,
+            ordering,
         })
     }
 
@@ -90,13 +90,13 @@ impl AreaPrefilter {
             }
             if let Some(identity) = peek_identity(value) {
                 return self
-                    .ask_referee(record, Some(reach), identity, known)
+                    .ask_ordering(record, Some(reach), identity, known)
                     .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
             }
         }
         // Other producers may order the members differently or omit the cover: decode the value.
         let Ok(envelope) = Envelope::decode(value) else {
-            known.enter(record.key.filter(|_| self.referee.is_none()));
+            known.enter(record.key.filter(|_| self.ordering.is_none()));
             return Decision::Process;
         };
         // Without a bbox, the body must be measured. Invalid cells are reported in a later step.
@@ -119,7 +119,7 @@ impl AreaPrefilter {
         };
         let exists = envelope.content != Content::Deleted;
         let decision = self
-            .ask_referee(record, exists.then_some(reach), identity, known)
+            .ask_ordering(record, exists.then_some(reach), identity, known)
             .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
         if is_placeless && decision == Decision::Skip {
             self.counters.omissions.count_without_geometry();
@@ -138,20 +138,20 @@ impl AreaPrefilter {
             event_id: event_id.as_bytes(),
             version: None,
         };
-        self.ask_referee(record, None, identity, known)
+        self.ask_ordering(record, None, identity, known)
             .unwrap_or_else(|| judge_envelope(record, AreaMatch::None, identity, known))
     }
 
-    /// Returns the decision of the referee, if there is one. A deletion has no `reach`.
+    /// Returns the decision of the ordering filter, if there is one. A deletion has no `reach`.
     #[inline]
-    fn ask_referee(
+    fn ask_ordering(
         &self,
         record: &RecordView<'_>,
         reach: Option<AreaMatch>,
         identity: Identity<'_>,
         known: &FeatureLookup<'_>,
     ) -> Option<Decision> {
-        let is_skipped = self.referee.as_ref()?.skips(&SubmittedRecord {
+        let is_skipped = self.ordering.as_ref()?.skips(&SubmittedRecord {
             identity,
             position: record.position,
             is_near: reach == Some(AreaMatch::Selected),

@@ -66,7 +66,7 @@ pub(super) struct EngineContext {
     /// Whether a full disk is retried without a limit.
     pub(super) waits_for_room: bool,
     pub(super) removal_guard: Option<Arc<dyn super::removal_guard::RemovalGuard>>,
-    pub(super) referee: Option<Arc<dyn super::referee::Referee>>,
+    pub(super) ordering: Option<Arc<dyn super::ordering::OrderingFilter>>,
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,

@@ -8,7 +8,7 @@ use geoclaim_common::{
     stream::LogPosition,
     telemetry,
 };
-use geoclaim_consumer::{Admission, Outcome, Referee, SubmittedRecord};
+use geoclaim_consumer::{Admission, OrderingFilter, Outcome, SubmittedRecord};
 
 use super::{
     deliveries::AwaitedChange,
@@ -45,7 +45,7 @@ impl OwnedPartition {
 }
 
 #[async_trait]
-impl Referee for OrderedRun {
+impl OrderingFilter for OrderedRun {
     fn skips(&self, record: &SubmittedRecord<'_>) -> bool {
         let state = &mut *self.state.lock();
         let Some(partition) = state.partitions.get_mut(&record.position.partition) else {

@@ -12,7 +12,7 @@ use geoclaim_common::{
     stream::{Decision, Prefilter, RecordView},
 };
 use geoclaim_consumer::{
-    Admission, Consumer, Referee as _, StateRow, SubmittedRecord,
+    Admission, Consumer, OrderingFilter as _, StateRow, SubmittedRecord,
     areas::AreaSet,
     sink::{Change, ChangeKind, Effect, Sink},
 };

@@ -9,7 +9,7 @@ use crate::report::Outcome;
 /// Pause before a record is submitted again after [`Admission::Undecided`].
 pub(super) const UNDECIDED_PAUSE: Duration = Duration::from_millis(5);
 
-/// What a [`Referee`] learns about a record.
+/// What an [`OrderingFilter`] learns about a record.
 #[derive(Clone, Copy, Debug)]
 pub struct SubmittedRecord<'a> {
     /// Its ids and its version.
@@ -24,20 +24,20 @@ pub struct SubmittedRecord<'a> {
     pub is_listed: bool,
 }
 
-/// Decision of a [`Referee`] on a record.
+/// Decision of an [`OrderingFilter`] on a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// The record goes on to the sink.
     Passes,
     /// The record ends here, and its body is not fetched.
     Ends(Outcome),
-    /// The referee must first read more of the state.
+    /// The ordering filter must first read more of the state.
     Undecided,
 }
 
 /// Judge of all records of an engine. It takes the place of the traces of discarded events.
 #[async_trait::async_trait]
-pub trait Referee: std::fmt::Debug + Send + Sync {
+pub trait OrderingFilter: std::fmt::Debug + Send + Sync {
     /// Returns whether the polling thread skips a record.
     fn skips(&self, record: &SubmittedRecord<'_>) -> bool;
 
