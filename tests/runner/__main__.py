@@ -64,7 +64,7 @@ def run_group(subject: str, files: list[Path], marks: str, share: str, arguments
             options.append("--capture=no")
         if subject == "datasets":
             modules.append(str(ROOT / "tests/support"))
-            options += ["-p", "fixtures"]
+            options += ["-p", "support.fixtures"]
         variables["PYTHONPATH"] = os.pathsep.join(modules)
         ended = run([python, "-m", "pytest", *options, *files], variables, folder)
     # Status 5 means that the filters choose no case.
