@@ -1,7 +1,9 @@
 //! Decides whether a member continues an assigned partition from its offset, or first resyncs from
 //! the state. Handlers and the router both ask here. Makes no request, and reads no clock.
 //!
-//! A new cause of a resync is a field of [`AssignmentFacts`] and a case of [`plan`].
+//! A new cause of a resync is a field of [`AssignmentFacts`] and a case of [`plan`]. Set it in
+//! `order/acquire.rs` and `route/takeover.rs`. A handler chooses the features to resync by its
+//! checkpoint, not by the plan. `docs/internals/takeovers.md` lists the steps.
 
 use std::ops::Range;
 

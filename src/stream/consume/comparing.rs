@@ -79,7 +79,7 @@ impl<'a> LiveComparisons<'a> {
         let unsure = parts.context.counters.unsure();
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
-        // The note of this job takes the place of the other one, because the engine keeps writing.
+        // This job replaces the unclean one in `open_run`, because the engine keeps writing.
         let note_run = move |stamp: &mut CopyStamp| {
             if unclean_run.is_some() && stamp.open_run == unclean_run {
                 stamp.open_run = Some(run.clone());

@@ -79,7 +79,7 @@ impl LoadHistory {
                 if kind == LoadKind::Events {
                     self.calm = Some(LoadPause::after(self.calm.filter(|_| !has_changed)));
                 } else {
-                    // A running member writes its note again.
+                    // A running member sets `open_run` in the stamp of the copy again.
                     self.unclean_run = None;
                 }
             }

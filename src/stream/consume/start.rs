@@ -107,7 +107,8 @@ impl RunStart {
         Ok(start)
     }
 
-    /// Returns the status of a copy. Doubts it if the log has other records than the copy has read.
+    /// Returns the status of a copy. Sets it to `doubtful` if the log has other records than the
+    /// copy has read.
     async fn status_of(
         &mut self,
         copy: &RegionalCopy,

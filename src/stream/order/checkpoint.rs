@@ -150,6 +150,7 @@ impl PartitionCheckpoint {
     }
 
     /// Returns whether the sink can have had this record with another meaning, before the last move.
+    /// A failed feature counts like one that `ambiguous` lists.
     pub(super) fn is_ambiguous(&self, id: &str, offset: i64) -> bool {
         let ambiguous = &self.selection.ambiguous;
         offset < self.selection.moved_before

@@ -22,6 +22,7 @@ pub(super) struct AwaitedChange {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) event: EventHash,
+    /// Whether the feature may be in the present selection, as far as its envelope tells.
     pub(super) is_near: bool,
     /// Whether a change of the selection causes it.
     pub(super) is_move: bool,

@@ -37,7 +37,7 @@ pub(super) struct HandlerResync {
     pub(super) earlier: BTreeMap<StoredName, SelectionOutline>,
     /// The failed features that no unread record replaces, with their partitions.
     retried: BTreeMap<String, i32>,
-    /// Digests of the features that need no further row.
+    /// Digests of the features that `change_for` has seen, whether or not it returned a change.
     settled: HashSet<i64>,
     /// Digests of the features that a move concerns.
     moved: HashSet<i64>,
@@ -137,7 +137,8 @@ impl HandlerResync {
                 send(self.removal_for(&entry, reader.is_complete()), entry.into())?;
             }
         }
-        // Then the failed features that are near no selection. Their failed change was a removal.
+        // Then the failed features that are deleted, or near no selection. The sink can still have
+        // an older change of them, so each gets a removal.
         let mut lookup = reader.lookup(worker);
         for (id, partition) in self.retried.iter().filter(|(id, _)| self.is_open(id)) {
             let forgotten = || StateEntry::deleted(id, new_run());
@@ -155,7 +156,8 @@ impl HandlerResync {
         Ok(())
     }
 
-    /// Returns what the sink needs of a feature near the selection or an earlier one.
+    /// Returns what the sink needs of a feature near the selection or an earlier one. With
+    /// `is_near`, `send` passes on the row, and otherwise a removal.
     pub(super) fn change_for(&mut self, row: &FeatureRow) -> Option<AwaitedChange> {
         let feature = &row.entry.feature_id;
         let (id, offset) = place_of(&row.entry);
@@ -205,6 +207,7 @@ impl HandlerResync {
         (is_missed && self.is_open(&last.feature_id)).then(|| removal(partition, last))
     }
 
+    /// Returns whether `change_for` has not seen the feature.
     fn is_open(&self, feature: &str) -> bool {
         !self.settled.contains(&number_of(feature.as_bytes()))
     }

@@ -19,7 +19,7 @@ pub(super) struct OrderedSink {
 }
 
 impl OrderedRun {
-    /// Returns the engine that writes to the wrapped sink.
+    /// Returns the engine that writes to the wrapped sink. `referee` sets its ordering filter.
     pub(crate) fn engine(self: &Arc<Self>) -> ConsumerBuilder {
         let sink = OrderedSink {
             run: Arc::clone(self),
@@ -76,8 +76,8 @@ impl OrderState {
         partition.is_some_and(|it| change.position.offset < it.unknown_before)
     }
 
-    /// Returns the number of the move that gives a change its meaning, if there is one. A sink that remembers
-    /// event ids would ignore such a change under the id of its event.
+    /// Returns `N` if a change needs the event id `ID@move-N`. The sink can have had the event
+    /// under an earlier selection, and would then ignore `ID` as a duplicate.
     fn move_of(&mut self, id: &str, offset: i64) -> Option<u64> {
         let awaited = self.deliveries.get(id)?.awaited;
         let checkpoint = &self.partitions.get(&awaited.partition)?.checkpoint;
