@@ -27,8 +27,8 @@ fn a_pulled_region_equals_each_pushed_release() {
         postgres.url(&database),
         area(WEST)
     );
-    let query = "SELECT format('%s=%s..%s #%s', feature_id, ST_XMin(geom), ST_XMax(geom), edit)
-        FROM roads ORDER BY feature_id";
+    let query = "SELECT format('%s=%s..%s #%s', id, ST_XMin(geom), ST_XMax(geom), edit)
+        FROM roads ORDER BY id";
 
     let first = Release::of(40);
     let second = first.edited([0, 1]).moved([2, 3]).without([4]);

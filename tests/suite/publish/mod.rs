@@ -1,5 +1,7 @@
 //! Publishers: order of storing and sending, inputs, and repeated runs.
 
+#[cfg(feature = "servers")]
+mod claim_check;
 mod compression;
 pub(crate) mod countries;
 #[cfg(feature = "servers")]
