@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use geoclaim_common::Timestamp;
+use geoclaim_common::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::repeats::{AppliedOffsets, RepeatedRange};
@@ -36,9 +36,10 @@ pub(super) struct PartitionCheckpoint {
     pub(super) topic_id: StoredName,
     /// Random name of the last takeover. It fences all earlier owners.
     pub(super) owner: StoredName,
-    /// The owner that the store had at that takeover: the only other one that it may replace.
+    /// Digest of the checkpoint that this takeover has read: the only foreign one that it may
+    /// replace. The name of its owner is not enough, because that one can have added failures since.
     #[serde(skip)]
-    pub(super) predecessor: StoredName,
+    pub(super) predecessor: Option<Digest>,
     #[serde(flatten)]
     pub(super) selection: SelectionHistory,
     #[serde(flatten)]
@@ -123,6 +124,11 @@ impl PartitionCheckpoint {
             stored.gaps.lacks_lists = true;
         }
         stored
+    }
+
+    /// Returns the digest of the stored fields, whose encoding cannot fail.
+    pub(super) fn digest(&self) -> Digest {
+        Digest::of(&serde_json::to_vec(self).unwrap_or_default())
     }
 
     /// Returns whether a member has ever acquired it.

@@ -76,8 +76,7 @@ impl CheckpointStore {
             JsonContent::Damaged => Some(PartitionCheckpoint::replacing(SystemClock.now())),
             JsonContent::Missing | JsonContent::Refused(_) => None,
         };
-        let owner = stored.as_ref().map(|it| it.owner.clone());
-        let predecessor = owner.unwrap_or_default();
+        let predecessor = stored.as_ref().map(PartitionCheckpoint::digest);
         let unstored = StoredJson::new(&self.unstored, key).read().await?;
         let latest = unstored.intact()?.or(stored);
         Ok(latest.map(|it| PartitionCheckpoint { predecessor, ..it }))
@@ -85,9 +84,9 @@ impl CheckpointStore {
 
     /// Writes a checkpoint. Returns [`FaultKind::Fenced`] if another member has acquired it.
     pub(super) async fn write(&self, id: i32, own: &PartitionCheckpoint) -> Result<(), Fault> {
-        let replaceable = [&own.owner, &own.predecessor, &StoredName::Unknown];
         let replace = |stored: Option<PartitionCheckpoint>| {
-            if stored.is_none_or(|it| replaceable.contains(&&it.owner)) {
+            if stored.is_none_or(|it| it.owner == own.owner || Some(it.digest()) == own.predecessor)
+            {
                 return Ok(Some(own.within(FILE_BYTES)));
             }
             let detail = format!(

@@ -335,6 +335,24 @@ async fn no_delayed_write_of_a_former_owner_replaces_the_checkpoint_of_its_succe
 }
 
 #[tokio::test]
+async fn a_stalled_takeover_does_not_erase_a_failure_that_the_owner_has_added_since_its_read() {
+    let log = two_features();
+    let store = &log.now.snapshots.store;
+    let start = BTreeMap::from([(0, 0)]);
+    let owner = member(&log, store.clone());
+    owner.take_over(&log, &start).await.unwrap();
+    let client = Arc::new(LimitedClient::of(store));
+    let stalled = member(&log, client.clone());
+    let taken = client
+        .delay(stalled.take_over(&log, &start), owner.fail(&log, 1))
+        .await;
+
+    let stored = owner.run.checkpoints.read(0).await.unwrap().unwrap();
+    assert_eq!(Vec::from_iter(stored.gaps.failed), ["f0"]);
+    assert_eq!(taken.unwrap_err().kind, FaultKind::Fenced);
+}
+
+#[tokio::test]
 async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() {
     let log = two_features();
     let store = &log.now.snapshots.store;
