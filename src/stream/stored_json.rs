@@ -95,20 +95,24 @@ impl<T: Serialize + DeserializeOwned> StoredJson<T> {
             _ => {}
         }
         // A file that this client cannot read counts as missing, but is never replaced.
-        let (stored, mode, refusal) = match self.read().await?.intact() {
-            Ok(stored) => (stored, PutMode::Overwrite, None),
-            Err(refusal) => (None, PutMode::Create, Some(refusal)),
+        let (stored, mode) = match self.read().await?.intact() {
+            Ok(stored) => (stored, PutMode::Overwrite),
+            Err(_) => (None, PutMode::Create),
         };
         let Some(text) = change(stored)?.map(encode).transpose()? else {
             return Ok(Ok(()));
         };
         let write = self.store.put_opts(&self.key, text.into(), mode.into());
-        match (write.await, refusal) {
-            (Err(Error::AlreadyExists { .. } | Error::Precondition { .. }), Some(it)) => Err(it),
-            (written, _) => match written.map_err(Fault::from) {
-                Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
-                written => Ok(written.map(drop)),
-            },
+        let written = write.await;
+        if let Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) = written {
+            // If the file can be read now, another member has just created it. The caller retries.
+            self.read().await?.intact()?;
+            let detail = format!("cannot create {}: another member was first", self.key);
+            return Err(Fault::unavailable(detail));
+        }
+        match written.map_err(Fault::from) {
+            Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
+            written => Ok(written.map(drop)),
         }
     }
 }

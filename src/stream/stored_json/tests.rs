@@ -203,6 +203,21 @@ async fn a_client_that_may_not_list_creates_and_changes_a_file() {
 }
 
 #[tokio::test]
+async fn a_client_that_may_not_list_can_retry_after_another_has_created_the_file() {
+    let store = memory();
+    let client = Arc::new(LimitedClient {
+        refuses_read: |exists| !exists,
+        ..LimitedClient::of(&store)
+    });
+    let slow: Store = client.clone();
+    let overtake = async { append(&store, 1).await.unwrap().unwrap() };
+    let lost = client.delay(append(&slow, 2), overtake).await;
+    assert_eq!(lost.unwrap_err().kind, FaultKind::Unavailable);
+    assert_eq!(append(&slow, 2).await, Ok(Ok(())));
+    assert_eq!(text_in(&store).await, "[1,2]");
+}
+
+#[tokio::test]
 async fn a_file_that_a_client_may_not_read_or_not_write_stays() {
     let store = memory();
     append(&store, 1).await.unwrap().unwrap();
