@@ -195,11 +195,13 @@ impl CurrentState {
         for (id, range) in &mut earlier.span.offsets {
             range.end = next.get(id).map_or(0, |next| range.end.min(*next));
         }
+        let mut has_oldest_forgotten = !self.manifest.forgotten.is_empty();
         for number in self.list.numbers.iter().rev() {
             let manifest = match self.snapshots.manifest(*number).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => continue,
                 manifest => manifest?,
             };
+            has_oldest_forgotten = !manifest.forgotten.is_empty();
             let state = Self {
                 manifest,
                 ..earlier.clone()
@@ -214,8 +216,7 @@ impl CurrentState {
         // After a recreation, the log alone lacks the features from before it.
         let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
         // Nor does it tell when deletions were forgotten, once a sweep has deleted those snapshots.
-        let is_traceable = self.manifest.forgotten.is_empty() || self.list.numbers.contains(&1);
-        Ok((is_whole && is_traceable).then_some(earlier))
+        Ok((is_whole && !has_oldest_forgotten).then_some(earlier))
     }
 
     /// Lets a topic keep a state if nothing was ever written to it.
