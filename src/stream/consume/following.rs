@@ -202,9 +202,10 @@ impl<'a> EngineRun<'a> {
         if let Some(order) = &order {
             self.parts.show_gap_of(order);
         }
+        let is_fenced = order.as_ref().is_some_and(|it| it.is_fenced());
         match ended {
-            _ if order.as_ref().is_some_and(|it| it.is_fenced()) => Ok(Some(Step::Restart)),
-            Ok(_) if self.start.has_gap() => Ok(Some(Step::Restart)),
+            Ok(_) if is_fenced || self.start.has_gap() => Ok(Some(Step::Restart)),
+            Err(fault) if is_fenced && fault.kind == FaultKind::Fenced => Ok(Some(Step::Restart)),
             Err(fault) if self.parts.is_fenced(&fault) => Ok(Some(Step::Restart)),
             Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),
             // An outage between two runs must not end a service that outlives all others.
