@@ -80,7 +80,7 @@ impl<'a> LiveComparisons<'a> {
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
         // This job replaces the unclean one in `open_run`, because the engine keeps writing.
-        let note_run = move |stamp: &mut CopyStamp| {
+        let record_run = move |stamp: &mut CopyStamp| {
             if unclean_run.is_some() && stamp.open_run == unclean_run {
                 stamp.open_run = Some(run.clone());
             }
@@ -97,7 +97,7 @@ impl<'a> LiveComparisons<'a> {
                 // This state has the records of all unsure events that were counted.
                 let found = state.again().await?;
                 identity = found.identity();
-                context.check_live(&copy, &found, kind, note_run).await
+                context.check_live(&copy, &found, kind, record_run).await
             };
             let end = Box::pin(compare).await;
             EndedComparison {

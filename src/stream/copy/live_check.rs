@@ -54,14 +54,14 @@ impl CopyContext {
         }
     }
 
-    /// Compares a copy as a load of this kind would. Stamps it if it is equal; `note_run` can add to the
+    /// Compares a copy as a load of this kind would. Stamps it if it is equal; `record_run` can add to the
     /// stamp of a comparison of values.
     pub(crate) async fn check_live(
         &self,
         copy: &RegionalCopy,
         found: &CurrentState,
         kind: LoadKind,
-        note_run: impl Fn(&mut CopyStamp),
+        record_run: impl Fn(&mut CopyStamp),
     ) -> Result<LiveCheckEnd, Fault> {
         let before = copy.status("").await?;
         let stamped = CopyStamp::of(&before.basis);
@@ -115,7 +115,7 @@ impl CopyContext {
             stamp.known_since_ms = stamp.known_since_ms.max(Some(latest.as_millis()));
             if kind != LoadKind::Events {
                 stamp.compared = compared.clone();
-                note_run(stamp);
+                record_run(stamp);
             }
         };
         copy.restamp(restamp).await?;

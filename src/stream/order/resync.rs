@@ -140,7 +140,7 @@ impl HandlerResync {
         // Then the failed features that are deleted, or near no selection. The sink can still have
         // an older change of them, so each gets a removal.
         let mut lookup = reader.lookup(worker);
-        for (id, partition) in self.retried.iter().filter(|(id, _)| self.is_open(id)) {
+        for (id, partition) in self.retried.iter().filter(|(id, _)| self.is_unseen(id)) {
             let forgotten = || StateEntry::deleted(id, new_run());
             let known = lookup.entry(id)?;
             if let Some(entry) = known.or_else(|| reader.is_complete().then(forgotten)) {
@@ -204,11 +204,11 @@ impl HandlerResync {
         // A feature whose only change is elsewhere has never been in the sink.
         let has_past = last.has_past() || last.content.is_none() || !is_complete;
         let is_missed = has_past && self.missed(partition).contains(&offset);
-        (is_missed && self.is_open(&last.feature_id)).then(|| removal(partition, last))
+        (is_missed && self.is_unseen(&last.feature_id)).then(|| removal(partition, last))
     }
 
     /// Returns whether `change_for` has not seen the feature.
-    fn is_open(&self, feature: &str) -> bool {
+    fn is_unseen(&self, feature: &str) -> bool {
         !self.settled.contains(&number_of(feature.as_bytes()))
     }
 

@@ -65,7 +65,8 @@ impl OrderedRun {
             if failures == 0 {
                 self.work.notified().await;
             }
-            // A takeover also lists the snapshots. Without a new partition, it does little else.
+            // A takeover also lists the snapshots. Without a new partition, it then only catches up
+            // with the records that the other members have read.
             let lacks_histories = self.state.lock().lacks_histories();
             let done = if lacks_histories || self.is_busy() {
                 Box::pin(self.take_over(&mut damaged)).await

@@ -93,7 +93,6 @@ impl FeatureRoutes {
         let past = self.past(id)?;
         let mut destinations = Destinations {
             areas: areas.to_vec(),
-
             // The envelope does not say where the feature was, so only this table knows who has it.
             left: without(&had, areas),
             reopened: Vec::new(),

@@ -86,9 +86,9 @@ impl RouterRun {
         let owned = self.share.all();
         if let Some(partition) = foreign.keys().find(|id| !owned.contains_key(id)) {
             source.warn(format!(
-                    "no router has taken over partition {partition} from another consumer, so the regional topics can lack its events; check that only routers with this sink use the group {}",
-                    source.group
-                ));
+                "no router has taken over partition {partition} from another consumer, so the regional topics can lack its events; check that only routers with this sink use the group {}",
+                source.group
+            ));
         }
     }
 }

@@ -282,9 +282,9 @@ impl RouteSource {
                 record.is_retired = true;
                 record.write(&self.store, &name).await?;
                 self.warn(format!(
-                        "topic {name} gets no further changes, because the area {:?} is gone; delete the topic when its consumers have stopped",
-                        record.area
-                    ));
+                    "topic {name} gets no further changes, because the area {:?} is gone; delete the topic when its consumers have stopped",
+                    record.area
+                ));
             }
         }
         Ok(())

@@ -237,7 +237,6 @@ impl ResyncedTopic {
     /// Returns the record that gives the topic a feature of the source, unless it has that.
     pub(super) fn upsert(
         &mut self,
-
         before: Option<&StateEntry>,
         row: FeatureRow,
     ) -> Result<Option<OutgoingRecord>, Fault> {

@@ -135,9 +135,9 @@ impl RouterRun {
         }
         if has_foreign {
             source.warn(format!(
-                    "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
-                    source.group
-                ));
+                "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
+                source.group
+            ));
         }
         Ok(all)
     }
