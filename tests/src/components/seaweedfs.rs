@@ -66,6 +66,8 @@ pub struct SeaweedFs {
     /// `None` for a store of another process. In this order, the store ends before its data goes.
     own: Option<(Service, Folder)>,
     address: String,
+    /// Address of the filer of a SeaweedFS that this process has started.
+    filer: Option<String>,
     tls_port: u16,
     minio: Option<Minio>,
 }
@@ -100,6 +102,7 @@ impl SeaweedFs {
         Ok(Self {
             own: None,
             address: endpoint.replace("http://", ""),
+            filer: None,
             tls_port: 0,
             minio: None,
         })
@@ -162,6 +165,7 @@ impl SeaweedFs {
         Ok(Self {
             own: Some((service, folder)),
             address,
+            filer: None,
             tls_port: 0,
             minio: Some(minio),
         })
@@ -229,6 +233,7 @@ impl SeaweedFs {
         Ok(Self {
             own: Some((service, folder)),
             address,
+            filer: Some(format!("127.0.0.1:{}", ports[2 * PARTS.len() - 4])),
             tls_port,
             minio: None,
         })
@@ -335,13 +340,19 @@ impl SeaweedFs {
     ///
     /// If the store refuses.
     pub fn empty(&self) -> io::Result<()> {
-        let request =
-            |method: &str, bucket: &str| match self.ask(method, &format!("/{bucket}"), b"")? {
-                (200 | 204, answer) => Ok(answer),
-                (_, answer) => Err(io::Error::other(answer)),
-            };
-        for rest in request("GET", "")?.split("<Name>").skip(1) {
-            request("DELETE", rest.split('<').next().unwrap_or(rest))?;
+        // Without accounts, the S3 interface lists no bucket. The filer has a folder for each.
+        let filer = self.filer.as_ref().ok_or(io::Error::other(NOT_OWN))?;
+        let json = [("Accept", "application/json")];
+        let patience = Duration::from_secs(30);
+        let (_, listing) =
+            http::exchange("GET", filer, "/buckets/?limit=9999", &json, b"", patience)?;
+        let entries = listing.split(r#""FullPath":"/buckets"#).skip(1);
+        let paths = entries.filter_map(|rest| rest.split('"').next());
+        for path in paths.filter(|path| !path.starts_with("/.")) {
+            let (status, answer) = self.ask("DELETE", path, b"")?;
+            if status != 204 {
+                return Err(io::Error::other(answer));
+            }
         }
         Ok(())
     }
