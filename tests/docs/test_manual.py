@@ -35,8 +35,8 @@ def test_each_guarantee_names_tests_and_options_that_exist():
     text = page("docs/concepts/guarantees.md")
     tests = re.findall(r"`([a-z_:]+)::([a-z0-9_]*)`", text)
     for module, name in tests:
-        path = ROOT / "tests/suite" / module.replace("::", "/")
-        code = page(path / "mod.rs" if path.is_dir() else path.with_suffix(".rs"))
+        paths = [ROOT / "tests" / it / module.replace("::", "/") for it in ["suite", "oracles"]]
+        [code] = [page(it) for path in paths for it in [path / "mod.rs", path.with_suffix(".rs")] if it.exists()]
         assert not name or f"fn {name}" in code, f"{module}::{name}"
     options = set(re.findall(r"(?<= |`)--[a-z][a-z-]+", text))
     assert options <= set(re.findall(r"--[a-z-]+", page("docs/reference/command-line.md")))

@@ -21,8 +21,17 @@ pub mod http_server;
 pub mod identity;
 pub mod kafka_proxy;
 pub mod proxy;
+pub mod python;
 pub mod random;
 pub mod sample;
 pub mod timing;
 
 pub use geoclaim::contract;
+
+/// Returns the number in an environment variable, with which a long run enlarges a test.
+pub fn setting(name: &str, usual: usize) -> usize {
+    std::env::var(name)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(usual)
+}

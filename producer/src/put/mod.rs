@@ -23,7 +23,7 @@
 //!   time. Until then, a request to delete the previous object can still be in flight.
 //! - A check is valid for one publish deadline. After that, the publisher checks the body again.
 //!
-//! `tests/suite/protocol` has a model of this protocol.
+//! `tests/oracles/retention/protocol` has a model of this protocol.
 
 mod damage_marks;
 mod multipart;

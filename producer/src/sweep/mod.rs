@@ -1,6 +1,6 @@
 //! Sweep: deletes bodies that no record can refer to any more.
 //!
-//! Publishers ([`crate::put`]) and the sweep follow one protocol. `tests/suite/protocol` contains a
+//! Publishers ([`crate::put`]) and the sweep follow one protocol. `tests/oracles/retention/protocol` contains a
 //! model of it. The steps of the sweep:
 //!
 //! 0. Check that every topic that has published to the store, or has a state in it, is among the

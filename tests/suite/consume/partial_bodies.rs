@@ -28,15 +28,13 @@ use geoclaim_tests::{
     components::{datasets, require},
     proxy::Proxy,
     random::Random,
+    sample::AREAS,
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 #[cfg(feature = "servers")]
 use crate::support::bodies_in;
-use crate::{
-    publish::countries::AREAS,
-    support::{Components, ConsumerFixture, THEN, files_below, memory, run_named},
-};
+use crate::support::{Components, ConsumerFixture, THEN, files_below, memory, run_named};
 
 /// Publishes the countries, and returns the records of those with a chunk table.
 async fn publish_countries(store: &Store) -> Option<Vec<OutgoingRecord>> {
@@ -323,7 +321,7 @@ async fn a_reader_in_python_gets_the_same_part() {
         ];
         args.extend(area.map(|side| side.to_string()));
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let Some(read) = crate::interop::python::python("chunks.py", &args, b"") else {
+        let Some(read) = geoclaim_tests::python::python("chunks.py", &args, b"") else {
             return;
         };
         assert!(read.as_bytes() == part.text, "{area:?}");

@@ -1,9 +1,5 @@
-//! Extents, covers, reference systems and the filter by areas.
+//! Extents and reference systems. The tests of covers and filters are in `tests/oracles`.
 
-mod antimeridian;
-mod covers;
 mod crs;
 mod extents;
-pub(crate) mod filter;
 mod fuzzed;
-mod scanner;

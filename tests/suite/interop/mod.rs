@@ -3,7 +3,7 @@
 mod debezium;
 mod large_messages;
 mod pygeoapi;
-pub(crate) mod python;
+mod python;
 mod vectors;
 
 use std::{path::Path, process::Command};

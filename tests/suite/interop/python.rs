@@ -1,43 +1,16 @@
 //! Tests with a consumer and a producer in Python, which use only the wire format.
 
-use std::{
-    io::{Seek as _, Write as _},
-    process::Command,
-};
-
 use geoclaim::{Content, Envelope};
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::{cache, require, workspace},
+    python::python,
     sample::{feature, large, lines, point, squares},
 };
 use object_store::ObjectStoreExt as _;
 use serde_json::{Value, json};
 
 use crate::support::{Components, feature_ids, records::envelope_of, s3, site::Site};
-
-/// Runs a Python script with `input` on its standard input. Returns its standard output, or `None`
-/// if Python is unavailable.
-pub fn python(script: &str, args: &[&str], input: &[u8]) -> Option<String> {
-    let python = require("python", cache::python())?;
-    let mut stdin = tempfile::tempfile().unwrap();
-    stdin.write_all(input).unwrap();
-    stdin.rewind().unwrap();
-    let script = workspace().join("tests/interop").join(script);
-    let output = Command::new(python)
-        .arg(script)
-        .args(args)
-        .stdin(stdin)
-        .output()
-        .unwrap();
-    assert!(
-        output.status.success(),
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Some(String::from_utf8(output.stdout).unwrap())
-}
 
 /// Runs `consumer.py` on a site with a bucket, and checks its exit code.
 fn read(real: &Components, site: &Site, code: i32) -> Option<FinishedRun> {

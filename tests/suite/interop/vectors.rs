@@ -9,10 +9,12 @@ use geoclaim_common::{
     patch::PatchCheck,
     store,
 };
-use geoclaim_tests::components::{Kafka, workspace};
+use geoclaim_tests::{
+    components::{Kafka, workspace},
+    python::python,
+};
 use serde_json::{Value, json};
 
-use super::python::python;
 use crate::support::site::Site;
 
 /// The area of all histories.

@@ -110,14 +110,15 @@ fn the_list_of_faults_names_tests_that_exist() {
     for row in rows {
         let named = row.trim_end_matches("` |").rsplit('`').next().unwrap();
         let (module, test) = named.rsplit_once("::").unwrap();
-        let path = format!("tests/suite/{}", module.replace("::", "/"));
+        let module = module.replace("::", "/");
+        let paths = ["suite", "oracles"].map(|program| format!("tests/{program}/{module}"));
+        let files = paths
+            .iter()
+            .flat_map(|path| [format!("{path}.rs"), format!("{path}/mod.rs")]);
         // A row names one test, or ends with `::` for all tests of a module.
-        let is_there = match test {
-            "" => [format!("{path}.rs"), path]
-                .iter()
-                .any(|path| workspace().join(path).exists()),
-            _ => file(&format!("{path}.rs")).contains(&format!("fn {test}(")),
-        };
+        let is_there = files
+            .filter(|path| workspace().join(path).exists())
+            .any(|path| test.is_empty() || file(&path).contains(&format!("fn {test}(")));
         assert!(is_there, "{row}");
     }
 }

@@ -11,25 +11,11 @@ use geoclaim_geometry::{Bbox, cover::Cover};
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::{datasets, require},
+    sample::AREAS,
 };
 use serde_json::{Value, json};
 
 use crate::support::{Components, TopicAndBucket, feature_ids};
-
-/// Areas used by the measurements in the design: west, south, east, north.
-pub const AREAS: [[f64; 4]; 11] = [
-    [-11.0, 49.0, 2.0, 61.0],
-    [-10.0, 35.5, 4.0, 44.0],
-    [5.9, 47.3, 15.0, 55.0],
-    [128.0, 30.0, 146.0, 46.0],
-    [176.0, -21.0, -178.0, -15.0],
-    [170.0, 50.0, -165.0, 56.0],
-    [-46.0, -16.0, -34.0, -2.0],
-    [79.0, 5.0, 82.0, 10.0],
-    [-102.0, 37.0, -94.6, 40.0],
-    [-25.0, 63.0, -13.0, 67.0],
-    [-1.0, -1.0, 1.0, 1.0],
-];
 
 fn area_file(areas: &[[f64; 4]]) -> String {
     let features: Vec<Value> = areas

@@ -6,13 +6,11 @@ use geoclaim_common::kafka::{KafkaSettings, read_topic};
 use geoclaim_tests::{
     binary,
     components::{cache, require, workspace},
+    python::python,
     sample::{large, lines, point},
 };
 
-use crate::{
-    interop::python::python,
-    support::{Components, TopicAndBucket, feature_ids},
-};
+use crate::support::{Components, TopicAndBucket, feature_ids};
 
 /// Consumes a topic. Returns the ids of the features.
 fn consume(place: &TopicAndBucket, area: &str) -> Vec<String> {

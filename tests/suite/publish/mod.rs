@@ -3,7 +3,7 @@
 #[cfg(feature = "servers")]
 mod claim_check;
 mod compression;
-pub(crate) mod countries;
+mod countries;
 #[cfg(feature = "servers")]
 mod envelope_forms;
 mod large_bodies;

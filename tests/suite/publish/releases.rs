@@ -6,10 +6,11 @@ use std::fs;
 use geoclaim_tests::{
     binary,
     components::{Postgres, require},
+    python::python,
 };
 use serde_json::Value;
 
-use crate::{interop::python::python, support::Components};
+use crate::support::Components;
 
 /// Consumer group and area of each region.
 const REGIONS: [(&str, &str); 2] = [("europe", "-25,34,45,72"), ("americas", "-170,-56,-30,72")];

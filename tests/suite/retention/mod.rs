@@ -7,7 +7,6 @@ mod body_lifetime;
 mod local_cleaning;
 #[cfg(feature = "servers")]
 pub(crate) mod maintenance_cli;
-mod protocol;
 mod publisher_vs_sweep;
 #[cfg(feature = "servers")]
 mod stray_records;

@@ -44,16 +44,10 @@ use geoclaim_tests::{
 };
 use object_store::ObjectStoreExt as _;
 
+pub(crate) use geoclaim_tests::setting;
+
 /// Broker timestamp of every record in memory.
 pub const THEN: Timestamp = Timestamp::from_millis(1_700_000_000_000);
-
-/// Returns the number in an environment variable, with which a long run enlarges a test.
-pub fn setting(name: &str, usual: usize) -> usize {
-    std::env::var(name)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(usual)
-}
 
 /// Returns the seeds that `tests/long/histories` has drawn, or else the first `usual` numbers.
 pub fn seeds(usual: usize) -> std::ops::Range<usize> {

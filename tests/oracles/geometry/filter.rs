@@ -14,9 +14,7 @@ use geoclaim_geometry::{
     cover::Cover,
     extent::{LongEdges, MeasureOptions, measure},
 };
-use geoclaim_tests::random::Random;
-
-use crate::support::setting;
+use geoclaim_tests::{random::Random, setting};
 
 /// Results of the random cases.
 #[derive(Debug, Default)]
@@ -332,7 +330,7 @@ fn python_reads_the_cells_as_rust_does() {
         .iter()
         .map(|envelope| format!("{}\n", String::from_utf8(envelope.encode()).unwrap()))
         .collect();
-    let Some(read) = crate::interop::python::python("cover.py", &[], lines.as_bytes()) else {
+    let Some(read) = geoclaim_tests::python::python("cover.py", &[], lines.as_bytes()) else {
         return;
     };
     assert_eq!(read.lines().count(), envelopes.len());

@@ -13,9 +13,8 @@ use geoclaim_geometry::{
 use geoclaim_tests::{
     components::{datasets, require},
     random::Random,
+    sample::AREAS,
 };
-
-use crate::publish::countries::AREAS;
 
 /// Country: length of its compact geometry, cover, and polygons for `geo`.
 struct Country {

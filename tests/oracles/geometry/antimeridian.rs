@@ -9,9 +9,9 @@ use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
     geojson::ScanOptions,
 };
-use geoclaim_tests::random::Random;
+use geoclaim_tests::{random::Random, setting};
 
-use crate::{geometry::filter::seed, support::setting};
+use super::filter::seed;
 
 /// Point on the antimeridian or at a pole, with the coordinates that one document uses for it.
 #[derive(Clone, Copy, Debug)]
