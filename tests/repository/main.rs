@@ -7,6 +7,7 @@ use std::path::Path;
 mod repository {
     mod architecture;
     mod error_texts;
+    mod features;
     mod imports;
     mod manual;
 }

@@ -1,0 +1,39 @@
+//! All commands of `tests/run` share one build of the dependencies.
+
+use std::{collections::BTreeSet, process::Command};
+
+use crate::workspace;
+
+/// Returns each package of a selection, with its features.
+fn packages(selection: &str) -> BTreeSet<String> {
+    let output = Command::new(option_env!("CARGO").unwrap_or("cargo"))
+        .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
+        .args(selection.split(' '))
+        .env("CARGO_TERM_COLOR", "never")
+        .current_dir(workspace())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.lines().map(|line| line.replace(" (*)", "")).collect()
+}
+
+#[test]
+fn the_program_and_the_unit_tests_get_the_features_of_the_whole_workspace() {
+    let all = packages("--workspace");
+    for (selection, remedy) in [
+        ("--workspace --edges=no-dev", "tests/Cargo.toml"),
+        (
+            "--package=geoclaim-test-features",
+            "tests/features/Cargo.toml",
+        ),
+    ] {
+        let selected = packages(selection);
+        assert!(selected.len() > 100, "{selected:?}");
+        let rebuilt = Vec::from_iter(selected.difference(&all));
+        assert!(
+            rebuilt.is_empty(),
+            "{selection} gives other features to {rebuilt:?}; add the new dependency to {remedy}"
+        );
+    }
+}
