@@ -14,7 +14,7 @@ import numpy
 import pyarrow
 import pyarrow.parquet
 import shapely
-from releases.web import WebServer
+from support.web import WebServer
 
 import geoclaim
 

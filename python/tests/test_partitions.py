@@ -22,7 +22,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import shapely
-from releases.web import Answer, WebServer
+from support.web import Answer, WebServer
 
 import geoclaim
 
