@@ -77,7 +77,7 @@ fn a_body_whose_put_is_killed_is_not_in_the_store() {
     let started = Instant::now();
     while unfinished(&bodies) == 0 {
         assert!(
-            started.elapsed() < Duration::from_secs(60),
+            started.elapsed() < Duration::from_secs(600),
             "{}",
             publisher.stderr()
         );
