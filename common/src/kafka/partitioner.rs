@@ -1,0 +1,57 @@
+//! The partition in which the writers of geoclaim put a record.
+
+use std::time::Duration;
+
+/// Time after which each writer of geoclaim that reaches its brokers uses the added partitions of
+/// its topic.
+#[doc(hidden)]
+pub const PARTITION_NOTICE_TIME: Duration = Duration::from_secs(10);
+
+/// Returns the partition that the writers of geoclaim choose for a key, among `partitions`. Java
+/// producers choose the same one.
+#[doc(hidden)]
+pub fn partition_of_key(key: &[u8], partitions: usize) -> i32 {
+    let partitions = i32::try_from(partitions.max(1)).unwrap_or(i32::MAX);
+    (murmur2(key).cast_signed() & i32::MAX) % partitions
+}
+
+/// Returns the Murmur2 hash with the seed of Kafka.
+fn murmur2(key: &[u8]) -> u32 {
+    const FACTOR: u32 = 0x5bd1_e995;
+    let (words, rest) = key.as_chunks::<4>();
+    let mut hash = 0x9747_b28c ^ key.len() as u32;
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR);
+        hash = hash.wrapping_mul(FACTOR) ^ (word ^ (word >> 24)).wrapping_mul(FACTOR);
+    }
+    if !rest.is_empty() {
+        let mut word = [0; 4];
+        word[..rest.len()].copy_from_slice(rest);
+        hash = (hash ^ u32::from_le_bytes(word)).wrapping_mul(FACTOR);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(FACTOR);
+    hash ^ (hash >> 15)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_the_partition_that_java_producers_choose() {
+        // The results of Java, from the unit test in librdkafka's rdmurmur2.c.
+        for (key, hash) in [
+            ("kafka", 0xd067_cf64_u32),
+            ("giberish123456789", 0x8f55_2b0c),
+            ("1234", 0x9fc9_7b14),
+            ("234", 0xe7c0_09ca),
+            ("34", 0x8739_30da),
+            ("4", 0x5a4b_5ca1),
+            ("", 0x106e_08d9),
+        ] {
+            assert_eq!(murmur2(key.as_bytes()), hash, "{key}");
+            let expected = ((hash & 0x7fff_ffff) % 7).cast_signed();
+            assert_eq!(partition_of_key(key.as_bytes(), 7), expected, "{key}");
+        }
+    }
+}
