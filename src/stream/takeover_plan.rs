@@ -44,8 +44,11 @@ pub(super) struct AssignmentFacts {
     pub(super) committed: i64,
     /// Offsets of the records that the member can read.
     pub(super) log: Range<i64>,
-    /// Whether another consumer, a reset or an expiry has set the offset. Only a router can tell.
+    /// Whether another consumer, a reset or an expiry has set the offset.
     pub(super) is_offset_foreign: bool,
+    /// Whether the output was written for another number of partitions, and all writers have had
+    /// the time to notice the present one.
+    pub(super) has_other_partitions: bool,
     /// Whether the checkpoint cannot say what the output has.
     pub(super) is_output_unknown: bool,
     /// Whether the output is empty, and the snapshot can have features that no record has.
@@ -75,7 +78,8 @@ pub(super) enum TakeoverPlan {
 /// Chooses the smallest resync that covers all causes.
 pub(super) fn plan(facts: &AssignmentFacts) -> TakeoverPlan {
     // An offset beyond the end is one of another log, as after a restore.
-    if facts.is_offset_foreign || facts.is_output_unknown || facts.committed > facts.log.end {
+    let is_foreign = facts.is_offset_foreign || facts.committed > facts.log.end;
+    if is_foreign || facts.has_other_partitions || facts.is_output_unknown {
         return TakeoverPlan::ResyncFrom(LogPoint::Origin);
     }
     // The group is at 40, and the log begins at 70: only the state has the results of 40..70.
@@ -96,7 +100,7 @@ mod tests {
     type Cause = fn(&mut AssignmentFacts);
 
     /// Each cause with its plan, from the smallest to the largest.
-    const CAUSES: [(Cause, TakeoverPlan); 11] = [
+    const CAUSES: [(Cause, TakeoverPlan); 12] = [
         (|facts| facts.log.start = 40, Continue),
         (|facts| facts.log.end = 40, Continue),
         (|facts| facts.has_failures = true, ResyncFailures),
@@ -107,6 +111,10 @@ mod tests {
         (|facts| facts.missed_from = Some(At(20)), ResyncFrom(At(20))),
         (|facts| facts.log.end = 39, ResyncFrom(Origin)),
         (|facts| facts.is_offset_foreign = true, ResyncFrom(Origin)),
+        (
+            |facts| facts.has_other_partitions = true,
+            ResyncFrom(Origin),
+        ),
         (|facts| facts.is_output_unknown = true, ResyncFrom(Origin)),
     ];
 

@@ -124,6 +124,7 @@ impl OwnedPartition {
             committed: self.committed,
             log: unread,
             is_offset_foreign: false,
+            has_other_partitions: false,
             is_output_unknown: lacks_lists,
             needs_snapshot: self.is_new && now.needs_snapshot(),
             missed_from: checkpoint.gaps.missed_from,
