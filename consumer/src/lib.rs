@@ -78,7 +78,7 @@ pub use dead_letter::DeadLetters;
 #[doc(hidden)]
 pub use engine::{
     Admission, OrderingFilter, OrderingFilter as Referee, RemovalGuard, RowFaults, RowPurpose,
-    StateRow, SubmittedRecord,
+    StateRow, SubmittedRecord, call_once,
 };
 pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;

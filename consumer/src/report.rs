@@ -10,7 +10,7 @@ use std::{
 };
 
 use ::metrics::{Counter, counter};
-use geoclaim_common::{Timestamp, telemetry::metrics};
+use geoclaim_common::{Fault, Timestamp, telemetry::metrics};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -122,6 +122,8 @@ pub struct ConsumeCounters {
     pub(crate) patches: PatchCounter,
     /// Events of features of which the state may know more than the sink.
     pub(crate) unproven: AtomicU64,
+    /// The feature and the fault of the batch that the engine is retrying.
+    pub(crate) retried: Mutex<Option<(String, Fault)>>,
     exported: OnceLock<ExportedCounters>,
 }
 
@@ -156,6 +158,12 @@ pub(crate) fn add(counter: &AtomicU64, amount: u64) {
 }
 
 impl ConsumeCounters {
+    /// Returns the feature and the fault of the last attempt at a batch, if a retry was to follow.
+    #[doc(hidden)]
+    pub fn retried(&self) -> Option<(String, Fault)> {
+        self.retried.lock().clone()
+    }
+
     /// Counts the outcome of one record.
     pub fn count(&self, outcome: Outcome) {
         self.count_all(outcome, 1);

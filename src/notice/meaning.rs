@@ -29,6 +29,7 @@ impl Notice {
             Self::EmptyOutput => "empty_output",
             Self::OldAreas => "new_areas",
             Self::IncompleteCopy { .. } => "incomplete_copy",
+            Self::StoppedInRetry { .. } => "stopped_in_retry",
             _ => return None,
         })
     }

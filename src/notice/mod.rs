@@ -336,6 +336,14 @@ pub enum Notice {
         /// Why, and what to do.
         cause: String,
     },
+    /// The job has stopped while it retried a change. The next run begins with that change.
+    #[non_exhaustive]
+    StoppedInRetry {
+        /// Id of the feature. For a sink that takes batches, the first one of the batch.
+        feature_id: String,
+        /// The last error of the handler or the sink.
+        cause: String,
+    },
     /// A push has made the first release of a dataset.
     #[non_exhaustive]
     NewDataset {

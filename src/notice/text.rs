@@ -115,6 +115,7 @@ impl fmt::Display for Notice {
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot save the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
+            Self::StoppedInRetry { feature_id, cause } => format!("stopped while retrying the feature {feature_id:?}: {cause}; later changes wait until the sink applies or rejects it"),
             Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
             Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot save the checkpoint of the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),

@@ -1,16 +1,41 @@
 //! A sink that is an async closure.
 
-use std::{fmt, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use async_trait::async_trait;
+use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{Fault, Spool, Timestamp};
-use geoclaim_consumer::sink::{Change, Effect, Sink};
+use geoclaim_consumer::{
+    StateRow,
+    areas::AreaSet,
+    call_once,
+    sink::{Change, Effect, Sink},
+};
+use geoclaim_geometry::geojson::BodyCrs;
+use geoclaim_producer::identity::new_run;
 use parking_lot::Mutex;
 
-use crate::{JobFuture, RegionFeature, topics::blocking};
+use crate::{
+    FeatureChange, JobFuture, NewFeature, RegionFeature, base::new_feature::id_of, topics::blocking,
+};
 
 /// Largest body that is converted on an async thread, in bytes.
 const SMALL_BODY_BYTES: u64 = 64 << 10;
+
+/// Maximum number of concurrent calls.
+pub(crate) const MAX_CALLS: usize = 1_024;
+
+/// Changes in a batch for each concurrent call. With several, a slow call or a busy feature leaves
+/// work for the other calls.
+const CHANGES_PER_CALL: usize = 4;
 
 /// One change of a region, as a [handler](crate::Connection::consume_with) gets it.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +57,40 @@ pub struct RegionEvent {
 }
 
 impl RegionEvent {
+    /// Makes the upsert of a feature, for the unit test of a handler. The event has a random id, and no
+    /// version, time or areas; set these fields as the test needs them.
+    ///
+    /// # Errors
+    /// [`FaultKind::Malformed`](crate::FaultKind::Malformed) if the feature lacks an id or a valid geometry.
+    pub fn upsert(feature: NewFeature) -> Result<Self, Fault> {
+        let body = feature.into_body();
+        let world = Arc::new(AreaSet::world());
+        let Some(state) = StateRow::examine_body(body.clone(), BodyCrs::Wgs84, None, &world)?
+        else {
+            let detail = "cannot make an upsert: a feature without coordinates is in no area; give it a geometry";
+            return Err(Fault::malformed(detail));
+        };
+        let member = &body[state.members.id.clone().unwrap_or_default()];
+        let (id, _) = id_of(serde_json::from_slice::<serde_json::Value>(member).ok())?;
+        RegionFeature::of_state(&id, &state, &Spool::default()).map(Self::of_feature)
+    }
+
+    /// Makes the deletion of a feature, as [`upsert`](Self::upsert) makes an upsert. For a feature that
+    /// leaves the areas, set `feature.change` to [`FeatureChange::Left`].
+    pub fn deletion(id: impl Into<String>) -> Self {
+        Self::of_feature(RegionFeature::bare(id.into(), FeatureChange::Deleted))
+    }
+
+    fn of_feature(feature: RegionFeature) -> Self {
+        Self {
+            feature,
+            event_id: new_run(),
+            version: None,
+            occurred_at: None,
+            areas: Vec::new(),
+        }
+    }
+
     fn of(change: &Change, spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
             feature: RegionFeature::of_change(change, spool)?,
@@ -64,11 +123,13 @@ where
     }
 }
 
-/// Passes one change after the other to a closure.
+/// Passes each change to a closure. The changes of one feature follow each other.
 pub(crate) struct HandlerSink {
     handler: Mutex<Box<dyn SendHandler>>,
     /// The job sets it when it opens.
     pub(crate) spool: Mutex<Spool>,
+    /// Maximum number of concurrent calls. The job sets it when it opens.
+    pub(crate) calls: AtomicUsize,
 }
 
 impl HandlerSink {
@@ -76,7 +137,28 @@ impl HandlerSink {
         Self {
             handler: Mutex::new(Box::new(handler)),
             spool: Mutex::default(),
+            calls: AtomicUsize::new(1),
         }
+    }
+
+    /// Passes on the changes of one feature, up to the first that fails.
+    async fn call_in_order(&self, changes: Vec<&Change>) -> Result<(), Fault> {
+        for change in changes {
+            call_once(change, self.call(change)).await?;
+        }
+        Ok(())
+    }
+
+    async fn call(&self, change: &Change) -> Result<(), Fault> {
+        let spool = self.spool.lock().clone();
+        let event = if change.body_bytes() <= SMALL_BODY_BYTES {
+            RegionEvent::of(change, &spool)?
+        } else {
+            let change = change.clone();
+            blocking(move || RegionEvent::of(&change, &spool)).await?
+        };
+        let handling = self.handler.lock().start(event);
+        handling.await
     }
 }
 
@@ -89,28 +171,41 @@ impl fmt::Debug for HandlerSink {
 #[async_trait]
 impl Sink for HandlerSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let mut effects = Vec::with_capacity(batch.len());
-        for change in batch.iter() {
-            let spool = self.spool.lock().clone();
-            let event = if change.body_bytes() <= SMALL_BODY_BYTES {
-                RegionEvent::of(change, &spool)?
-            } else {
-                let change = change.clone();
-                blocking(move || RegionEvent::of(&change, &spool)).await?
-            };
-            let handling = self.handler.lock().start(event);
-            handling.await?;
-            effects.push(change.state().map_or(Effect::Left, |_| Effect::Applied));
+        let mut features = Vec::new();
+        for changes in by_feature(&batch) {
+            features.push(self.call_in_order(changes));
         }
-        Ok(effects)
+        let calls = self.calls.load(Ordering::Relaxed);
+        // An error must not cancel the other calls.
+        let results: Vec<_> = stream::iter(features)
+            .buffer_unordered(calls)
+            .collect()
+            .await;
+        results.into_iter().collect::<Result<(), Fault>>()?;
+        let effect = |it: &Change| it.state().map_or(Effect::Left, |_| Effect::Applied);
+        Ok(batch.iter().map(effect).collect())
     }
 
-    /// An error then repeats no other change, and the consumer checks before each that it still has the partition.
     fn max_events(&self) -> Option<usize> {
-        Some(1)
+        match self.calls.load(Ordering::Relaxed) {
+            // No change then waits for a batch to fill, or passes one that has failed.
+            1 => Some(1),
+            calls => Some(calls * CHANGES_PER_CALL),
+        }
     }
 
     fn wants_ordering(&self) -> bool {
         true
     }
+}
+
+/// Returns the changes of each feature. Those with the most come first, because they take longest.
+fn by_feature(batch: &[Change]) -> Vec<Vec<&Change>> {
+    let mut features: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
+    for change in batch {
+        features.entry(&change.feature_id).or_default().push(change);
+    }
+    let mut features = Vec::from_iter(features.into_values());
+    features.sort_by_key(|changes| Reverse(changes.len()));
+    features
 }

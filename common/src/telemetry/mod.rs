@@ -23,13 +23,33 @@ pub use gauges::JobGauges;
 /// Logs that an operation is retried. The level is WARN only from the fourth failure on, because
 /// most outages are short.
 pub fn retried(what: &'static str, fault: &Fault, failures: u32) {
+    retried_for(what, None, fault, failures);
+}
+
+/// Does the same for an operation on a feature, or on a batch that begins with it.
+#[doc(hidden)]
+pub fn retried_for(what: &'static str, feature_id: Option<&str>, fault: &Fault, failures: u32) {
     let reason = fault.kind.reason();
     let detail = fault.one_line();
     counter!(metrics::RETRIES, "operation" => what, "reason" => reason).increment(1);
     if failures > 3 {
-        tracing::warn!(what, reason, failures, detail, "operation failed; retrying");
+        tracing::warn!(
+            what,
+            reason,
+            failures,
+            detail,
+            feature_id,
+            "operation failed; retrying"
+        );
     } else {
-        tracing::debug!(what, reason, failures, detail, "operation failed; retrying");
+        tracing::debug!(
+            what,
+            reason,
+            failures,
+            detail,
+            feature_id,
+            "operation failed; retrying"
+        );
     }
 }
 

@@ -6,7 +6,7 @@
 use std::{
     cell::LazyCell,
     collections::{BTreeMap, HashSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -21,7 +21,10 @@ use geoclaim_common::{
 };
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
-use super::record::{EngineContext, InFlightRecord, PendingChange};
+use super::{
+    calls::{BatchCalls, CALLS},
+    record::{EngineContext, InFlightRecord, PendingChange},
+};
 use crate::{
     Bookmarks, ConsumeSettings,
     dead_letter::FinalFault,
@@ -189,10 +192,11 @@ async fn apply(
     batch: Vec<PendingChange>,
     settings: &ConsumeSettings,
 ) -> Result<(), Fault> {
+    let calls = BatchCalls::of(context, &batch);
     // A stack: the earliest part is on top, so that changes keep their order.
     let mut parts = vec![batch];
     while let Some(part) = parts.pop() {
-        let (fault, mut first) = match apply_part(context, part, settings).await? {
+        let (fault, mut first) = match apply_part(context, part, &calls, settings).await? {
             PartResult::Ended => continue,
             PartResult::Rejected { fault, part } => (fault, part),
         };
@@ -230,6 +234,7 @@ enum PartResult {
 async fn apply_part(
     context: &Arc<EngineContext>,
     mut part: Vec<PendingChange>,
+    calls: &Arc<BatchCalls>,
     settings: &ConsumeSettings,
 ) -> Result<PartResult, Fault> {
     let mut failures = 0;
@@ -269,12 +274,13 @@ async fn apply_part(
                 .await?;
             Effect::check_count(&effects, changes.len()).map(|()| effects)
         };
-        let applied = applied.await;
+        let applied = CALLS.scope(Arc::clone(calls), applied).await;
         histogram!(metrics::APPLY_DURATION).record(started.elapsed());
         drop(spans);
         let fault = match applied {
             // The effects are durable: only now may the offsets advance.
             Ok(effects) => {
+                *context.counters.retried.lock() = None;
                 let is_large = changes.len() >= LARGE_BATCH && context.sink.replica().is_some();
                 let context = Arc::clone(context);
                 let end_all = move || {
@@ -297,6 +303,10 @@ async fn apply_part(
             .zip(sources)
             .map(|(change, in_flight)| PendingChange { change, in_flight })
             .collect();
+        // The next attempt leaves out the revoked partition, and meets any other failure again.
+        if calls.is_cut_short.swap(false, Ordering::Relaxed) {
+            continue;
+        }
         failures += 1;
         if failures > FULL_DISK_RETRIES && !context.waits_for_room && fault.is_full_disk() {
             return Err(fault);
@@ -310,10 +320,13 @@ async fn apply_part(
             &settings.retry,
         ) {
             FaultAction::Retry(wait) => {
-                telemetry::retried("apply", &fault, failures);
+                let feature_id = failed_feature(&part, calls, &fault);
+                telemetry::retried_for("apply", Some(&feature_id), &fault, failures);
+                *context.counters.retried.lock() = Some((feature_id, fault));
                 tokio::time::sleep(wait).await;
             }
             FaultAction::DeadLetter | FaultAction::DivideBatch => {
+                *context.counters.retried.lock() = None;
                 return Ok(PartResult::Rejected { fault, part });
             }
             // A sink can be fenced while this consumer still owns the partition. Then no other
@@ -321,6 +334,13 @@ async fn apply_part(
             FaultAction::Drop | FaultAction::RetryNow | FaultAction::Stop => return Err(fault),
         }
     }
+}
+
+/// Returns the feature whose call has failed, or else the first one of a part that is not empty.
+fn failed_feature(part: &[PendingChange], calls: &BatchCalls, fault: &Fault) -> String {
+    let mut ids = part.iter().map(|it| &it.change.feature_id);
+    let failed = ids.find(|id| calls.has_failed(id, fault));
+    failed.unwrap_or(&part[0].change.feature_id).clone()
 }
 
 /// Returns the next offset to read in each partition, for sinks that commit offsets with the batch.

@@ -119,6 +119,7 @@ impl EngineContext {
                 match absence.map_or_else(tombstone, |change| Ok(*change)) {
                     Ok(change) if self.ordering.is_some() => {
                         let deletion = Envelope::deleted(&change.feature_id, &change.event_id);
+                        trace::identify(ticket.span(), &deletion);
                         let end = self.early_end(&deletion, ticket, here, original).await;
                         end.map(|end| end.map_or(RecordStep::Tell(change), RecordStep::End))
                     }

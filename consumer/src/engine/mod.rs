@@ -15,6 +15,7 @@
 //!      └─ outcome.rs   ends records without a change, and writes dead letters ▶ offset advances
 //!      │
 //! apply.rs       applies batches of changes to the sink ───────────────────▶ offset advances
+//!      └─ calls.rs     keeps the results of a handler's calls through the retries of a batch
 //! ```
 //!
 //! `record.rs` defines a type for each state of a record on this path. Rows of the state of a topic
@@ -24,6 +25,7 @@ mod applied_check;
 mod apply;
 mod area_labels;
 mod by_feature;
+mod calls;
 mod check_body;
 mod decode;
 mod delayed;
@@ -62,6 +64,7 @@ use crate::{
     resolve::{BodyBudgets, BodyCache},
     sink::Sink,
 };
+pub use calls::call_once;
 pub use ordering::{Admission, OrderingFilter, SubmittedRecord};
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;

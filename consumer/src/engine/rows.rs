@@ -14,6 +14,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     envelope::{Content, peek_body_bytes},
     stream::{Assignment, LogPosition, OutgoingRecord},
+    telemetry::trace,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -188,6 +189,16 @@ impl Consumer {
             _room,
         };
         let since = position.timestamp.unwrap_or_else(|| self.clock.now());
+        // A handler gets a row as an event. The load of a copy would only flood the traces.
+        let span = match self.ordering {
+            Some(_) => trace::process(
+                &self.settings.topic,
+                position.partition,
+                position.offset,
+                &[],
+            ),
+            None => tracing::Span::none(),
+        };
         InFlightRecord {
             record: OutgoingRecord {
                 key: Some(id.into()),
@@ -198,13 +209,7 @@ impl Consumer {
             timestamp: position.timestamp,
             defect: None,
             received: Stopwatch::start(),
-            ticket: RecordTicket::of(
-                receipt,
-                Arc::clone(assignment),
-                since,
-                &self.counters,
-                tracing::Span::none(),
-            ),
+            ticket: RecordTicket::of(receipt, Arc::clone(assignment), since, &self.counters, span),
         }
     }
 }

@@ -99,6 +99,7 @@ pub struct ConsumeJob {
     is_ordered: Option<bool>,
     /// The sink, for [`Connection::consume_with`].
     handler: Option<Arc<HandlerSink>>,
+    concurrent_calls: usize,
     /// For [`Connection::changes`].
     changes: Option<Arc<Mutex<GroupTracker>>>,
     token: Option<String>,
@@ -114,7 +115,7 @@ impl Connection {
         ConsumeJob::new(self, Some(sink.into()), None)
     }
 
-    /// Passes each change of the areas to an async closure, one at a time. The job is
+    /// Passes each change of the areas to an async closure, by default one at a time. The job is
     /// [ordered](ConsumeJob::ordered), so the closure only has to upsert and delete by feature id.
     ///
     /// A change counts as stored when the closure returns `Ok`. After a crash, the last changes come again in their
@@ -182,6 +183,7 @@ impl ConsumeJob {
             cache: None,
             is_ordered: None,
             handler: None,
+            concurrent_calls: 1,
             changes: None,
             token: None,
         }
@@ -228,6 +230,16 @@ impl ConsumeJob {
     /// The other built-in sinks have their own ledgers, and ignore this setting.
     pub fn ordered(mut self, is_ordered: bool) -> Self {
         self.is_ordered = Some(is_ordered);
+        self
+    }
+
+    /// Allows a [handler](Connection::consume_with) this number of calls at once, from 1 to 1,024. It never gets
+    /// two for one feature, but different features lose their order. Other jobs refuse it. Default: 1.
+    ///
+    /// The calls share one task, so they overlap only while they await. A call that fails neither repeats nor
+    /// rejects the others.
+    pub fn concurrent_calls(mut self, calls: usize) -> Self {
+        self.concurrent_calls = calls;
         self
     }
 

@@ -1,6 +1,9 @@
 //! Checks a consume job, and opens its topics, its store and its sink.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use geoclaim_common::{
     Fault, Setting,
@@ -25,7 +28,7 @@ use crate::{
     notice::NoticeList,
     sink::{SinkContext, SinkUrl},
     state::CurrentState,
-    stream::{changes::GroupTracker, copy::CopyContext},
+    stream::{changes::GroupTracker, copy::CopyContext, handler::MAX_CALLS},
 };
 
 /// Time that a replay waits at the end of the topic before it stops. During this time, the regular
@@ -93,6 +96,9 @@ impl ConsumeJob {
             .await;
         if let Some(handler) = &self.handler {
             handler.spool.lock().clone_from(&self.settings.spool);
+            handler
+                .calls
+                .store(self.concurrent_calls, Ordering::Relaxed);
         }
         let checkpoints = self.open_ordering(&context, &state, &group).await;
         if let Some(rewind) = &input.rewind
@@ -184,6 +190,12 @@ impl ConsumeJob {
             return Err(Fault::configuration(
                 "cannot follow both a file of areas and a selection handle: each would overrule the other; use one of them",
             ));
+        }
+        let calls = self.concurrent_calls;
+        if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
+            return Err(Fault::configuration(format!(
+                "cannot allow {calls} concurrent calls: only the closure of `consume_with` takes them, from 1 to {MAX_CALLS}; change or remove `concurrent_calls`"
+            )));
         }
         let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);
         if self.options.layer.is_some() && !has_layers {

@@ -15,7 +15,7 @@ use super::{
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };
-use crate::{Shortfall, state::CurrentState};
+use crate::{Notice, Shortfall, state::CurrentState};
 
 /// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
 const MAX_LOSSES: u32 = 5;
@@ -95,6 +95,12 @@ impl SinkJob {
         };
         status.copy.gauges.withdraw();
         ended?;
+        if let Some((feature_id, fault)) = status.counters.retried() {
+            let cause = fault.one_line();
+            status
+                .notices
+                .give(Notice::StoppedInRetry { feature_id, cause });
+        }
         let report = status.now().report;
         tracing::info!(
             events = report.consumed,

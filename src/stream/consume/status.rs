@@ -55,12 +55,14 @@ impl Consumed {
     /// # Errors
     /// [`FaultKind::Missing`], with the reason and what to do.
     pub fn check(&self) -> Result<(), Fault> {
+        let is_retry = |it: &&Notice| matches!(it, Notice::StoppedInRetry { .. });
         let why = match self.gap {
             _ if self.is_complete() => return Ok(()),
             Some(gap) => gap.to_string(),
-            None if self.interrupted => {
-                "the job was stopped before the end of the topic; run it again".to_owned()
-            }
+            None if self.interrupted => match self.notices.iter().find(is_retry) {
+                Some(retry) => retry.to_string(),
+                None => "the job was stopped before the end of the topic; run it again".to_owned(),
+            },
             None => format!(
                 "{} events became dead letters, and the sink has refused {}; see the log for the reasons",
                 self.report.dead_lettered, self.report.rejected

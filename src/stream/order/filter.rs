@@ -8,7 +8,7 @@ use geoclaim_common::{
     stream::LogPosition,
     telemetry,
 };
-use geoclaim_consumer::{Admission, OrderingFilter, Outcome, SubmittedRecord};
+use geoclaim_consumer::{Admission, OrderingFilter, Outcome, SubmittedRecord, sink::Change};
 
 use super::{
     deliveries::AwaitedChange,
@@ -133,6 +133,12 @@ impl OrderingFilter for OrderedRun {
     fn may_hold(&self, feature_id: &str) -> bool {
         let mut state = self.state.lock();
         state.deliveries.get(feature_id).is_none_or(|it| it.is_held)
+    }
+
+    fn owns(&self, change: &Change) -> bool {
+        let mut state = self.state.lock();
+        state.deliveries.get(&change.feature_id).is_some()
+            || state.ready(change.position.partition).is_some()
     }
 
     async fn note_failure(&self, feature_id: &str) {

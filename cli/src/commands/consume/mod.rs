@@ -80,6 +80,10 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
                 .flat_map(Notice::other_owners)
                 .cloned()
                 .collect(),
+            retried_feature: consumed.notices.iter().find_map(|notice| match notice {
+                Notice::StoppedInRetry { feature_id, .. } => Some(feature_id.clone()),
+                _ => None,
+            }),
             report: consumed.report,
             omissions: consumed.omissions,
             patches: consumed.patches,

@@ -27,6 +27,9 @@ pub(super) struct ConsumeOutput {
     pub(super) notices: Vec<&'static str>,
     /// Other owners that had rows in the layer at the start.
     pub(super) other_owners: Vec<SinkOwner>,
+    /// Feature that the job was retrying when it stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retried_feature: Option<String>,
     /// Result of `--compare`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<Comparison>,
