@@ -2,10 +2,7 @@
 
 use geoclaim_common::{
     Fault, Setting,
-    kafka::{
-        DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic,
-        facts_of_existing,
-    },
+    kafka::{DEFAULT_MESSAGE_BYTES, facts_of_existing},
 };
 use geoclaim_consumer::sink::{
     Features,
@@ -17,7 +14,7 @@ use crate::{
     Notice,
     base::worker::{StateProgress, Worker},
     state::CurrentState,
-    topics::blocking,
+    topics::{TopicRetention, WantedTopic, blocking},
 };
 
 /// Additional record size of a new topic, for the ledger header of the sink.
@@ -60,7 +57,16 @@ impl OutputOptions {
         let notices = context.notices.clone();
         let sink = blocking(move || {
             let of_input = facts_of_existing(&kafka, &input.topic)?;
-            let facts = ensure_replicated_topic(&kafka, &name, of_input.replicas, || {
+            // A very high limit can be the highest that the brokers allow.
+            let with_header =
+                |bytes: usize| bytes.max(bytes.min(kafka.receive_bytes()) + LEDGER_HEADER_BYTES);
+            let wanted = WantedTopic {
+                name: &name,
+                source: Some(&of_input),
+                record_bytes: of_input.max_message_bytes.map(with_header),
+                retention: TopicRetention::Like(&input.topic),
+            };
+            let facts = wanted.ensure(&kafka, || {
                 if !creates {
                     let detail = format!(
                         "cannot write to topic {name}: it does not exist at {}; check its name, or let the consumer create it",
@@ -68,12 +74,11 @@ impl OutputOptions {
                     );
                     return Err(Fault::configuration(detail).about(Setting::CreateTopic));
                 }
-                let new = like(&kafka, &of_input);
                 notices.give(Notice::CreatingTopic {
                     topic: name.clone(),
-                    partitions: new.partitions,
+                    partitions: of_input.partitions,
                 });
-                Ok(new)
+                Ok(of_input.partitions)
             })?;
             let output = OutputTopic {
                 topic: name,
@@ -119,23 +124,4 @@ fn features_of(state: CurrentState, worker: &Worker) -> Result<Features, Fault> 
     let mut features = Features::default();
     state.each_id(worker, |id| features.add(id))?;
     Ok(features)
-}
-
-/// Returns a new topic with the partitions and the retention of another one.
-fn like(kafka: &KafkaSettings, facts: &TopicFacts) -> NewTopic {
-    let bytes = facts.max_message_bytes.map(|bytes| {
-        // A very high limit can be the highest that the brokers allow.
-        let needed = bytes.min(kafka.receive_bytes()) + LEDGER_HEADER_BYTES;
-        (
-            "max.message.bytes".to_owned(),
-            needed.max(bytes).to_string(),
-        )
-    });
-    let retention = facts
-        .retention_ms
-        .map(|retention| ("retention.ms".to_owned(), retention.to_string()));
-    NewTopic {
-        partitions: facts.partitions,
-        settings: bytes.into_iter().chain(retention).collect(),
-    }
 }

@@ -1,5 +1,7 @@
 //! Topics at Kafka brokers or in a local directory, behind one type.
 
+#[cfg(feature = "kafka")]
+mod creation;
 #[cfg(feature = "gpkg")]
 mod local;
 mod log;
@@ -15,10 +17,12 @@ use geoclaim_common::{
 #[cfg(feature = "kafka")]
 use geoclaim_common::{
     Setting,
-    kafka::{self, GroupReader, KafkaSettings, KafkaTopic, NewTopic},
+    kafka::{self, GroupReader, KafkaSettings, KafkaTopic},
 };
 use tokio::sync::mpsc;
 
+#[cfg(feature = "kafka")]
+pub(crate) use creation::{TopicRetention, WantedTopic, unfit_settings};
 #[cfg(feature = "gpkg")]
 pub use local::LocalDirectory;
 pub(crate) use log::{LastRecords, LogSpan};
@@ -147,20 +151,25 @@ Self::Nowhere => Err(no_topic()),
             Self::Local(directory) => Ok(Arc::new(directory.create(&topic)?.writer()?) as _),
             #[cfg(feature = "kafka")]
             Self::Kafka(kafka) => {
-                let limits = ["retention.ms", "retention.bytes"].into_iter();
-                let lifted = limits.filter(|_| is_kept_forever);
-                let new = || match new_partitions {
-                    Some(partitions) => Ok(NewTopic {
-                        partitions,
-                        settings: lifted.map(|name| (name.into(), "-1".into())).collect(),
-                    }),
+                let wanted = WantedTopic {
+                    name: &topic,
+                    source: None,
+                    record_bytes: None,
+                    retention: if is_kept_forever {
+                        TopicRetention::Forever
+                    } else {
+                        TopicRetention::BrokerDefault
+                    },
+                };
+                let partitions = || match new_partitions {
+                    Some(partitions) => Ok(partitions),
                     None => Err(Fault::configuration(format!(
                         "cannot publish: topic {topic} does not exist at {}; create it, or let the publisher create it",
                         kafka.brokers
                     ))
                     .about(Setting::CreateTopic)),
                 };
-                let facts = kafka::ensure_topic(&kafka, &topic, new)?;
+                let facts = wanted.ensure(&kafka, partitions)?;
                 Ok(Arc::new(KafkaTopic::new(kafka, topic).writer_with(&facts)?) as _)
             }
         })

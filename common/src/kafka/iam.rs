@@ -86,7 +86,7 @@ pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut
 pub(super) fn refuse_administration(properties: &KafkaProperties) -> Result<(), Fault> {
     match is_used(properties) {
         true => Err(Fault::configuration(format!(
-            "the Kafka client cannot do this with {MECHANISM}; create topics with the tools of MSK, and give them a retention"
+            "the Kafka client cannot do this with {MECHANISM}; use the tools of MSK"
         ))),
         false => Ok(()),
     }

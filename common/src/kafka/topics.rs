@@ -18,7 +18,7 @@ use super::{
     fault::TopicAccess,
     iam, native,
 };
-use crate::{Fault, clock::Stopwatch, telemetry};
+use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
 
 /// Time after which another broker is asked.
 const ONE_BROKER: Duration = Duration::from_secs(5);
@@ -132,6 +132,19 @@ pub fn topic_facts(settings: &KafkaSettings, topic: &str) -> Result<Option<Topic
         brokers: metadata.brokers().len(),
         ..facts
     }))
+}
+
+/// Returns the settings of a topic by name; none if the broker does not tell this client. Blocks.
+///
+/// # Errors
+/// Returns the errors of [`facts_of_existing`].
+#[doc(hidden)]
+pub fn settings_of_topic(
+    settings: &KafkaSettings,
+    topic: &str,
+) -> Result<BTreeMap<String, String>, Fault> {
+    let (client, metadata) = contact(settings, topic)?;
+    topic_settings(&client, &metadata, topic)
 }
 
 /// Sends a request about a topic to the leaders of its partitions, then to other brokers, until one
@@ -258,7 +271,13 @@ fn create_topic(
 ) -> Result<(), Fault> {
     let cannot = |fault: Fault| {
         let detail = format!("cannot create topic {name}: {}", fault.detail);
-        Fault::new(fault.kind, detail)
+        let fault = Fault::new(fault.kind, detail);
+        if fault.kind != FaultKind::Configuration || topic.settings.is_empty() {
+            return fault;
+        }
+        let pairs = topic.settings.iter();
+        let pairs = Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value}")));
+        fault.advising(&format!("the topic needs {}", pairs.join(", ")))
     };
     let admin = admin(settings).map_err(cannot)?;
     let partitions = i32::try_from(topic.partitions).map_err(|_| {

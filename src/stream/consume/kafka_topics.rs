@@ -5,15 +5,16 @@ use std::time::Duration;
 use geoclaim_common::{
     Clock as _, Fault, FaultKind, Setting,
     clock::{SystemClock, short_duration},
-    kafka::{
-        DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic,
-        facts_of_existing,
-    },
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts, facts_of_existing},
     limits,
     retention::{LogRetention, ProtocolTiming, boundary, readable_for},
 };
 
-use crate::{Notice, notice::NoticeList, topics::blocking};
+use crate::{
+    Notice,
+    notice::NoticeList,
+    topics::{TopicRetention, WantedTopic, blocking},
+};
 
 /// Additional record size of a new topic for dead letters, for their headers.
 const LETTER_OVERHEAD_BYTES: usize = 64 << 10;
@@ -45,15 +46,13 @@ impl KafkaTopics {
             // The consumer reads no larger record, and brokers refuse very high limits.
             let record_bytes = record_bytes.min(kafka.receive_bytes());
             let wanted_bytes = record_bytes + LETTER_OVERHEAD_BYTES;
-            let found = ensure_replicated_topic(&kafka, &letters, facts.replicas, || {
-                Ok(NewTopic {
-                    partitions: facts.partitions,
-                    settings: vec![
-                        ("max.message.bytes".to_owned(), wanted_bytes.to_string()),
-                        ("retention.ms".to_owned(), LETTER_RETENTION_MS.to_string()),
-                    ],
-                })
-            });
+            let wanted = WantedTopic {
+                name: &letters,
+                source: Some(&facts),
+                record_bytes: Some(wanted_bytes),
+                retention: TopicRetention::Millis(LETTER_RETENTION_MS),
+            };
+            let found = wanted.ensure(&kafka, || Ok(facts.partitions));
             let found = found.map_err(|fault| match fault.kind {
                 FaultKind::Configuration => fault
                     .advising("create the topic, or name another one")

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Digest, Envelope, Fault, FaultKind, Setting,
     envelope::Content,
-    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic},
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts},
     retention::{add_topic, listed_name, output_status, without_colon},
     store::{Store, found},
 };
@@ -22,7 +22,7 @@ use crate::{
     base::rings::rings_of,
     notice::NoticeList,
     state::{CurrentState, route::RouteRecord},
-    topics::blocking,
+    topics::{TopicRetention, WantedTopic, blocking, unfit_settings},
 };
 
 /// Number of topics that are opened at the same time. Each needs a client, which mostly waits.
@@ -170,8 +170,14 @@ impl RouteSource {
             state = self.state_of(&name).await?;
         }
         if !(state.is_kept() && state.is_complete()) || state.span.is_compacted {
-            let cause = "it keeps no complete state; delete it, so that the router creates and fills it anew";
-            return Err(refusal(&name, cause));
+            let kafka = self.kafka.clone();
+            let topic = name.clone();
+            let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
+                Some(cause) if is_empty => cause,
+                Some(cause) => format!("{cause}, and if it has lost records, delete it, so that the router fills it anew"),
+                None => "it keeps no complete state; delete it, so that the router creates and fills it anew".to_owned(),
+            };
+            return Err(refusal(&name, &cause));
         }
         let record = RouteRecord {
             source: source.to_owned(),
@@ -211,29 +217,22 @@ impl RouteSource {
                 self.kafka.receive_bytes().max(DEFAULT_MESSAGE_BYTES),
             )
         });
-        let settings = [
-            (
-                "max.message.bytes",
-                (record_bytes + ADDED_BYTES).to_string(),
-            ),
-            ("retention.ms", "-1".to_owned()),
-            ("cleanup.policy", "delete".to_owned()),
-        ];
-        let new = NewTopic {
-            partitions: self.facts.partitions,
-            settings: settings
-                .map(|(name, value)| (name.to_owned(), value))
-                .into(),
-        };
+        let partitions = self.facts.partitions;
         let source = self.clone();
         let topic = name.to_owned();
         let facts = blocking(move || {
-            ensure_replicated_topic(&source.kafka, &topic, source.facts.replicas, || {
+            let wanted = WantedTopic {
+                name: &topic,
+                source: Some(&source.facts),
+                record_bytes: Some(record_bytes + ADDED_BYTES),
+                retention: TopicRetention::Forever,
+            };
+            wanted.ensure(&source.kafka, || {
                 source.notices.give(Notice::CreatingTopic {
                     topic: topic.clone(),
-                    partitions: new.partitions,
+                    partitions,
                 });
-                Ok(new)
+                Ok(partitions)
             })
         })
         .await?;

@@ -1,0 +1,101 @@
+//! The settings of the Kafka topics that geoclaim creates, and of those that must keep a state.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    Fault,
+    kafka::{KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic, settings_of_topic},
+};
+
+/// Settings with which only geoclaim deletes records.
+const KEPT_FOREVER: [(&str, &str); 3] = [
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+    ("cleanup.policy", "delete"),
+];
+
+/// How long a new topic keeps its records.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TopicRetention<'a> {
+    BrokerDefault,
+    Forever,
+    /// This number of milliseconds, whatever their size.
+    Millis(u64),
+    /// The limits of age and size that this topic has.
+    Like(&'a str),
+}
+
+/// A topic that a job needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WantedTopic<'a> {
+    pub(crate) name: &'a str,
+    /// The topic from which its records come. A new topic is as durable as that one.
+    pub(crate) source: Option<&'a TopicFacts>,
+    /// `max.message.bytes`; `None` for the default of the broker.
+    pub(crate) record_bytes: Option<usize>,
+    pub(crate) retention: TopicRetention<'a>,
+}
+
+impl WantedTopic<'_> {
+    /// Returns the facts of the topic. Creates a missing one, and waits until the brokers know it.
+    /// `partitions` is called only then, and returns an error to forbid that. Blocks.
+    pub(crate) fn ensure(
+        &self,
+        kafka: &KafkaSettings,
+        partitions: impl FnOnce() -> Result<usize, Fault>,
+    ) -> Result<TopicFacts, Fault> {
+        let replicas = self.source.map_or(1, |source| source.replicas);
+        ensure_replicated_topic(kafka, self.name, replicas, || {
+            Ok(NewTopic {
+                partitions: partitions()?,
+                settings: Vec::from_iter(self.settings(kafka)?),
+            })
+        })
+    }
+
+    fn settings(&self, kafka: &KafkaSettings) -> Result<BTreeMap<String, String>, Fault> {
+        let forever = KEPT_FOREVER.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let mut settings = BTreeMap::from(forever);
+        match self.retention {
+            TopicRetention::BrokerDefault => settings.clear(),
+            TopicRetention::Forever => {}
+            TopicRetention::Millis(time) => {
+                settings.insert("retention.ms".to_owned(), time.to_string());
+            }
+            TopicRetention::Like(topic) => {
+                settings = settings_of_topic(kafka, topic)?;
+                settings.retain(|name, _| name == "retention.ms" || name == "retention.bytes");
+            }
+        }
+        if let Some(bytes) = self.record_bytes {
+            settings.insert("max.message.bytes".to_owned(), bytes.to_string());
+        }
+        if let Some(count) = self.source.and_then(|source| source.min_insync_replicas) {
+            settings.insert("min.insync.replicas".to_owned(), count.to_string());
+        }
+        Ok(settings)
+    }
+}
+
+/// Returns `CAUSE; WHAT TO DO` if the settings of a topic do not show that the broker keeps all
+/// its records. Blocks.
+pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Option<String>, Fault> {
+    let settings = settings_of_topic(kafka, topic)?;
+    if !settings.contains_key("retention.ms") {
+        return Ok(Some(format!(
+            "the broker does not tell whether it keeps all records; grant DescribeConfigs for the topic {topic}, which needs retention.ms=-1 and retention.bytes=-1"
+        )));
+    }
+    let mut found = Vec::new();
+    let mut needed = Vec::new();
+    for (name, wanted) in KEPT_FOREVER {
+        if let Some(value) = settings.get(name).filter(|value| *value != wanted) {
+            found.push(format!("{name}={value}"));
+            needed.push(format!("{name}={wanted}"));
+        }
+    }
+    let found = found.join(" and ");
+    let needed = needed.join(" and ");
+    let cause = format!("the broker deletes its records, because it has {found}; set {needed}");
+    Ok((!found.is_empty()).then_some(cause))
+}
