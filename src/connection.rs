@@ -203,6 +203,19 @@ impl Connection {
         Ok(store)
     }
 
+    /// Returns the connection for one job, whose questions to Kafka share their clients. A job
+    /// within another one uses the clients of that.
+    pub(crate) fn for_job(&self) -> Self {
+        #[cfg(feature = "kafka")]
+        if let Some(kafka) = self.place.kafka() {
+            return Self {
+                place: TopicPlace::Kafka(kafka.for_job()),
+                ..self.clone()
+            };
+        }
+        self.clone()
+    }
+
     pub(crate) fn open_store(
         &self,
         open: fn(&str) -> Result<Store, Fault>,

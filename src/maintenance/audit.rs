@@ -40,7 +40,8 @@ impl Connection {
     /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory, and the
     /// errors of the store and the broker.
     pub async fn audit(&self, referrers: &Referrers) -> Result<OpenAudit, Fault> {
-        let kafka = self.place().kafka_to("audit")?;
+        let connection = self.for_job();
+        let kafka = connection.place().kafka_to("audit")?;
         let store = self.readable_store().await?;
         let (topics, dead_letters) = referrers.topics(self, kafka, &store).await?;
         let audit = Audit {
@@ -53,7 +54,6 @@ impl Connection {
             lifecycle: referrers.lifecycle(self).await?,
             counters: Arc::default(),
         };
-        let connection = self.clone();
         Ok(OpenAudit { audit, connection })
     }
 }

@@ -114,7 +114,8 @@ impl Connection {
         settings: SweepSettings,
         referrers: &Referrers,
     ) -> Result<OpenSweep, Fault> {
-        let kafka = self.place().kafka_to("sweep")?;
+        let of_job = self.for_job();
+        let kafka = of_job.place().kafka_to("sweep")?;
         settings.validate()?;
         let deadline = settings.timing.publish_deadline;
         let delivery = kafka.delivery_timeout()?;
@@ -154,7 +155,7 @@ impl Connection {
                 logs.push(Arc::new(log));
                 continue;
             }
-            let connection = self.clone().topic(&log.topic);
+            let connection = of_job.clone().topic(&log.topic);
             states.push(connection.clone());
             logs.push(Arc::new(StateLog {
                 snapshots: Snapshots::of(&store, &log.topic, None),
@@ -178,7 +179,7 @@ impl Connection {
             counters: Arc::clone(&status.bodies),
         };
         Ok(OpenSweep {
-            connection: self.clone(),
+            connection: of_job,
             releases,
             sweep,
             states,

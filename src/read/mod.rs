@@ -148,7 +148,7 @@ impl ReadReport {
 impl Connection {
     /// Reads the features that the topic has now.
     pub fn read(&self) -> ReadJob {
-        ReadJob::new(StateOrigin::Topic(self.clone()))
+        ReadJob::new(StateOrigin::Topic(self.for_job()))
     }
 }
 

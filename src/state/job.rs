@@ -45,7 +45,7 @@ impl Connection {
     /// none of the earlier records.
     pub fn snapshot(&self) -> SnapshotJob {
         SnapshotJob {
-            connection: self.clone(),
+            connection: self.for_job(),
             is_only_due: false,
             declares_complete: false,
             progress: StateProgress::default(),

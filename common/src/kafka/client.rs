@@ -21,8 +21,10 @@ use rdkafka::{
 };
 
 use super::{
+    KafkaSettings,
     fault::{TopicAccess, code_of, is_unreadable},
     iam::signs_tokens,
+    pool::LastingClient,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
 
@@ -92,6 +94,32 @@ pub(super) fn connect(config: &ClientConfig) -> Result<BareClient, Fault> {
     let client = config.create_with_context(BareContext::default())?;
     serve(&client);
     Ok(client)
+}
+
+/// Sends requests with the job's client that has these further properties. Blocks.
+pub(super) fn with_client<T>(
+    settings: &KafkaSettings,
+    properties: &[(&str, &str)],
+    requests: impl FnOnce(&BareClient) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    let client = settings.lasting(&format!("{properties:?}"), || {
+        let mut config = settings.finish(settings.client());
+        for (name, value) in properties {
+            config.set(*name, *value);
+        }
+        connect(&config)
+    })?;
+    serve(&client);
+    requests(&client).inspect_err(|_| settings.discard(&client))
+}
+
+/// Property of a client that does not wait for open transactions.
+pub(super) const UNCOMMITTED: (&str, &str) = ("isolation.level", "read_uncommitted");
+
+impl<C: ConsumerContext + 'static> LastingClient for BaseConsumer<C> {
+    fn tend(&self) {
+        serve(self);
+    }
 }
 
 /// Passes the events of a client without partitions to its context: log lines, errors, and the

@@ -1,4 +1,4 @@
-//! First request to a Kafka cluster. If the connection fails, the error names the cause.
+//! First request of each question to Kafka. If the connection fails, the error names the cause.
 //!
 //! librdkafka repeats a failed connection until the request times out, and then reports only the
 //! timeout. The functions of this module return earlier, and report the cause.
@@ -6,7 +6,10 @@
 use std::{
     io,
     net::{TcpStream, ToSocketAddrs as _},
-    sync::OnceLock,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -16,6 +19,7 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer as _, ConsumerContext},
     error::KafkaError,
     metadata::Metadata,
+    types::RDKafkaErrorCode as Code,
 };
 
 use super::{
@@ -23,7 +27,7 @@ use super::{
     client::{REQUEST_TIMEOUT, RETRY_PAUSE, described, serve},
     fault::fault_of,
     iam::signs_tokens,
-    security,
+    native, security,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
 
@@ -31,7 +35,7 @@ use crate::{Fault, FaultKind, clock::Stopwatch};
 const CONNECT: Duration = Duration::from_secs(2);
 
 /// Maximum time for repeated attempts. A broker that is just starting refuses connections at first.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -42,7 +46,14 @@ const STARTING: Duration = Duration::from_secs(5);
 /// Timeout of the first request. It doubles with each repetition.
 const FIRST_ANSWER: Duration = Duration::from_millis(500);
 
+/// Time after which another broker is asked.
+pub(super) const ONE_BROKER: Duration = Duration::from_secs(5);
+
+/// Client for the questions of a job that need no consumer group.
+pub(super) type QuestionClient = BaseConsumer<KafkaErrorLog>;
+
 /// Client context that keeps the reason why a broker refuses the connection.
+#[derive(Default)]
 pub(super) struct KafkaErrorLog {
     config: ClientConfig,
     reason: OnceLock<String>,
@@ -50,6 +61,10 @@ pub(super) struct KafkaErrorLog {
     guess: OnceLock<&'static str>,
     /// Why the server of the tokens cannot give one now.
     outage: OnceLock<String>,
+    /// What a probe of the addresses has found. All threads that wait for this client share one.
+    probe: OnceLock<Result<(), Fault>>,
+    /// Whether a broker has answered. The other fields can then be about a failure that is over.
+    has_answered: AtomicBool,
 }
 
 impl KafkaErrorLog {
@@ -85,71 +100,131 @@ impl ClientContext for KafkaErrorLog {
 
 impl ConsumerContext for KafkaErrorLog {}
 
-/// Asks a cluster for its brokers and the partitions of a topic. Also returns the client, for further
-/// requests. Blocks for up to about 20 seconds.
+/// Returns the job's client for questions, without waiting for a connection.
+pub(super) fn question_client(settings: &KafkaSettings) -> Result<Arc<QuestionClient>, Fault> {
+    let client: Arc<QuestionClient> = settings.lasting("questions", || {
+        let mut config = settings.finish(settings.client());
+        // Some reasons are only in messages of the level INFO.
+        config.set("log_level", "6");
+        let context = KafkaErrorLog {
+            config: config.clone(),
+            ..KafkaErrorLog::default()
+        };
+        Ok(config.create_with_context(context)?)
+    })?;
+    serve(&client);
+    Ok(client)
+}
+
+/// Asks a cluster for its brokers and the partitions of a topic, and passes the answer and the
+/// client to `question`. Blocks for up to about 20 seconds before that.
 ///
 /// # Errors
 /// - [`crate::FaultKind::Configuration`]: the brokers refuse the connection, or the settings are
 ///   wrong.
 /// - [`crate::FaultKind::Unavailable`]: no broker answers.
-pub(super) fn contact(
+pub(super) fn contact<T>(
     settings: &KafkaSettings,
     topic: &str,
-) -> Result<(BaseConsumer<KafkaErrorLog>, Metadata), Fault> {
-    reach(settings)?;
-    let mut config = settings.finish(settings.client());
-    // Some reasons are only in messages of the level INFO.
-    config.set("log_level", "6");
-    let context = KafkaErrorLog {
-        config: config.clone(),
-        reason: OnceLock::new(),
-        guess: OnceLock::new(),
-        outage: OnceLock::new(),
+    question: impl FnOnce(&QuestionClient, &Metadata) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    let started = Stopwatch::start();
+    loop {
+        // A wrong address is reported before a wrong property.
+        let client = question_client(settings).or_else(|fault| reach(settings).and(Err(fault)))?;
+        let metadata = if client.context().has_answered.load(Ordering::Relaxed) {
+            let Ok(metadata) = client.fetch_metadata(Some(topic), ONE_BROKER) else {
+                // A new client finds another broker, or the present cause.
+                settings.discard(&client);
+                continue;
+            };
+            metadata
+        } else {
+            first_answer(settings, &client, topic).inspect_err(|_| settings.discard(&client))?
+        };
+        let is_unsettled = match described(&metadata, topic) {
+            Ok(Some(_)) => false,
+            // The brokers learn of a new topic one after the other.
+            Ok(None) => known_by_brokers(&client, &metadata, topic).contains(&true),
+            // Such as a topic whose leaders are not elected yet.
+            Err(fault) => fault.kind == FaultKind::Unavailable,
+        };
+        if !is_unsettled || started.elapsed() >= REQUEST_TIMEOUT {
+            return question(&client, &metadata).inspect_err(|fault| {
+                if fault.kind == FaultKind::Unavailable {
+                    settings.discard(&client);
+                }
+            });
+        }
+        std::thread::sleep(RETRY_PAUSE);
+    }
+}
+
+/// Returns for each broker that answers whether it knows a topic. Blocks.
+pub(super) fn known_by_brokers(
+    client: &QuestionClient,
+    metadata: &Metadata,
+    topic: &str,
+) -> Vec<bool> {
+    let knows = |broker| match native::topic_id(client.client(), broker, topic, ONE_BROKER) {
+        Ok(_) => Some(true),
+        Err(Code::UnknownTopicOrPartition | Code::UnknownTopic) => Some(false),
+        Err(_) => None,
     };
-    let client: BaseConsumer<KafkaErrorLog> = config.create_with_context(context)?;
-    serve(&client);
+    let brokers = metadata.brokers().iter();
+    brokers.filter_map(|broker| knows(broker.id())).collect()
+}
+
+/// Waits until a new client gets metadata, or until it is clear why it gets none.
+fn first_answer(
+    settings: &KafkaSettings,
+    client: &QuestionClient,
+    topic: &str,
+) -> Result<Metadata, Fault> {
+    let log = client.context();
     let cannot = |why: &str| format!("cannot connect to Kafka at {}: {why}", settings.brokers);
     let started = Stopwatch::start();
     let mut timeout = FIRST_ANSWER;
     loop {
         let answer = client.fetch_metadata(Some(topic), timeout);
-        let is_first = timeout == FIRST_ANSWER;
         timeout = (2 * timeout).min(REQUEST_TIMEOUT / 2);
         // The reasons of failed connections are in the queue of the client.
-        serve(&client);
+        serve(client);
+        // Before the probes, so that a request follows a slow one.
         let is_late = started.elapsed() >= REQUEST_TIMEOUT;
-        let answer = match answer {
-            Ok(found) => match described(&found, topic) {
-                // Such as a topic whose leaders are not elected yet.
-                Err(fault) if fault.kind == FaultKind::Unavailable && !is_late => {
-                    std::thread::sleep(RETRY_PAUSE);
-                    continue;
-                }
-                _ => return Ok((client, found)),
-            },
+        let error = match answer {
+            Ok(found) => {
+                log.has_answered.store(true, Ordering::Relaxed);
+                return Ok(found);
+            }
             Err(error) => error,
         };
-        if let Some(reason) = client.context().reason.get() {
+        if let Some(reason) = log.reason.get() {
             return Err(Fault::configuration(cannot(reason)));
         }
-        if let Some(guess) = client.context().guess.get()
+        // Only a request to a connected broker times out.
+        if error != KafkaError::MetadataFetch(Code::OperationTimedOut) {
+            let probe = log.probe.get_or_init(|| {
+                reach(settings)?;
+                if security::lacks_tls(&log.config) {
+                    return Err(Fault::configuration(cannot(
+                        "the broker demands TLS on this port; set security.protocol to SSL or SASL_SSL",
+                    )));
+                }
+                Ok(())
+            });
+            probe.clone()?;
+        }
+        if let Some(guess) = log.guess.get()
             && started.elapsed() >= STARTING
-            && security::is_serving(&client.context().config)
+            && security::is_serving(&log.config)
         {
             return Err(Fault::configuration(cannot(guess)));
         }
-        match answer {
-            _ if is_first && security::lacks_tls(&client.context().config) => {
-                return Err(Fault::configuration(cannot(
-                    "the broker demands TLS on this port; set security.protocol to SSL or SASL_SSL",
-                )));
-            }
-            error if is_late => {
-                let fault = fault_of(&error);
-                let why = client.context().outage.get().unwrap_or(&fault.detail);
-                return Err(Fault::new(fault.kind, cannot(why)));
-            }
-            _ => {}
+        if is_late {
+            let fault = fault_of(&error);
+            let why = log.outage.get().unwrap_or(&fault.detail);
+            return Err(Fault::new(fault.kind, cannot(why)));
         }
     }
 }

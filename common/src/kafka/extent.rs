@@ -1,6 +1,6 @@
 //! Identity of a topic and the offsets that it has, from one client.
 
-use std::{collections::BTreeMap, fmt, ops::Range};
+use std::{collections::BTreeMap, ops::Range};
 
 use rdkafka::{
     consumer::{BaseConsumer, Consumer, ConsumerContext},
@@ -9,9 +9,8 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{REQUEST_TIMEOUT, ask, described, serve},
-    contact::{KafkaErrorLog, contact},
-    fault::TopicAccess,
+    client::{REQUEST_TIMEOUT, described},
+    contact::contact,
     native,
     offsets::{offset_ranges, partition_ids},
     topics::{ask_in_turn, missing, topic_settings},
@@ -44,30 +43,45 @@ pub fn topic_extent(settings: &KafkaSettings, topic: &str) -> Result<TopicExtent
     settings.validate()?;
     let waiting = Stopwatch::start();
     while waiting.elapsed() < REQUEST_TIMEOUT {
-        let (client, metadata) = contact(settings, topic)?;
-        let found = described(&metadata, topic)?.ok_or_else(|| missing(settings, topic))?;
-        let topic_id = id_of(&client, &metadata, topic)?;
-        let offsets = offset_ranges(&client, topic, partition_ids(found.partitions().len()))?;
-        let settings = topic_settings(&client, &metadata, topic)?;
-        // The offsets must not be those of a topic that has replaced this one meanwhile.
-        if id_of(&client, &metadata, topic)? != topic_id {
-            continue;
+        let extent = contact(settings, topic, |client, metadata| {
+            let found = described(metadata, topic)?.ok_or_else(|| missing(settings, topic))?;
+            let topic_id = id_of(client, metadata, topic)?;
+            let offsets = offset_ranges(client, topic, partition_ids(found.partitions().len()))?;
+            let settings = topic_settings(client, metadata, topic)?;
+            // The offsets must not be those of a topic that has replaced this one meanwhile.
+            if id_of(client, metadata, topic)? != topic_id {
+                return Ok(None);
+            }
+            let setting = |name: &str| settings.get(name).map(String::as_str);
+            let is_unlimited = |limit: &str| limit.starts_with('-');
+            Ok(Some(TopicExtent {
+                cluster: client.client().fetch_cluster_id(REQUEST_TIMEOUT),
+                topic_id,
+                offsets,
+                is_kept_forever: setting("retention.ms").is_some_and(is_unlimited)
+                    && setting("retention.bytes").is_none_or(is_unlimited),
+                is_compacted: setting("cleanup.policy")
+                    .is_some_and(|policy| policy.contains("compact")),
+            }))
+        })?;
+        if let Some(extent) = extent {
+            return Ok(extent);
         }
-        let setting = |name: &str| settings.get(name).map(String::as_str);
-        let is_unlimited = |limit: &str| limit.starts_with('-');
-        return Ok(TopicExtent {
-            cluster: client.client().fetch_cluster_id(REQUEST_TIMEOUT),
-            topic_id,
-            offsets,
-            is_kept_forever: setting("retention.ms").is_some_and(is_unlimited)
-                && setting("retention.bytes").is_none_or(is_unlimited),
-            is_compacted: setting("cleanup.policy")
-                .is_some_and(|policy| policy.contains("compact")),
-        });
     }
     Err(Fault::unavailable(format!(
         "cannot read the offsets of topic {topic}: it was recreated meanwhile; try again"
     )))
+}
+
+/// Id of a topic, and its number of partitions.
+pub(super) type TopicLayout = (Option<u128>, usize);
+
+/// Returns the layout that a topic has now. Blocks.
+pub(super) fn layout_of(settings: &KafkaSettings, topic: &str) -> Result<TopicLayout, Fault> {
+    contact(settings, topic, |client, metadata| {
+        let partitions = described(metadata, topic)?.map_or(0, |found| found.partitions().len());
+        Ok((id_of(client, metadata, topic)?, partitions))
+    })
 }
 
 /// Returns the id of a topic; `None` if the broker has no ids for topics.
@@ -83,8 +97,9 @@ fn id_of<C: ConsumerContext>(
 
 /// Notices that a topic was deleted and created again. A reader would keep its offsets in the new
 /// topic, and skip its first records.
+#[derive(Debug)]
 pub struct RecreationWatch {
-    client: BaseConsumer<KafkaErrorLog>,
+    settings: KafkaSettings,
     topic: String,
     /// All ids so far, because a broker can still report an earlier one.
     ids: Vec<u128>,
@@ -96,11 +111,12 @@ impl RecreationWatch {
     /// # Errors
     /// Returns an error if the topic does not exist, or no broker answers.
     pub fn open(settings: &KafkaSettings, topic: &str) -> Result<Self, Fault> {
-        let (client, metadata) = contact(settings, topic)?;
+        let settings = settings.for_job();
+        let (id, _) = layout_of(&settings, topic)?;
         Ok(Self {
-            ids: Vec::from_iter(id_of(&client, &metadata, topic)?),
+            ids: Vec::from_iter(id),
             topic: topic.to_owned(),
-            client,
+            settings,
         })
     }
 
@@ -109,24 +125,12 @@ impl RecreationWatch {
     /// # Errors
     /// As [`Self::open`].
     pub fn is_recreated(&mut self) -> Result<bool, Fault> {
-        let Self { client, topic, ids } = self;
-        if ids.is_empty() {
+        if self.ids.is_empty() {
             return Ok(false);
         }
-        serve(client);
-        let metadata = ask(client, TopicAccess::to("Describe", topic), || {
-            client.fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-        })?;
-        let new = id_of(client, &metadata, topic)?.filter(|id| !ids.contains(id));
-        ids.extend(new);
+        let (id, _) = layout_of(&self.settings, &self.topic)?;
+        let new = id.filter(|id| !self.ids.contains(id));
+        self.ids.extend(new);
         Ok(new.is_some())
-    }
-}
-
-impl fmt::Debug for RecreationWatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RecreationWatch")
-            .field("topic", &self.topic)
-            .finish_non_exhaustive()
     }
 }

@@ -1,12 +1,13 @@
 //! State of a consumer group, as its coordinator reports it.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
 
 use super::{
     KafkaSettings,
-    client::{BareClient, connect, serve},
+    client::{BareClient, UNCOMMITTED, with_client},
+    contact::question_client,
     offsets::{partition_count, partition_ids},
     progress::committed,
 };
@@ -30,7 +31,7 @@ pub struct GroupState {
 /// # Errors
 /// Returns an error if no broker answers.
 pub fn group_state(settings: &KafkaSettings, group: &str) -> Result<Option<GroupState>, Fault> {
-    let client = connect(&settings.finish(settings.client()))?;
+    let client = question_client(settings)?;
     let groups = client.fetch_group_list(Some(group), REQUEST_TIMEOUT)?;
     let found = groups.groups().iter().find(|found| found.name() == group);
     Ok(found.map(|found| GroupState {
@@ -45,7 +46,7 @@ pub fn group_state(settings: &KafkaSettings, group: &str) -> Result<Option<Group
 /// Returns an error if no broker answers.
 #[doc(hidden)]
 pub fn group_names(settings: &KafkaSettings) -> Result<Vec<String>, Fault> {
-    let client = connect(&settings.finish(settings.client()))?;
+    let client = question_client(settings)?;
     let groups = client.fetch_group_list(None, REQUEST_TIMEOUT)?;
     Ok(groups
         .groups()
@@ -69,24 +70,22 @@ pub struct CommittedOffset {
 /// Unlike a [`GroupReader`](super::GroupReader), it does not wait for open transactions. A busy
 /// member nearly always has one.
 #[doc(hidden)]
+#[derive(Debug)]
 pub struct CommitReader {
-    client: BareClient,
+    settings: KafkaSettings,
     topic: String,
     group: String,
 }
 
 impl CommitReader {
-    /// Creates the client.
+    /// Creates the reader, without a request.
     ///
     /// # Errors
     /// Returns an error if the settings are invalid.
     pub fn new(settings: &KafkaSettings, topic: &str, group: &str) -> Result<Self, Fault> {
-        let mut config = settings.finish(settings.client());
-        config
-            .set("group.id", group)
-            .set("isolation.level", "read_uncommitted");
+        settings.validate()?;
         Ok(Self {
-            client: connect(&config)?,
+            settings: settings.for_job(),
             topic: topic.to_owned(),
             group: group.to_owned(),
         })
@@ -97,11 +96,15 @@ impl CommitReader {
     /// # Errors
     /// Returns an error if the topic does not exist, or no broker answers.
     pub fn offsets(&self) -> Result<BTreeMap<i32, CommittedOffset>, Fault> {
-        serve(&self.client);
-        let ids = partition_ids(partition_count(&self.client, &self.topic)?);
+        let properties = [("group.id", self.group.as_str()), UNCOMMITTED];
+        with_client(&self.settings, &properties, |client| self.ask(client))
+    }
+
+    fn ask(&self, client: &BareClient) -> Result<BTreeMap<i32, CommittedOffset>, Fault> {
+        let ids = partition_ids(partition_count(client, &self.topic)?);
         let mut partitions = TopicPartitionList::new();
         partitions.add_partition_range(&self.topic, 0, ids.end - 1);
-        let answer = committed(&self.client, &self.topic, &self.group, &partitions)?;
+        let answer = committed(client, &self.topic, &self.group, &partitions)?;
         let mut offsets = BTreeMap::new();
         for element in answer.elements() {
             element.error()?;
@@ -111,14 +114,5 @@ impl CommitReader {
             }
         }
         Ok(offsets)
-    }
-}
-
-impl fmt::Debug for CommitReader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CommitReader")
-            .field("topic", &self.topic)
-            .field("group", &self.group)
-            .finish_non_exhaustive()
     }
 }

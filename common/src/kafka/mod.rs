@@ -30,6 +30,7 @@ mod native;
 mod offsets;
 mod partitioner;
 mod polled_producer;
+mod pool;
 mod progress;
 mod properties;
 mod ranges;

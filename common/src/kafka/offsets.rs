@@ -1,6 +1,6 @@
 //! Requests for the first and the last offsets of partitions.
 
-use std::{collections::BTreeMap, fmt, ops::Range};
+use std::{collections::BTreeMap, ops::Range};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -11,7 +11,8 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{BareClient, REQUEST_TIMEOUT, ask, connect, serve},
+    client::{REQUEST_TIMEOUT, UNCOMMITTED, ask, with_client},
+    contact::contact,
     fault::TopicAccess,
 };
 use crate::Fault;
@@ -77,8 +78,9 @@ pub(super) fn offsets_at<C: ConsumerContext>(
 
 /// The transactions that are open in a topic at one moment. Readers of committed records see no
 /// record behind the start of such a transaction, whoever has written it.
+#[derive(Debug)]
 pub struct OpenTransactions {
-    client: BareClient,
+    settings: KafkaSettings,
     topic: String,
     /// End of each partition at that moment, with uncommitted records.
     ends: BTreeMap<i32, i64>,
@@ -90,14 +92,15 @@ impl OpenTransactions {
     /// # Errors
     /// Returns an error if the topic does not exist, or no broker answers.
     pub fn now(settings: &KafkaSettings, topic: &str) -> Result<Self, Fault> {
-        let mut config = settings.finish(settings.client());
-        let client = connect(&config)?;
-        let all = connect(config.set("isolation.level", "read_uncommitted"))?;
-        let ids = partition_ids(partition_count(&all, topic)?);
+        let settings = settings.for_job();
+        let ends = with_client(&settings, &[UNCOMMITTED], |client| {
+            let ids = partition_ids(partition_count(client, topic)?);
+            offsets_at(client, topic, ids, Offset::End)
+        })?;
         Ok(Self {
-            ends: offsets_at(&all, topic, ids, Offset::End)?,
+            settings,
             topic: topic.to_owned(),
-            client,
+            ends,
         })
     }
 
@@ -106,19 +109,12 @@ impl OpenTransactions {
     /// # Errors
     /// Returns an error if no broker answers.
     pub fn hidden_records(&self) -> Result<u64, Fault> {
-        serve(&self.client);
         let ids = self.ends.keys().copied();
-        let stable = offsets_at(&self.client, &self.topic, ids, Offset::End)?;
+        let stable = contact(&self.settings, &self.topic, |client, _| {
+            offsets_at(client, &self.topic, ids, Offset::End)
+        })?;
         let hidden = stable.iter().map(|(id, stable)| self.ends[id] - stable);
         Ok(hidden.filter_map(|count| u64::try_from(count).ok()).sum())
-    }
-}
-
-impl fmt::Debug for OpenTransactions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenTransactions")
-            .field("topic", &self.topic)
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,12 +1,12 @@
 //! Progress of a consumer group in a topic.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
 
 use super::{
     KafkaSettings,
-    client::{BareClient, REQUEST_TIMEOUT, ask, connect, serve},
+    client::{BareClient, REQUEST_TIMEOUT, ask, serve, with_client},
     fault::TopicAccess,
     offsets::{offset_ranges, partition_count, partition_ids},
     reader::readable_partitions,
@@ -30,8 +30,9 @@ pub fn group_progress(
 }
 
 /// Reads the positions of a group in a topic again and again, with one client.
+#[derive(Debug)]
 pub struct GroupReader {
-    client: BareClient,
+    settings: KafkaSettings,
     topic: String,
     group: String,
 }
@@ -43,10 +44,8 @@ impl GroupReader {
     /// Returns an error if the topic does not exist, or no broker answers.
     pub fn open(settings: &KafkaSettings, topic: &str, group: &str) -> Result<Self, Fault> {
         readable_partitions(settings, topic)?;
-        let mut config = settings.client();
-        config.set("group.id", group);
         Ok(Self {
-            client: connect(&settings.finish(config))?,
+            settings: settings.for_job(),
             topic: topic.to_owned(),
             group: group.to_owned(),
         })
@@ -57,13 +56,17 @@ impl GroupReader {
     /// # Errors
     /// Returns an error if no broker answers.
     pub fn positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
-        serve(&self.client);
+        let properties = [("group.id", self.group.as_str())];
+        with_client(&self.settings, &properties, |client| self.ask(client))
+    }
+
+    fn ask(&self, client: &BareClient) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
         // The topic can have new partitions.
-        let ids = partition_ids(partition_count(&self.client, &self.topic)?);
+        let ids = partition_ids(partition_count(client, &self.topic)?);
         let mut partitions = TopicPartitionList::new();
         partitions.add_partition_range(&self.topic, 0, ids.end - 1);
-        let committed = committed(&self.client, &self.topic, &self.group, &partitions)?;
-        let ranges = offset_ranges(&self.client, &self.topic, ids)?;
+        let committed = committed(client, &self.topic, &self.group, &partitions)?;
+        let ranges = offset_ranges(client, &self.topic, ids)?;
         let elements = committed.elements();
         let positions = elements.iter().map(|partition| {
             let std::ops::Range { start, end } = ranges[&partition.partition()];
@@ -80,14 +83,6 @@ impl GroupReader {
             (partition.partition(), position)
         });
         Ok(positions.collect())
-    }
-}
-
-impl fmt::Debug for GroupReader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupReader")
-            .field("topic", &self.topic)
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Properties of librdkafka that callers can set by name.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use secrecy::{ExposeSecret as _, SecretString};
 
+use super::pool::ClientPool;
 use crate::Fault;
 
 /// Properties that callers cannot set, each with the reason.
@@ -116,7 +117,11 @@ const SECRET_WORDS: &[&str] = &[
 
 /// Properties of librdkafka by name. No value is ever printed, because it can be a password.
 #[derive(Clone, Debug, Default)]
-pub struct KafkaProperties(BTreeMap<String, SecretString>);
+pub struct KafkaProperties(
+    BTreeMap<String, SecretString>,
+    /// The clients of the job that has these properties. The settings can get no further field.
+    pub(super) Option<Arc<ClientPool>>,
+);
 
 impl KafkaProperties {
     /// Returns whether the value of a property is a secret.

@@ -1,10 +1,15 @@
 //! Reads given offsets of a topic, without a consumer group.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use parking_lot::Mutex;
 
 use super::{
     KafkaSettings,
-    client::{connect, deleted},
+    client::{BareClient, connect, deleted, serve},
+    extent::{TopicLayout, layout_of},
+    offsets::partition_count,
+    pool::LastingClient,
     reader::stored,
     scan::{OffsetScan, ScanItem, ScanStep},
 };
@@ -12,6 +17,40 @@ use crate::{Fault, stream::StoredRecord, telemetry};
 
 /// Number of offsets from which a range gets large fetches. They would read far beyond a shorter one.
 const LONG_RECORDS: i64 = 500;
+
+/// Time for which a read waits for a busy client, before it turns to a further one.
+const TURN_TIME: Duration = Duration::from_secs(3);
+
+/// Client that reads one topic after the other.
+struct RangeClient {
+    client: BareClient,
+    /// The topics that it has read. A read holds the lock.
+    topics: Mutex<BTreeMap<String, TopicLayout>>,
+}
+
+impl RangeClient {
+    fn new(settings: &KafkaSettings, is_long: bool) -> Result<Self, Fault> {
+        let mut config = if is_long {
+            settings.range_reader()
+        } else {
+            settings.reader_without_group()
+        };
+        config
+            .set("auto.offset.reset", "error")
+            // The next read waits for the last fetch, which is at the end of a partition.
+            .set("fetch.wait.max.ms", "10");
+        Ok(Self {
+            client: connect(&config)?,
+            topics: Mutex::default(),
+        })
+    }
+}
+
+impl LastingClient for RangeClient {
+    fn tend(&self) {
+        serve(&self.client);
+    }
+}
 
 /// Passes the committed records in these ranges of offsets to `visit`, each partition in order.
 /// Returns `false` if it has skipped an unreadable batch. Blocks.
@@ -30,19 +69,42 @@ pub fn read_ranges(
     }
     settings.validate()?;
     let is_long = |range: &Range<i64>| range.end - range.start >= LONG_RECORDS;
-    let mut config = if ranges.values().any(is_long) {
-        settings.range_reader()
-    } else {
-        settings.reader_without_group()
-    };
-    let client = connect(config.set("auto.offset.reset", "error"))?;
-    let scan = OffsetScan {
-        client: &client,
-        settings,
-        topic,
-        isolation: "read_committed",
-        unread: ranges.clone(),
-    };
+    let is_long = ranges.values().any(is_long);
+    let layout = layout_of(settings, topic)?;
+    let mut number = 0;
+    loop {
+        let purpose = format!("ranges {is_long} {number}");
+        let reader = settings.lasting(&purpose, || RangeClient::new(settings, is_long))?;
+        let Some(mut topics) = reader.topics.try_lock_for(TURN_TIME) else {
+            number += 1;
+            continue;
+        };
+        // A client keeps the leader epochs of a deleted topic, and ignores the lower ones of its
+        // successor.
+        if *topics.entry(topic.to_owned()).or_insert(layout) != layout {
+            settings.discard(&reader);
+            continue;
+        }
+        // Errors of the last read are not about this one.
+        serve(&reader.client);
+        let scan = OffsetScan {
+            client: &reader.client,
+            settings,
+            topic,
+            isolation: "read_committed",
+            unread: ranges.clone(),
+        };
+        return read_all(scan, visit).inspect_err(|_| settings.discard(&reader));
+    }
+}
+
+fn read_all(
+    scan: OffsetScan<'_>,
+    visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
+) -> Result<bool, Fault> {
+    let topic = scan.topic;
+    // A connected client would look for the leaders of a further topic only once a second.
+    partition_count(scan.client, topic)?;
     let mut is_whole = true;
     scan.run(|item| {
         match item {

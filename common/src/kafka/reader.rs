@@ -101,16 +101,18 @@ pub fn readable_partitions(settings: &KafkaSettings, topic: &str) -> Result<usiz
     settings.validate()?;
     let waiting = Stopwatch::start();
     loop {
-        let (_, metadata) = contact(settings, topic)?;
-        let found = described(&metadata, topic)?.ok_or_else(|| missing(settings, topic))?;
-        let partitions = found.partitions();
-        match partitions.iter().find(|partition| partition.leader() < 0) {
-            None => return Ok(partitions.len()),
+        let (count, leaderless) = contact(settings, topic, |_, metadata| {
+            let found = described(metadata, topic)?.ok_or_else(|| missing(settings, topic))?;
+            let partitions = found.partitions();
+            let leaderless = partitions.iter().find(|partition| partition.leader() < 0);
+            Ok((partitions.len(), leaderless.map(|partition| partition.id())))
+        })?;
+        match leaderless {
+            None => return Ok(count),
             Some(_) if waiting.elapsed() < REQUEST_TIMEOUT => std::thread::sleep(5 * RETRY_PAUSE),
             Some(partition) => {
                 return Err(Fault::unavailable(format!(
-                    "cannot read partition {} of topic {topic}: it has no leader; check that the brokers with its replicas run",
-                    partition.id()
+                    "cannot read partition {partition} of topic {topic}: it has no leader; check that the brokers with its replicas run"
                 )));
             }
         }

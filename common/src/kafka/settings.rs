@@ -1,12 +1,16 @@
 //! Connection settings and the librdkafka properties of each kind of client. The values follow
 //! librdkafka's CONFIGURATION.md and measurements.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel};
 
-use super::{KafkaProperties, iam, native, security, statistics};
-use crate::{Fault, Setting, limits};
+use super::{
+    KafkaProperties, iam, native,
+    pool::{ClientPool, LastingClient},
+    security, statistics,
+};
+use crate::{Digest, Fault, Setting, limits};
 
 /// Default delivery timeout of a record, in milliseconds.
 const DELIVERY_MS: &str = "120000";
@@ -98,6 +102,42 @@ impl KafkaSettings {
             .get("receive.message.max.bytes")
             .and_then(|text| text.trim().parse().ok());
         given.unwrap_or(limits::RECEIVE_BYTES)
+    }
+
+    /// Returns settings whose requests reuse their clients, until the last clone is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_job(&self) -> Self {
+        let mut settings = self.clone();
+        settings.properties.1 = Some(self.pool().cloned().unwrap_or_else(ClientPool::new));
+        settings
+    }
+
+    fn pool(&self) -> Option<&Arc<ClientPool>> {
+        let pool = self.properties.1.as_ref();
+        pool.filter(|pool| !pool.is_inherited())
+    }
+
+    /// Returns the job's client for a purpose, or a new one from `create`. A clone with other
+    /// brokers or properties has other clients.
+    pub(super) fn lasting<C: LastingClient>(
+        &self,
+        purpose: &str,
+        create: impl FnOnce() -> Result<C, Fault>,
+    ) -> Result<Arc<C>, Fault> {
+        let Some(pool) = self.pool() else {
+            return create().map(Arc::new);
+        };
+        let properties = Vec::from_iter(self.properties.iter());
+        let key = format!("{purpose:?} {:?} {properties:?}", self.brokers);
+        pool.get(Digest::of(key.as_bytes()), create)
+    }
+
+    /// Lets a new client take the place of this one.
+    pub(super) fn discard<C>(&self, client: &Arc<C>) {
+        if let Some(pool) = self.pool() {
+            pool.discard(client);
+        }
     }
 
     /// Returns the configuration of a client that neither produces nor joins a group.
@@ -291,6 +331,27 @@ mod tests {
         };
         assert!(collects("session.timeout.ms"));
         assert!(!collects("fetch.wait.max.ms") && !collects("max.partition.fetch.bytes"));
+    }
+
+    #[test]
+    fn only_unchanged_clones_of_a_job_share_a_client_which_ends_with_the_last() {
+        struct Unconnected;
+        impl LastingClient for Unconnected {}
+        let client_of = |of: &KafkaSettings| of.lasting("test", || Ok(Unconnected)).unwrap();
+        let plain = with("sasl.password", "one");
+        let job = plain.for_job();
+        let client = client_of(&job);
+        assert!(Arc::ptr_eq(&client, &client_of(&job.for_job())));
+
+        let mut other_password = job.clone();
+        other_password.properties.set("sasl.password", "two");
+        let mut other_brokers = job.clone();
+        other_brokers.brokers = "localhost:9093".to_owned();
+        for other in [other_password, other_brokers, plain.for_job(), plain] {
+            assert!(!Arc::ptr_eq(&client, &client_of(&other)));
+        }
+        drop(job);
+        assert_eq!(Arc::strong_count(&client), 1);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reads the configuration of topics and creates topics.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rdkafka::{
     admin::{AdminClient, AdminOptions, NewTopic as AdminTopic, TopicReplication},
@@ -14,14 +14,15 @@ use rdkafka::{
 use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, RETRY_PAUSE, ask, described, gone},
-    contact::contact,
+    contact::{ONE_BROKER, QuestionClient, contact, known_by_brokers},
     fault::TopicAccess,
     iam, native,
+    pool::LastingClient,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
 
-/// Time after which another broker is asked.
-const ONE_BROKER: Duration = Duration::from_secs(5);
+/// Time in which all brokers learn of a new topic, as librdkafka assumes it.
+const PROPAGATION_TIME: Duration = Duration::from_secs(30);
 
 /// Partitions, replicas and settings of a topic. A setting is `None` if the broker does not report
 /// it.
@@ -104,14 +105,23 @@ pub(super) fn missing(settings: &KafkaSettings, topic: &str) -> Fault {
 /// # Errors
 /// Returns an error if no broker answers or the broker refuses access.
 pub fn topic_facts(settings: &KafkaSettings, topic: &str) -> Result<Option<TopicFacts>, Fault> {
-    let (client, metadata) = contact(settings, topic)?;
+    contact(settings, topic, |client, metadata| {
+        facts_in(client, metadata, topic)
+    })
+}
+
+fn facts_in(
+    client: &QuestionClient,
+    metadata: &Metadata,
+    topic: &str,
+) -> Result<Option<TopicFacts>, Fault> {
     // The client knows the id from the same answer.
     let cluster = client.client().fetch_cluster_id(Duration::ZERO);
-    let Some(found) = described(&metadata, topic)? else {
+    let Some(found) = described(metadata, topic)? else {
         return Ok(None);
     };
     let partitions = found.partitions();
-    let facts = match topic_settings(&client, &metadata, topic) {
+    let facts = match topic_settings(client, metadata, topic) {
         Err(fault) if fault == gone(topic) => return Ok(None),
         found => configured(&found?),
     };
@@ -143,8 +153,9 @@ pub fn settings_of_topic(
     settings: &KafkaSettings,
     topic: &str,
 ) -> Result<BTreeMap<String, String>, Fault> {
-    let (client, metadata) = contact(settings, topic)?;
-    topic_settings(&client, &metadata, topic)
+    contact(settings, topic, |client, metadata| {
+        topic_settings(client, metadata, topic)
+    })
 }
 
 /// Sends a request about a topic to the leaders of its partitions, then to other brokers, until one
@@ -215,8 +226,8 @@ fn configured(settings: &BTreeMap<String, String>) -> TopicFacts {
 /// Returns the [`TopicFacts`] of a topic. Creates the topic if it does not exist.
 ///
 /// `new` is called only for a missing topic. It returns the settings of the new topic, or an error
-/// if the topic must not be created. Waits until the brokers know a new topic. Blocks for up to 30
-/// seconds.
+/// if the topic must not be created. Waits until each broker that answers knows a new topic.
+/// Blocks for up to about a minute.
 ///
 /// # Errors
 /// Returns an error of `new`, or an error if the broker refuses or does not answer.
@@ -239,13 +250,20 @@ pub fn ensure_replicated_topic(
     replicas: usize,
     new: impl FnOnce() -> Result<NewTopic, Fault>,
 ) -> Result<TopicFacts, Fault> {
+    let settings = &settings.for_job();
     if let Some(facts) = topic_facts(settings, name)? {
         return Ok(facts);
     }
     create_topic(settings, name, replicas, &new()?)?;
     let waiting = Stopwatch::start();
-    while waiting.elapsed() < REQUEST_TIMEOUT {
-        if let Some(facts) = topic_facts(settings, name)?.filter(|facts| facts.partitions > 0) {
+    while waiting.elapsed() < PROPAGATION_TIME {
+        let facts = contact(settings, name, |client, metadata| {
+            if known_by_brokers(client, metadata, name).contains(&false) {
+                return Ok(None);
+            }
+            facts_in(client, metadata, name)
+        })?;
+        if let Some(facts) = facts.filter(|facts| facts.partitions > 0) {
             if facts.replicas < facts.brokers.min(3) {
                 telemetry::few_replicas(name, facts.replicas, facts.brokers);
             }
@@ -255,7 +273,7 @@ pub fn ensure_replicated_topic(
     }
     Err(Fault::unavailable(format!(
         "cannot see the new topic {name} after {} s; try again",
-        REQUEST_TIMEOUT.as_secs()
+        PROPAGATION_TIME.as_secs()
     )))
 }
 
@@ -300,6 +318,7 @@ fn create_topic(
         Ok(_) => return Ok(()),
         Err(error) => error,
     };
+    settings.discard(&admin);
     let fault = TopicAccess::to("Create", name).fault(&error);
     Err(cannot(match error {
         // Another topic has as many replicas, so brokers are down.
@@ -311,10 +330,13 @@ fn create_topic(
     }))
 }
 
-pub(super) fn admin(settings: &KafkaSettings) -> Result<AdminClient<DefaultClientContext>, Fault> {
+impl LastingClient for AdminClient<DefaultClientContext> {}
+
+pub(super) fn admin(
+    settings: &KafkaSettings,
+) -> Result<Arc<AdminClient<DefaultClientContext>>, Fault> {
     iam::refuse_administration(&settings.properties)?;
-    settings
-        .finish(settings.client())
-        .create()
-        .map_err(Fault::from)
+    settings.lasting("administration", || {
+        Ok(settings.finish(settings.client()).create()?)
+    })
 }

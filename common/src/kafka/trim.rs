@@ -6,7 +6,7 @@ use rdkafka::{Offset, TopicPartitionList, admin::AdminOptions};
 
 use super::{
     KafkaSettings,
-    client::{REQUEST_TIMEOUT, ask, connect},
+    client::{REQUEST_TIMEOUT, ask, with_client},
     fault::TopicAccess,
     replay::at_time,
     topics::admin,
@@ -27,11 +27,12 @@ pub fn offsets_before(
     if offsets.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let client = connect(&settings.finish(settings.client()))?;
     let bounds = offsets.iter().map(|(id, offset)| (*id, 0..*offset));
     // Negative timestamps have other meanings.
     let time = time.max(Timestamp::from_millis(0));
-    let mut found = at_time(&client, topic, time, &bounds.collect())?;
+    let mut found = with_client(settings, &[], |client| {
+        at_time(client, topic, time, &bounds.collect())
+    })?;
     for (partition, offset) in &mut found {
         *offset = offsets[partition].min(*offset);
     }
@@ -62,9 +63,13 @@ pub fn delete_records(
         let partitions = answer.elements();
         partitions.iter().try_for_each(|found| found.error())
     };
-    let client = connect(&settings.finish(settings.client()))?;
     let access = TopicAccess::to("Delete", topic);
-    let deleted = admin(settings).and_then(|admin| ask(&client, access, || delete(&admin)));
+    let deleted = admin(settings).and_then(|admin| {
+        with_client(settings, &[], |client| {
+            ask(client, access, || delete(&*admin))
+        })
+        .inspect_err(|_| settings.discard(&admin))
+    });
     deleted.map_err(|fault| {
         let detail = format!(
             "cannot delete old records of topic {topic}: {}",

@@ -216,7 +216,7 @@ impl Connection {
     /// dataset, which [`Connection::publish`] refuses from then on.
     pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
         PushJob {
-            connection: self.clone(),
+            connection: self.for_job(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
             addresses: Mutex::default(),
             second_reading: Mutex::default(),

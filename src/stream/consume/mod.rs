@@ -162,7 +162,7 @@ impl Connection {
 impl ConsumeJob {
     fn new(connection: &Connection, url: Option<SinkUrl>, sink: Option<Arc<dyn Sink>>) -> Self {
         Self {
-            connection: connection.clone(),
+            connection: connection.for_job(),
             url,
             sink,
             options: SinkOptions::default(),

@@ -116,8 +116,9 @@ impl ConsumeJob {
         let of_input = input.input();
         of_input.membership.label_offsets(offset_label(&pattern));
         let topics = pattern.clone();
+        let asking = kafka.clone();
         let (facts, writer) = blocking(move || {
-            let facts = facts_of_existing(&compressing, &of_input.topic)?;
+            let facts = facts_of_existing(&asking, &of_input.topic)?;
             let bytes = compressing.receive_bytes();
             let writer =
                 TransactionalWriter::for_topics(&compressing, &topics, bytes, &id, of_input)?;

@@ -127,7 +127,7 @@ impl Connection {
 impl PublishJob {
     fn new(connection: &Connection, input: JobInput) -> Self {
         Self {
-            connection: connection.clone(),
+            connection: connection.for_job(),
             input,
             settings: PublishSettings::default(),
             order: EventOrder::default(),

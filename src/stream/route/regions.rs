@@ -25,7 +25,7 @@ use crate::{
     topics::{TopicRetention, WantedTopic, blocking, unfit_settings},
 };
 
-/// Number of topics that are opened at the same time. Each needs a client, which mostly waits.
+/// Number of topics that are opened at the same time. Each mostly waits for answers.
 const TOPICS_AT_ONCE: usize = 16;
 
 /// Additional record size of a new topic, for the longer ids of a resync.
