@@ -9,7 +9,7 @@ use super::{
     DeliveredPosition, KafkaSettings,
     client::{BareClient, REQUEST_TIMEOUT, connect, serve},
     follower_offsets::{Fences, FollowerOffsets},
-    offsets::{offsets_at, partition_ids},
+    offsets::{offsets_at, partition_count, partition_ids},
     reader::stored,
     scan::{OffsetScan, ScanItem, ScanStep},
 };
@@ -109,6 +109,12 @@ impl Follower {
         &mut self,
         mut visit: impl FnMut(StoredRecord),
     ) -> Result<BTreeMap<i32, i64>, Fault> {
+        // A transaction with an unknown outcome can have used an added partition.
+        for client in [&self.end_reader, &self.reader] {
+            serve(client);
+            let count = partition_count(client, &self.topic)?;
+            self.position.include(partition_ids(count));
+        }
         let starts = self.offsets(&self.end_reader, Offset::Beginning)?;
         let ends = self.offsets(&self.end_reader, Offset::End)?;
         self.position.fences = self.check_fences(&starts)?;

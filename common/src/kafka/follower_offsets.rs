@@ -64,6 +64,13 @@ impl FollowerOffsets {
         }
     }
 
+    /// Begins at the start of each of these partitions that is new.
+    pub(super) fn include(&mut self, partitions: Range<i32>) {
+        for id in partitions {
+            self.partitions.entry(id).or_default();
+        }
+    }
+
     pub(super) fn partitions(&self) -> impl Iterator<Item = i32> + Clone {
         self.partitions.keys().copied()
     }

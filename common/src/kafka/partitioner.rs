@@ -2,10 +2,58 @@
 
 use std::time::Duration;
 
+use rdkafka::{ClientConfig, ClientContext, client::Client};
+
+use crate::clock::Moment;
+
 /// Time after which each writer of geoclaim that reaches its brokers uses the added partitions of
 /// its topic.
 #[doc(hidden)]
 pub const PARTITION_NOTICE_TIME: Duration = Duration::from_secs(10);
+
+/// Time between two requests for the partitions of a topic.
+pub(super) const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Lets a client look for added partitions in the background.
+pub(super) fn refresh_often(config: &mut ClientConfig) {
+    let interval = PARTITION_CHECK_INTERVAL.as_millis().to_string();
+    config.set("topic.metadata.refresh.interval.ms", interval);
+    // Otherwise the client forgets its topics after three intervals without an answer.
+    config.set("metadata.max.age.ms", "900000");
+}
+
+/// Lets a producer learn of added partitions between two records.
+///
+/// The state orders the records of a key in two partitions by their timestamps. A producer that
+/// learned of a partition in the background could give two such records the same millisecond.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PartitionCheck {
+    asked: Option<Moment>,
+    pub(super) partitions: Option<usize>,
+}
+
+impl PartitionCheck {
+    pub(super) fn is_due(&self) -> bool {
+        self.asked
+            .is_none_or(|asked| asked.elapsed() >= PARTITION_CHECK_INTERVAL)
+    }
+
+    /// Updates what a client knows of a topic. Blocks.
+    #[must_use]
+    pub(super) fn repeat<C: ClientContext>(
+        self,
+        client: &Client<C>,
+        topic: &str,
+        timeout: Duration,
+    ) -> Self {
+        let metadata = client.fetch_metadata(Some(topic), timeout).ok();
+        let found = metadata.and_then(|it| Some(it.topics().first()?.partitions().len()));
+        Self {
+            asked: Some(Moment::now()),
+            partitions: found.or(self.partitions),
+        }
+    }
+}
 
 /// Returns the partition that the writers of geoclaim choose for a key, among `partitions`. Java
 /// producers choose the same one.

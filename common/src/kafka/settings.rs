@@ -7,6 +7,7 @@ use rdkafka::{ClientConfig, config::RDKafkaLogLevel};
 
 use super::{
     KafkaProperties, iam, native,
+    partitioner::refresh_often,
     pool::{ClientPool, LastingClient},
     security, statistics,
 };
@@ -212,6 +213,8 @@ impl KafkaSettings {
             .set("heartbeat.interval.ms", "3000")
             .set("max.poll.interval.ms", "300000")
             .set("partition.assignment.strategy", "cooperative-sticky");
+        // Writers use an added partition within seconds, and its records would wait for minutes.
+        refresh_often(&mut config);
         // Otherwise the broker answers each region for each write, and spends its processors on that.
         // With a wait or a size of the caller, collecting could stall the consumer.
         if !self

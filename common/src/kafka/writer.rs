@@ -23,6 +23,7 @@ use super::{
     KafkaSettings,
     enqueue::{Delivery, MeasuredProducer, enqueue},
     fault::TopicAccess,
+    partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
     statistics::StatisticsExporter,
 };
 use crate::{
@@ -36,6 +37,9 @@ const IN_FLIGHT_RECORDS: usize = 10_000;
 
 /// Maximum number of consecutive new clients without a delivery in between.
 const REBUILDS: u32 = 5;
+
+/// Time for which records wait for a look at the partitions. They then go on without an answer.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writer that writes records to one topic.
 #[derive(Debug)]
@@ -107,6 +111,7 @@ impl KafkaWriter {
         let driver = ProducerTask {
             client,
             producer,
+            check: PartitionCheck::default(),
             in_flight: VecDeque::new(),
             rebuilds: 0,
             rebuilt: Arc::clone(&rebuilt),
@@ -183,9 +188,10 @@ struct ProducerFactory {
 }
 
 impl ProducerFactory {
-    fn build(&self) -> Result<MeasuredProducer, Fault> {
+    fn build(&self) -> Result<Arc<MeasuredProducer>, Fault> {
         self.config
             .create_with_context(StatisticsExporter)
+            .map(Arc::new)
             .map_err(Fault::from)
     }
 
@@ -202,7 +208,8 @@ struct UnacknowledgedRecord {
 
 struct ProducerTask {
     client: ProducerFactory,
-    producer: MeasuredProducer,
+    producer: Arc<MeasuredProducer>,
+    check: PartitionCheck,
     in_flight: VecDeque<UnacknowledgedRecord>,
     /// Number of consecutive new clients without a delivery in between.
     rebuilds: u32,
@@ -213,6 +220,9 @@ impl ProducerTask {
     async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>) {
         loop {
             let has_room = self.in_flight.len() < IN_FLIGHT_RECORDS;
+            // An idle writer also looks, so that its next record does not depend on one answer.
+            let is_idle = self.in_flight.is_empty() && self.check.partitions.is_some();
+            let next_check = async { tokio::time::sleep(PARTITION_CHECK_INTERVAL).await };
             tokio::select! {
                 biased;
                 command = commands.recv(), if has_room => match command {
@@ -226,6 +236,7 @@ impl ProducerTask {
                     None => break,
                 },
                 () = first_settles(&mut self.in_flight), if !self.in_flight.is_empty() => self.settle_first().await,
+                () = next_check, if is_idle => self.check_partitions().await,
             }
         }
         while !self.in_flight.is_empty() {
@@ -235,7 +246,28 @@ impl ProducerTask {
         tokio::task::spawn_blocking(move || drop(self.producer));
     }
 
+    /// Looks for added partitions. A key moves to another one only after its earlier records have
+    /// arrived, and with a later timestamp.
+    async fn check_partitions(&mut self) {
+        let before = self.check;
+        let producer = Arc::clone(&self.producer);
+        let topic = self.client.topic.clone();
+        let asking = crate::task::spawn_blocking(move || {
+            before.repeat(producer.client(), &topic, CHECK_TIMEOUT)
+        });
+        self.check = asking.await.unwrap_or(before);
+        if before.partitions.is_some() && self.check.partitions != before.partitions {
+            while !self.in_flight.is_empty() {
+                self.settle_first().await;
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
+
     async fn send(&mut self, record: OutgoingRecord, sender: AcknowledgementSender) {
+        if self.check.is_due() {
+            self.check_partitions().await;
+        }
         loop {
             match enqueue(&self.producer, &self.client.topic, &record) {
                 Ok(delivery) => {

@@ -14,7 +14,13 @@ use rdkafka::{
     types::RDKafkaErrorCode as Code,
 };
 
-use super::{KafkaSettings, fault::TopicAccess, native, source::Membership};
+use super::{
+    KafkaSettings,
+    fault::TopicAccess,
+    native,
+    partitioner::{PartitionCheck, refresh_often},
+    source::Membership,
+};
 use crate::{Fault, FaultKind, Setting, clock::Stopwatch, stream::PartitionProgress, telemetry};
 pub use delivery::DeliveredPosition;
 use delivery::{DeliveryReports, RecordAmount, TransactionalProducer};
@@ -68,6 +74,7 @@ pub struct TransactionalWriter {
     producer: Mutex<Option<Arc<TransactionalProducer>>>,
     /// Records that can remain in unfilled batches, summed over the partitions.
     last_batches: Mutex<RecordAmount>,
+    check: Mutex<PartitionCheck>,
 }
 
 impl TransactionalWriter {
@@ -124,6 +131,7 @@ impl TransactionalWriter {
             input,
             producer: Mutex::new(None),
             last_batches: Mutex::default(),
+            check: Mutex::default(),
         }
     }
 
@@ -170,6 +178,10 @@ impl TransactionalWriter {
             Some(producer) => producer,
             None => self.connect()?,
         };
+        let mut check = self.check.lock();
+        if !self.has_many_topics && check.is_due() {
+            *check = check.repeat(producer.client(), &self.topic, STEP / 2);
+        }
         let started = Stopwatch::start();
         let records = records.into_iter().map(Into::into);
         let written = self.transact(&producer, records, progress, member);
@@ -232,6 +244,11 @@ impl TransactionalWriter {
             )
             // librdkafka rejects a message timeout above the transaction timeout.
             .set("message.timeout.ms", "50000");
+        if self.has_many_topics {
+            // Only the client itself can ask for all its topics in one request. The router resyncs
+            // a topic that has new partitions, so the moment of the change does not matter.
+            refresh_often(&mut config);
+        }
         let producer: TransactionalProducer =
             config.create_with_context(DeliveryReports::default())?;
         producer
