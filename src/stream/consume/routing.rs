@@ -109,6 +109,7 @@ impl ConsumeJob {
 
         // The group fences a member that has lost its partitions, so the members need no lasting ids.
         let member = kafka.properties.get("group.instance.id");
+        let is_id_random = member.is_none() && self.options.output.transactional_id.is_none();
         let member = member.map_or_else(new_run, str::to_owned);
         let id = self.options.output.transactional_id.clone();
         let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
@@ -122,7 +123,7 @@ impl ConsumeJob {
             let bytes = compressing.receive_bytes();
             let writer =
                 TransactionalWriter::for_topics(&compressing, &topics, bytes, &id, of_input)?;
-            Ok((facts, writer))
+            Ok((facts, writer.with_unique_id(is_id_random)))
         })
         .await?;
 

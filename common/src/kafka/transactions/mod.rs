@@ -68,6 +68,8 @@ pub struct TransactionalWriter {
     has_many_topics: bool,
     message_bytes: usize,
     transactional_id: String,
+    /// Whether no other process can have the transactional id.
+    has_unique_id: bool,
     input: InputTopic,
     /// `None` while disconnected: after [`Self::close`], or after a failure that the producer
     /// cannot recover from.
@@ -128,6 +130,7 @@ impl TransactionalWriter {
             has_many_topics: false,
             message_bytes,
             transactional_id,
+            has_unique_id: false,
             input,
             producer: Mutex::new(None),
             last_batches: Mutex::default(),
@@ -140,6 +143,15 @@ impl TransactionalWriter {
         self.input.membership.be_transactional();
         self.ensure_connected()?;
         Ok(self)
+    }
+
+    /// Says whether no other process can have the transactional id. Each fence then follows from an
+    /// outage, such as one that has delayed a request of an earlier producer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unique_id(mut self, is_unique: bool) -> Self {
+        self.has_unique_id = is_unique;
+        self
     }
 
     /// Returns the membership whose offsets are committed.
@@ -189,13 +201,21 @@ impl TransactionalWriter {
         // Keep a producer that can abort its transaction. Otherwise drop it: the next write
         // connects a new one, and the broker aborts the open transaction.
         if let Err(fault) = &written {
+            // The broker also fences a producer whose transaction it has aborted after the timeout.
+            // Only a router goes on: other writers share their id with their successors by default.
+            if self.has_many_topics && is_fenced(fault) && started.elapsed() >= TRANSACTION_TIMEOUT
+            {
+                return Err(Fault::unavailable(format!(
+                    "cannot commit a transaction: the broker has aborted it after {} s; check the network and the brokers",
+                    TRANSACTION_TIMEOUT.as_secs()
+                )));
+            }
             if is_fenced(fault) || is_blocked(&producer) {
                 return written;
             }
             if let Err(error) = producer.abort_transaction(STEP) {
                 // A failed write of a record does not say that the transactional id is fenced. A
-                // new producer would then fence the process that uses it now. The broker also
-                // fences a producer whose transaction it has aborted after the timeout.
+                // new producer would then fence the process that uses it now.
                 let aborted = self.fault_for("abort a transaction", &error);
                 let by_other = is_fenced(&aborted) && started.elapsed() < TRANSACTION_TIMEOUT;
                 return if by_other { Err(aborted) } else { written };
@@ -375,7 +395,7 @@ impl TransactionalWriter {
             )
         };
         match error {
-            KafkaError::Transaction(fault_for) if is_fenced(fault_for) => {
+            KafkaError::Transaction(fault_for) if is_fenced(fault_for) && !self.has_unique_id => {
                 let advice = "another process uses the same id (give each its own), or \
                     this process stalled for longer than the \
                     transaction timeout (restart it)";
