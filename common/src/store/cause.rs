@@ -154,6 +154,23 @@ impl ClientText {
         answer.split_once(' ')?.0.parse().ok()
     }
 
+    /// Returns the method of the request, with its path or key. Its query can have a signature.
+    pub(super) fn request(&self) -> Option<String> {
+        if let Some((_, rest)) = self.whole.split_once("request failed for key ") {
+            return Some(format!("DELETE {}", rest.split_once(": ")?.0));
+        }
+        let mut words = self.whole.rsplit_once("Error performing ")?.1.split(' ');
+        let method = words.next()?;
+        let url = url::Url::parse(words.next()?).ok()?;
+        let path = url.path();
+        let parameter = |wanted: &str| url.query_pairs().find(|(name, _)| name == wanted);
+        Some(match parameter("prefix") {
+            Some((_, prefix)) => format!("LIST {}/{prefix}", path.trim_end_matches('/')),
+            None if parameter("delete").is_some() => format!("DELETE in {path}"),
+            None => format!("{method} {path}"),
+        })
+    }
+
     /// Returns whether the server refuses because of an encryption key.
     pub(super) fn is_about_key(&self) -> bool {
         let message = element(&self.whole, "Message").unwrap_or_default();

@@ -71,6 +71,9 @@ const WRONG_REGION: [&str; 5] = [
     "<Code>IllegalLocationConstraintException<",
 ];
 
+/// Start of the error for a missing permission. The request follows.
+const DENIED: &str = "the account has no permission";
+
 /// Start of the error for a missing permission for an encryption key.
 const NO_KEY: &str = "the account cannot use the KMS key";
 
@@ -107,10 +110,7 @@ const CAUSES: [(&str, &str); 17] = [
         "Account must be specified",
         "there is no account for Azure; set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     ),
-    (
-        "AccessDenied",
-        "the account has no permission for this request (AccessDenied)",
-    ),
+    ("AccessDenied", DENIED),
     (
         "ExpiredToken",
         "the session token has expired (ExpiredToken); renew the credentials",
@@ -204,9 +204,11 @@ pub(super) fn explained(error: &ClientText) -> String {
     let words = server_words(text);
     let in_brackets = words.as_ref().map(|words| format!(" ({words})"));
     let in_brackets = in_brackets.unwrap_or_default();
+    let request = error.request().map(Setting::inert);
+    let request = request.as_deref().unwrap_or("this request");
     if error.is_about_key() {
         return format!(
-            "{NO_KEY}{in_brackets}; grant kms:Decrypt, and for writing also kms:GenerateDataKey"
+            "{NO_KEY} for {request}{in_brackets}; grant kms:Decrypt, and for writing also kms:GenerateDataKey"
         );
     }
     if error.says(&WRONG_REGION) {
@@ -221,6 +223,12 @@ pub(super) fn explained(error: &ClientText) -> String {
     let of_connection = || OF_CONNECTIONS.iter().find(|(code, _)| text.contains(code));
     let known = CAUSES.iter().find(|(code, _)| error.says(&[code]));
     match (known.or_else(of_connection), words) {
+        (Some((code, DENIED)), words) => {
+            format!(
+                "{DENIED} for {request} ({})",
+                words.as_deref().unwrap_or(code)
+            )
+        }
         (Some((code, cause)), Some(_)) => cause.replace(&format!(" ({code})"), &in_brackets),
         (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
             let variable = proxy_variables().join(" or ");
@@ -348,6 +356,28 @@ mod tests {
             fault.detail,
             "Generic S3 error: GET http://h/k?… - 400: Odd: Is it 'x'?"
         );
+    }
+
+    #[test]
+    fn a_refusal_names_the_request_and_its_key_but_no_signature() {
+        for (request, named) in [
+            ("PUT http://h/b/a.json?sig=abc", "PUT /b/a.json"),
+            (
+                "list request: Error performing GET http://h/b?list-type=2&prefix=a%2F",
+                "LIST /b/a/",
+            ),
+            ("POST http://h/b?delete", "DELETE in /b"),
+        ] {
+            let fault = answered(&format!(
+                "Error performing {request} in 2ms - 403 Forbidden: <Code>AccessDenied</Code>"
+            ));
+            assert_eq!(
+                fault.detail,
+                format!("the account has no permission for {named} (AccessDenied)")
+            );
+        }
+        let fault = answered("DeleteObjects request failed for key a/b: No (code: AccessDenied)");
+        assert!(fault.detail.contains("for DELETE a/b ("), "{fault}");
     }
 
     #[test]
