@@ -25,6 +25,8 @@ pub(super) struct RoutedPartition {
     pub(super) is_ready: bool,
     /// Whether its records from `next` on cannot be routed one by one.
     pub(super) has_gap: bool,
+    /// Whether the running takeover resyncs all topics, and goes on from the end of the log.
+    pub(super) skips_log: bool,
     /// What the running takeover has last read from the store, or written.
     pub(super) checkpoint: Option<RouteCheckpoint>,
     /// Changes whenever it needs another takeover.

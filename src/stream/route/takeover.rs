@@ -43,7 +43,7 @@ impl RouterRun {
         let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
         let resynced = BTreeSet::from_iter(outdated.values().flatten().copied());
         // Before the first record, no region remembers anything of these partitions.
-        let has_past = owned.values().any(|it| it.has_gap || it.next > 0);
+        let has_past = owned.values().any(|it| it.skips_log || it.next > 0);
         let mut others = BTreeSet::from_iter(self.regions.numbers());
         others.retain(|number| has_past && !resynced.contains(number));
         let others = self.states_of(others).await?;
@@ -54,7 +54,7 @@ impl RouterRun {
         }
         let mut offsets = now.span.ends();
         for (id, partition) in &mut owned {
-            if partition.has_gap {
+            if partition.skips_log {
                 partition.next = offsets.get(id).copied().unwrap_or(0);
             }
             offsets.insert(*id, partition.next);
@@ -91,7 +91,7 @@ impl RouterRun {
     }
 
     /// Reads the checkpoints of the new partitions, and asks for their plans. A partition that
-    /// cannot continue gets a gap: it resyncs all topics, and goes on from the end of the log.
+    /// cannot continue skips the log.
     async fn plan_takeover(
         &self,
         owned: &mut RoutedPartitions,
@@ -106,7 +106,7 @@ impl RouterRun {
             let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
             has_foreign |= is_foreign;
             // The group has got another offset since the assignment.
-            partition.has_gap |= offset.is_some_and(|it| it.next != partition.next);
+            let has_moved = offset.is_some_and(|it| it.next != partition.next);
             let start = offset.map_or(LogPoint::Origin, |it| LogPoint::At(it.next));
             partition.checkpoint = source.checkpoint(*id).await?;
             let usable = partition.checkpoint.as_ref().filter(|it| it.is_of(now));
@@ -118,14 +118,14 @@ impl RouterRun {
                 // No router commits an offset before its last resync.
                 is_offset_foreign: is_foreign || usable.is_some_and(|it| start < it.from),
                 is_output_unknown: usable.is_none(),
-                missed_from: partition.has_gap.then_some(start),
+                missed_from: (partition.has_gap || has_moved).then_some(start),
                 has_other_selection: !outdated.is_empty(),
                 ..AssignmentFacts::default()
             };
             let can_stay = usable.is_some_and(|it| it.can_stay(&self.regions));
             let topics = match plan(&facts) {
                 TakeoverPlan::ResyncFrom(_) => {
-                    partition.has_gap = true;
+                    partition.skips_log = true;
                     self.regions.numbers().collect()
                 }
                 TakeoverPlan::Continue if can_stay => continue,
@@ -151,7 +151,7 @@ impl RouterRun {
     ) -> Result<(), Fault> {
         let starting = owned
             .iter()
-            .filter(|(id, it)| !(it.is_ready || it.has_gap || committed.contains_key(id)));
+            .filter(|(id, it)| !(it.is_ready || it.skips_log || committed.contains_key(id)));
         let progress = Vec::from_iter(starting.map(|(id, it)| it.progress(*id)));
         if progress.is_empty() {
             return Ok(());
