@@ -106,7 +106,7 @@ impl SnapshotJob {
     }
 
     /// Runs the job without its checks. With `starts_anew`, the last snapshot is left out: the log has
-    /// all features.
+    /// all features. A job that writes only [if due](Self::if_due) does that only to an incomplete state.
     pub(crate) async fn run_in(
         self,
         store: &Store,
@@ -116,6 +116,7 @@ impl SnapshotJob {
         let declares = self.declares_complete;
         for _ in 0..ATTEMPTS {
             let mut state = CurrentState::find(&self.connection, store).await?;
+            let starts_anew = starts_anew && !(self.is_only_due && state.is_complete());
             if starts_anew {
                 state = state.without_snapshot();
             } else if !self.is_only_due {

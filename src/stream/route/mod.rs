@@ -16,6 +16,7 @@
 //! - `past.rs`: what the source has forgotten, and regional topics have not.
 //! - `share.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
 //! - `group.rs`: offsets that others have committed in the group.
+//! - `watch.rs`: changes that end a run.
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
@@ -33,6 +34,7 @@ mod run;
 mod share;
 mod slots;
 mod takeover;
+mod watch;
 
 pub(crate) use names::{PLACEHOLDER, topics_of};
 pub(crate) use regions::RouteSource;

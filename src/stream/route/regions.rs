@@ -22,7 +22,7 @@ use crate::{
     base::rings::rings_of,
     notice::NoticeList,
     state::{CurrentState, route::RouteRecord},
-    topics::{TopicRetention, WantedTopic, blocking, unfit_settings},
+    topics::{LogSpan, TopicRetention, WantedTopic, blocking, unfit_settings},
 };
 
 /// Number of topics that are opened at the same time. Each mostly waits for answers.
@@ -56,6 +56,8 @@ pub(super) struct RegionalTopic {
     /// Changes with the area, and whenever the topic can have lost records.
     pub(super) mark: String,
     pub(super) is_empty: bool,
+    /// What it had when it was opened.
+    pub(super) span: LogSpan,
     pub(super) record: RouteRecord,
 }
 
@@ -144,9 +146,12 @@ impl RouteSource {
         // In this order, because another member writes the record before its first envelope.
         let mut state = self.state_of(&name).await?;
         let is_empty = state.span.ends().values().all(|end| *end == 0);
+        let has_fed = |it: &RouteRecord| {
+            state.span.has_id(&it.topic_id) || (it.source == source && !it.is_retired)
+        };
         let earlier = match RouteRecord::read(&self.store, &name).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => None,
-            Ok(None) if !is_empty => {
+            Ok(found) if !is_empty && !found.as_ref().is_some_and(has_fed) => {
                 let cause = "it has records that no router of this store has written, and would lose their features; delete it, or name other topics";
                 return Err(refusal(&name, cause));
             }
@@ -162,14 +167,9 @@ impl RouteSource {
         }
         add_topic(&self.store, &listed_name(&name, facts.cluster.as_deref())).await?;
         state = state.begin().await?;
-        let is_recreated = is_empty && state.is_kept() && !state.is_complete();
-        if is_recreated {
-            // Its snapshots are those of the old topic.
-            let job = self.connection.clone().topic(&name).snapshot();
-            job.declare_complete().run_in(&self.store, true).await?;
-            state = self.state_of(&name).await?;
-        }
-        if !(state.is_kept() && state.is_complete()) || state.span.is_compacted {
+        // Its snapshots are those of the old topic. A whole log replaces them, and a resync adds the rest.
+        let is_recreated = state.is_kept() && !state.is_complete() && !state.span.is_trimmed();
+        if !(is_recreated || state.is_kept() && state.is_complete()) || state.span.is_compacted {
             let kafka = self.kafka.clone();
             let topic = name.clone();
             let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
@@ -190,7 +190,7 @@ impl RouteSource {
             earlier_areas: Vec::new(),
             enlarged_at: BTreeMap::new(),
         };
-        let mark = format!("{:016x} {}", area.digest(), state.basis());
+        let digest = area.digest();
         let still_holds = |it: &RouteRecord| !is_recreated && state.span.has_id(&it.topic_id);
         let last = earlier.clone().filter(still_holds);
         let record = blocking(move || Ok(record.after(last, area))).await?;
@@ -201,10 +201,17 @@ impl RouteSource {
             }
             record.write(&self.store, &name).await?;
         }
+        if is_recreated {
+            // Only now, because the record tells consumers that the topic still lacks features.
+            let job = self.connection.clone().topic(&name).snapshot().if_due();
+            job.declare_complete().run_in(&self.store, true).await?;
+            state = self.state_of(&name).await?;
+        }
         Ok(RegionalTopic {
-            mark,
+            mark: format!("{digest:016x} {}", state.basis()),
             name,
             is_empty,
+            span: state.span,
             record,
         })
     }

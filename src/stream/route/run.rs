@@ -1,4 +1,4 @@
-//! One run of a router: joins the group, and routes until it is stopped or its source has changed.
+//! One run of a router: joins the group, and routes until it is stopped or [outdated](super::watch).
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -17,18 +17,22 @@ use geoclaim_common::{
 };
 
 use super::{features::FeatureRoutes, router::RouterRun};
+use crate::topics::blocking;
 
 /// Maximum number of records that are routed together. The source limits their size.
 const BATCH_RECORDS: usize = 10_000;
 
-/// Time between two looks at the source.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Time between two looks at what the store says about the regional topics.
-const RECORDS_INTERVAL: Duration = Duration::from_secs(60);
-
 /// Time for which a run waits until it has left its group.
 const LEAVING_TIME: Duration = Duration::from_secs(10);
+
+/// Why a run has ended.
+#[derive(PartialEq)]
+enum RouteEnd {
+    EndOfSource,
+    Stopped,
+    /// Its source, its topics or its areas have changed.
+    Outdated,
+}
 
 impl RouterRun {
     /// Routes until `stop` completes, or to the end of the source. Returns whether it has reached that end.
@@ -39,22 +43,41 @@ impl RouterRun {
         let input = self.router.input.clone();
         let mut source = input.into_source(Arc::clone(&self.share) as _)?;
         let ended = tokio::select! {
-            followed = self.follow(&mut source).boxed() => followed.map(|()| true),
-            () = stop => Ok(false),
-            () = self.source_changed() => Ok(false),
-            () = self.topic_recreated() => Ok(false),
+            ended = self.follow_and_check(&mut source).boxed() => ended,
+            () = stop => Ok(RouteEnd::Stopped),
+            () = self.outdated().boxed() => Ok(RouteEnd::Outdated),
             refusal = self.group_shared() => Err(refusal),
         };
         self.has_ended.store(true, Ordering::Release);
         source.stop();
+        if ended == Ok(RouteEnd::Outdated) {
+            let router = Arc::clone(&self.router);
+            blocking(move || {
+                router.writer.abandon();
+                Ok(())
+            })
+            .await?;
+        }
         // The source waits for the tickets of the records that were not routed.
         while source.next().await.is_some() {}
         source.close(LEAVING_TIME).await;
-        let is_at_end = ended?;
+        let is_at_end = ended? == RouteEnd::EndOfSource;
         if is_at_end {
             self.router.check_group().await?;
         }
         Ok(is_at_end)
+    }
+
+    /// Follows the source. Neither its end nor an error counts if a regional topic has changed meanwhile.
+    async fn follow_and_check(
+        self: &Arc<Self>,
+        source: &mut PolledSource,
+    ) -> Result<RouteEnd, Fault> {
+        let followed = self.follow(source).await;
+        match self.has_changed_topic().await {
+            Ok(true) => Ok(RouteEnd::Outdated),
+            checked => followed.and(checked).map(|_| RouteEnd::EndOfSource),
+        }
     }
 
     async fn follow(self: &Arc<Self>, source: &mut PolledSource) -> Result<(), Fault> {
@@ -108,41 +131,6 @@ impl RouterRun {
                     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
                 }
                 taken => return taken,
-            }
-        }
-    }
-
-    /// Completes when another member has recreated a regional topic. Warns meanwhile if one has other areas.
-    async fn topic_recreated(&self) {
-        let source = &self.router.source;
-        let own = &self.regions.topics;
-        loop {
-            tokio::time::sleep(RECORDS_INTERVAL).await;
-            let Ok(stored) = source.active_records().await else {
-                continue;
-            };
-            let mut is_same = stored.len() == own.len();
-            for topic in own {
-                let record = stored.get(&topic.name);
-                if record.is_some_and(|it| it.topic_id != topic.record.topic_id) {
-                    return;
-                }
-                is_same &= record.is_some_and(|it| it.has_same_route(&topic.record));
-            }
-            if !is_same {
-                source.warn(format!("another router has started with other areas, or in another group than {}, so the regional topics can lack features; give all routers the same areas and group, and restart this one", source.group));
-            }
-        }
-    }
-
-    /// Completes when the records alone no longer lead to the state, as after a recreation or with more partitions.
-    async fn source_changed(&self) {
-        let mut state = self.first.clone();
-        while state.has_basis(&self.first.basis()) {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            match state.again().await {
-                Ok(now) => state = now,
-                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
             }
         }
     }

@@ -243,6 +243,18 @@ impl TransactionalWriter {
         drop(self.producer.lock().take());
     }
 
+    /// Closes the producer, even if another thread hangs in a transaction, as when one of its topics
+    /// was deleted. That transaction then fails. Blocks.
+    #[doc(hidden)]
+    pub fn abandon(&self) {
+        // A second producer with the same id fences the first, and the broker aborts its transaction.
+        let hangs = self.producer.try_lock_for(OVERTIME).is_none();
+        if hangs && let Err(fault) = self.connect() {
+            telemetry::minor_failure("abort a transaction", &fault);
+        }
+        self.close();
+    }
+
     fn connect(&self) -> Result<Arc<TransactionalProducer>, Fault> {
         let mut config = self.settings.producer(self.message_bytes);
         config

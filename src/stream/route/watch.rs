@@ -1,0 +1,85 @@
+//! Notices that a run is outdated. The next run opens all topics again, and its takeovers resync them.
+//!
+//! The looks at each regional topic ask only the brokers, so the store gets no more requests for more areas.
+
+use std::time::Duration;
+
+use geoclaim_common::{Fault, FaultKind, telemetry};
+
+use super::{
+    regions::{RegionalTopic, for_topics},
+    router::RouterRun,
+};
+use crate::state::span;
+
+/// Time between two looks at the brokers.
+const BROKER_INTERVAL: Duration = Duration::from_secs(3);
+
+/// What each regional topic adds to the time between two looks at all of them.
+const TIME_PER_TOPIC: Duration = Duration::from_millis(100);
+
+/// Time between two looks at the store. No other look is rarer.
+const STORE_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Returns whether a look has found a change. Leaves a failure to the next look.
+fn is_changed(looked: Result<bool, Fault>) -> bool {
+    let log = |fault: &Fault| telemetry::minor_failure("look at the topic", fault);
+    looked.inspect_err(log).unwrap_or(false)
+}
+
+impl RouterRun {
+    /// Completes when the run is outdated.
+    pub(super) async fn outdated(&self) {
+        tokio::select! {
+            () = self.source_changed() => {}
+            () = self.topic_changed() => {}
+        }
+    }
+
+    /// Completes when the records alone no longer lead to the state, as after a recreation.
+    async fn source_changed(&self) {
+        let mut state = self.first.clone();
+        while state.has_basis(&self.first.basis()) {
+            tokio::time::sleep(STORE_INTERVAL).await;
+            match state.again().await {
+                Ok(now) => state = now,
+                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
+            }
+        }
+    }
+
+    async fn topic_changed(&self) {
+        let interval = BROKER_INTERVAL + TIME_PER_TOPIC * self.regions.topics.len() as u32;
+        loop {
+            tokio::time::sleep(interval.min(STORE_INTERVAL)).await;
+            if is_changed(self.has_changed_topic().await) {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether a regional topic was deleted, recreated or given more partitions, and warns of that.
+    pub(super) async fn has_changed_topic(&self) -> Result<bool, Fault> {
+        let looks = Vec::from_iter(self.regions.topics.iter().map(|it| self.has_changed(it)));
+        Ok(for_topics(looks).await?.contains(&true))
+    }
+
+    async fn has_changed(&self, topic: &RegionalTopic) -> Result<bool, Fault> {
+        let source = &self.router.source;
+        let name = &topic.name;
+        let change = match span(&source.connection.clone().topic(name)).await {
+            Ok(now) if !now.has_id(&topic.span.id) => "was recreated",
+            Ok(now) if now.offsets.len() > topic.span.offsets.len() => "has more partitions",
+            Ok(_) => return Ok(false),
+            Err(fault) => {
+                let place = source.connection.place();
+                if fault.kind == FaultKind::Unavailable || place.has_topic(name).await? {
+                    return Err(fault);
+                }
+                "was deleted"
+            }
+        };
+        source.warn(format!("topic {name} {change}, so the router compares it with the source, and sends what is missing"));
+        Ok(true)
+    }
+}
