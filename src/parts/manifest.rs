@@ -33,6 +33,9 @@ pub(crate) struct Manifest {
     /// Random number that changes whenever the records of the log do not lead from the snapshot
     /// before to this one. It is 0 until then.
     pub(crate) epoch: u64,
+    /// The epoch before partitions were added, if nothing else has changed it since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) epoch_before_partitions: Option<u64>,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
     /// Size of all envelopes.

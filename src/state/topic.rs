@@ -352,6 +352,28 @@ impl CurrentState {
         format!("{} {}/{partitions}", self.span.id, self.manifest.epoch)
     }
 
+    /// Returns the epoch before partitions were added, if nothing else has changed it since.
+    pub(crate) fn epoch_before_partitions(&self) -> Option<u64> {
+        let of_tail = (!self.has_same_partitions()).then_some(self.manifest.epoch);
+        self.manifest.epoch_before_partitions.or(of_tail)
+    }
+
+    /// Returns a [basis](Self::basis) that added partitions change only once, and not again with the
+    /// next snapshot. It is for a job that resyncs after all writers have noticed them.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn resync_basis(&self) -> String {
+        let epoch = self
+            .epoch_before_partitions()
+            .unwrap_or(self.manifest.epoch);
+        format!("{} {epoch}/{}", self.span.id, self.span.offsets.len())
+    }
+
+    /// Returns whether a stored basis of either kind is that of this state.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn has_resync_basis(&self, basis: &str) -> bool {
+        self.has_basis(basis) || self.resync_basis() == basis
+    }
+
     /// Returns a text that changes with the basis, and with each snapshot.
     pub(crate) fn identity(&self) -> String {
         format!("{} {}", self.basis(), self.manifest.identity())

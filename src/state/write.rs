@@ -58,9 +58,8 @@ pub(super) fn write(
     let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
     uploads.finish()?;
     let complete = declares_complete || reader.is_complete();
-    let is_continued = reader.is_complete()
-        && state.has_same_partitions()
-        && state.list.numbers.contains(&state.manifest.number);
+    let follows_last = reader.is_complete() && state.list.numbers.contains(&state.manifest.number);
+    let is_continued = follows_last && state.has_same_partitions();
     let (place, topic) = (state.connection.place(), state.connection.topic_name());
     let manifest = Manifest {
         number,
@@ -74,6 +73,7 @@ pub(super) fn write(
             true => number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1,
             false => state.manifest.epoch,
         },
+        epoch_before_partitions: state.epoch_before_partitions().filter(|_| follows_last),
         written_ms: now.as_millis(),
         envelope_bytes,
         parts,

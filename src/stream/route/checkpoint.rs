@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct RouteCheckpoint {
-    /// [Basis](CurrentState::basis) of the source.
+    /// [Basis](CurrentState::resync_basis) of the source.
     basis: String,
     /// Offset of the last resync. The records before it must not be routed again, because they would undo that.
     /// It is the origin until a router first takes the partition over.
@@ -34,7 +34,7 @@ impl RouteCheckpoint {
         let right = numbered.filter(|it| !outdated.contains(&it.0));
         let marks = right.map(|(_, it)| (it.name.clone(), it.mark.clone()));
         Self {
-            basis: source.basis(),
+            basis: source.resync_basis(),
             from,
             marks: marks.collect(),
         }
@@ -57,7 +57,7 @@ impl RouteCheckpoint {
 
     /// Returns whether it was written for this state of the source.
     pub(super) fn is_of(&self, source: &CurrentState) -> bool {
-        source.has_basis(&self.basis)
+        source.has_resync_basis(&self.basis)
     }
 
     /// Returns whether a takeover without a resync need not write it. The first one must enter its

@@ -208,7 +208,7 @@ impl RouteSource {
             state = self.state_of(&name).await?;
         }
         Ok(RegionalTopic {
-            mark: format!("{digest:016x} {}", state.basis()),
+            mark: format!("{digest:016x} {}", state.resync_basis()),
             name,
             is_empty,
             span: state.span,

@@ -9,6 +9,7 @@ use std::{
 
 use geoclaim_common::{
     Envelope, Fault,
+    kafka::partition_of_key,
     order::{Arrival, Ruling},
     stream::{LogPosition, OutgoingRecord, PartitionProgress},
 };
@@ -34,6 +35,10 @@ pub(super) struct RouterResync {
     run: Arc<RouterRun>,
     /// For each partition, the topics that it resyncs.
     outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
+    /// All partitions of this member.
+    owned: BTreeSet<i32>,
+    /// Number of partitions of the source, if it has had fewer.
+    grown_to: Option<usize>,
     /// Each transaction has these offsets, so the broker refuses it if this member has lost a partition.
     progress: Vec<PartitionProgress>,
     unsent: Vec<RegionalRecord>,
@@ -58,12 +63,16 @@ impl RouterResync {
         run: &Arc<RouterRun>,
         owned: &RoutedPartitions,
         outdated: BTreeMap<i32, BTreeSet<RegionNumber>>,
+        source: &CurrentState,
     ) -> Self {
+        let has_grown = source.epoch_before_partitions().is_some();
         let progress = outdated.keys().map(|id| owned[id].progress(*id));
         Self {
             run: Arc::clone(run),
             progress: progress.collect(),
             outdated,
+            owned: owned.keys().copied().collect(),
+            grown_to: has_grown.then_some(source.span.offsets.len()),
             unsent: Vec::new(),
             unsent_bytes: 0,
         }
@@ -110,11 +119,19 @@ impl RouterResync {
         Arc::new(AreaSet::new(chosen.map(|it| it.1).collect()))
     }
 
-    /// Returns whether this resync covers the features of a partition in a topic. A change from before a recreation of
-    /// the source belongs to the first partition.
-    fn covers(&self, partition: i32, number: RegionNumber) -> bool {
-        let topics = self.outdated.get(&partition.max(0));
-        topics.is_some_and(|it| it.contains(&number))
+    /// Returns whether this resync covers a feature in a topic. A change from before a recreation of the source belongs
+    /// to the first partition.
+    fn covers(&self, feature: &StateEntry, last: LogPosition, number: RegionNumber) -> bool {
+        let resyncs = |partition: i32| {
+            let topics = self.outdated.get(&partition.max(0));
+            topics.is_some_and(|it| it.contains(&number))
+        };
+        let Some(partitions) = self.grown_to else {
+            return resyncs(last.partition);
+        };
+        // Only the member that gets its next change may send it, or the two would overtake each other.
+        let next = partition_of_key(feature.feature_id.as_bytes(), partitions);
+        self.owned.contains(&next) && (resyncs(next) || resyncs(last.partition))
     }
 
     /// Sorts the features of the source by their areas, and then by their ids.
@@ -124,7 +141,7 @@ impl RouterResync {
         region.each_row(worker, |row| {
             let envelope = Envelope::decode_shared(&row.envelope)?;
             for number in self.run.regions.touched_by(&envelope) {
-                if self.covers(row.entry.position.partition, number) {
+                if self.covers(&row.entry, row.entry.position, number) {
                     let key = format!("{number:0NUMBER_DIGITS$}{}", row.entry.feature_id);
                     sorter.push_as(key.as_bytes(), Some(&row))?;
                 }
@@ -184,9 +201,9 @@ impl RouterResync {
     /// Returns whether the feature of an entry in a regional topic belongs to this resync.
     fn owns(&self, topic: &ResyncedTopic, held: &StateEntry, last: Option<LogPosition>) -> bool {
         match last {
-            Some(last) => self.covers(last.partition, topic.number),
+            Some(last) => self.covers(held, last, topic.number),
             // The source has forgotten its deletion.
-            None if topic.has_same_partitions => self.covers(held.position.partition, topic.number),
+            None if topic.has_same_partitions => self.covers(held, held.position, topic.number),
             None => true,
         }
     }

@@ -7,12 +7,14 @@ use std::{
 
 use geoclaim_common::{
     Digest, Envelope, Fault, FaultKind, Setting,
+    clock::Stopwatch,
     kafka::{CommitReader, KafkaTopic, TransactionRecord, TransactionalWriter},
     limits::{CLAIM_RECORD_BYTES, EVENT_ID_BYTES},
     patch::PatchCheck,
     stream::{OutgoingRecord, PartitionProgress},
 };
 use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
+use tokio::sync::Notify;
 
 use super::{
     checkpoint::RouteCheckpoint,
@@ -55,6 +57,9 @@ pub(crate) struct RouterRun {
     pub(crate) first: CurrentState,
     /// Whether the run has ended. A transaction that fails is then not repeated.
     pub(super) has_ended: AtomicBool,
+    /// Signals that a takeover has found the run outdated.
+    pub(super) found_outdated: Notify,
+    pub(super) started: Stopwatch,
 }
 
 impl Router {
@@ -68,7 +73,7 @@ impl Router {
         check_areas(&first, &areas).await?;
         let regions = RegionalTopics::open(source, areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
-        if first.manifest.epoch == 0 && regions.topics.iter().all(|it| it.is_empty) {
+        if first.is_log_enough() && regions.topics.iter().all(|it| it.is_empty) {
             let checkpoint =
                 RouteCheckpoint::new(&first, LogPoint::Origin, &regions, &BTreeSet::new());
             let committed = self.committed().await?;
@@ -87,6 +92,8 @@ impl Router {
             share: Arc::default(),
             first,
             has_ended: AtomicBool::new(false),
+            found_outdated: Notify::new(),
+            started: Stopwatch::start(),
         }))
     }
 

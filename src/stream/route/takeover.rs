@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::{Envelope, Fault, FaultKind, kafka::CommittedOffset};
+use geoclaim_common::{
+    Envelope, Fault, FaultKind,
+    kafka::{CommittedOffset, PARTITION_NOTICE_TIME},
+};
 
 use super::{
     checkpoint::RouteCheckpoint,
@@ -39,8 +42,12 @@ impl RouterRun {
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
         let committed = self.router.committed().await?;
-        let mut now = self.router.source_state().await?;
+        let mut now = self.unchanged_source().await?;
         let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
+        if !now.is_log_enough() && owned.values().any(|it| it.skips_log) {
+            // The resync must include all that writers still send to the old partition of a feature.
+            tokio::time::sleep(PARTITION_NOTICE_TIME.saturating_sub(self.started.elapsed())).await;
+        }
         let resynced = BTreeSet::from_iter(outdated.values().flatten().copied());
         // Before the first record, no region remembers anything of these partitions.
         let has_past = owned.values().any(|it| it.skips_log || it.next > 0);
@@ -50,7 +57,7 @@ impl RouterRun {
         let targets = self.states_of(resynced).await?;
         if !targets.is_empty() {
             // The source must know each feature that another member has written to these topics.
-            now = self.router.source_state().await?;
+            now = self.unchanged_source().await?;
         }
         let mut offsets = now.span.ends();
         for (id, partition) in &mut owned {
@@ -64,8 +71,9 @@ impl RouterRun {
         };
 
         // Only after partitions were added can the last change of one of our features lie in that of another member.
+        // That includes the tail of a snapshot that was written before all writers had noticed them.
         let mut tail = state.tail();
-        let needs_all = !targets.is_empty() || !state.has_same_partitions();
+        let needs_all = !targets.is_empty() || !now.is_log_enough();
         tail.retain(|id, _| needs_all || owned.contains_key(id));
         let run = Arc::clone(self);
         let source = state.clone();
@@ -79,7 +87,7 @@ impl RouterRun {
         self.commit_starts(&owned, &committed).await?;
         self.save_all(&mut owned, &now, &outdated).await?;
         if !targets.is_empty() {
-            let resync = RouterResync::new(self, &owned, outdated.clone());
+            let resync = RouterResync::new(self, &owned, outdated.clone(), &now);
             features = resync.run(state, targets, features).await?;
             let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
             self.save_all(&mut owned, &now, &none.collect()).await?;

@@ -2,7 +2,7 @@
 //!
 //! The looks at each regional topic ask only the brokers, so the store gets no more requests for more areas.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, telemetry};
 
@@ -10,9 +10,10 @@ use super::{
     regions::{RegionalTopic, for_topics},
     router::RouterRun,
 };
-use crate::state::span;
+use crate::state::{CurrentState, span};
 
-/// Time between two looks at the brokers.
+/// Time between two looks at the brokers. All members must stop routing within the time that the
+/// first one waits for the writers after partitions were added.
 const BROKER_INTERVAL: Duration = Duration::from_secs(3);
 
 /// What each regional topic adds to the time between two looks at all of them.
@@ -32,14 +33,45 @@ impl RouterRun {
     pub(super) async fn outdated(&self) {
         tokio::select! {
             () = self.source_changed() => {}
+            () = self.partitions_added() => {}
             () = self.topic_changed() => {}
+            () = self.found_outdated.notified() => {}
+        }
+    }
+
+    /// Ends the run as outdated. Never completes.
+    pub(super) async fn start_over(&self) {
+        self.found_outdated.notify_one();
+        pending().await
+    }
+
+    /// Returns the state of the source, or ends the run if that has outdated it.
+    pub(super) async fn unchanged_source(&self) -> Result<CurrentState, Fault> {
+        let state = self.router.source_state().await?;
+        if !self.is_of(&state) {
+            self.start_over().await;
+        }
+        Ok(state)
+    }
+
+    fn is_of(&self, source: &CurrentState) -> bool {
+        source.has_resync_basis(&self.first.resync_basis())
+    }
+
+    async fn partitions_added(&self) {
+        loop {
+            tokio::time::sleep(BROKER_INTERVAL).await;
+            let now = span(&self.router.source.connection).await;
+            if is_changed(now.map(|it| it.offsets.len() > self.first.span.offsets.len())) {
+                return;
+            }
         }
     }
 
     /// Completes when the records alone no longer lead to the state, as after a recreation.
     async fn source_changed(&self) {
         let mut state = self.first.clone();
-        while state.has_basis(&self.first.basis()) {
+        while self.is_of(&state) {
             tokio::time::sleep(STORE_INTERVAL).await;
             match state.again().await {
                 Ok(now) => state = now,
