@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, FaultKind, Setting,
     fault::pause,
     kafka::{CommitReader, KafkaSettings, KafkaTopic, TransactionalWriter, facts_of_existing},
     telemetry,
@@ -157,7 +157,7 @@ impl ConsumeJob {
             progress: status.progress.clone(),
             has_end: self.until_end,
         });
-        let first = router.prepare(Arc::clone(&self.areas)).await?;
+        let first = router.set_areas(&self.areas).await?;
         Ok(OpenRouter {
             route: RouteWatch::open(&status, &first.first, &self.areas, self.until_end).await?,
             first,
@@ -233,34 +233,49 @@ impl OpenRouter {
             };
         }
         let mut run = Arc::clone(&self.first);
-        let mut areas = Arc::clone(&self.job.areas);
+        let mut own = Arc::clone(&self.job.areas);
         loop {
             *self.status.copy.regional_topics.lock() = run.topic_names();
-            let mut next_areas = None;
+            let mut is_reloaded = false;
             let stop = async {
                 tokio::select! {
                     () = shutdown.clone() => {}
                     () = self.explain_waiting() => {}
-                    other = self.other_areas(selection, &areas) => next_areas = Some(other),
+                    () = self.reloaded(selection, &run, &mut own) => is_reloaded = true,
                 }
             };
             if run.run_until(stop).await? {
                 return open_transaction.map_or(Ok(true), Err);
             }
-            areas = next_areas.unwrap_or(areas);
             run = tokio::select! {
                 biased;
                 () = shutdown.clone() => return Ok(false),
-                prepared = self.prepare_patiently(&areas) => prepared?,
+                prepared = self.prepare_patiently(&run, &own, is_reloaded) => prepared?,
             };
         }
     }
 
-    async fn prepare_patiently(&self, areas: &Arc<AreaSet>) -> Result<Arc<RouterRun>, Fault> {
+    /// Prepares the run after the `last` one: with the `own` areas if they are reloaded, or else with the stored ones.
+    async fn prepare_patiently(
+        &self,
+        last: &RouterRun,
+        own: &AreaSet,
+        mut is_reloaded: bool,
+    ) -> Result<Arc<RouterRun>, Fault> {
         let mut failures = 0;
         loop {
-            match self.router.prepare(Arc::clone(areas)).boxed().await {
-                Err(fault) if self.router.outlives(&fault, failures) => {
+            let prepared = if is_reloaded {
+                self.router.set_areas(own).boxed().await
+            } else {
+                self.router.adopt_areas(last, own).boxed().await
+            };
+            match prepared {
+                Err(fault) if is_reloaded && fault.kind != FaultKind::Unavailable => {
+                    self.refuse_reload(&fault);
+                    is_reloaded = false;
+                }
+                // Any first fault can come from a further topic that was deleted while it was opened.
+                Err(fault) if failures == 0 || self.router.outlives(&fault, failures) => {
                     failures += 1;
                     telemetry::retried("start the consumer again", &fault, failures);
                     tokio::time::sleep(pause(failures, &self.job.settings.retry)).await;
@@ -270,20 +285,27 @@ impl OpenRouter {
         }
     }
 
-    /// Waits for areas that differ from those in use, and that can be routed.
-    async fn other_areas(&self, selection: &LiveSelection, used: &AreaSet) -> Arc<AreaSet> {
+    /// Keeps the `own` areas up to date, until it gets some that differ from those of a run, and that can be routed.
+    async fn reloaded(&self, selection: &LiveSelection, run: &RouterRun, own: &mut Arc<AreaSet>) {
         loop {
-            if selection.differs_from(used) {
-                let areas = selection.areas.now();
-                match self.job.check_routes(&self.router.source.pattern, &areas) {
-                    Ok(()) => return areas,
-                    Err(fault) => self.status.notices.give(Notice::SelectionKept {
-                        cause: fault.one_line(),
-                    }),
+            let areas = selection.areas.now();
+            // A file that is saved unchanged counts too, because the run can have adopted other areas.
+            if selection.differs_from(own) || !std::ptr::eq(areas.all(), own.all()) {
+                let is_set = run.has_areas(&areas).await;
+                *own = areas;
+                match self.job.check_routes(&self.router.source.pattern, own) {
+                    Ok(()) if is_set => {}
+                    Ok(()) => return,
+                    Err(fault) => self.refuse_reload(&fault),
                 }
             }
             selection.changed.notified().await;
         }
+    }
+
+    fn refuse_reload(&self, fault: &Fault) {
+        let cause = fault.one_line();
+        self.status.notices.give(Notice::SelectionKept { cause });
     }
 
     async fn explain_waiting(&self) {

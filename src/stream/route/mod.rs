@@ -9,7 +9,9 @@
 //!    topic that the checkpoint does not list: it compares the states of both topics, and sends the difference.
 //! 4. An offset counts only if a router of these topics has committed it. After any other, all topics are resynced.
 //! 5. No regional topic ignores a change that wins, whatever it remembers of the feature.
+//! 6. A member takes a partition over only with the areas that the store has.
 //!
+//! - `areas.rs`: the areas that all members use.
 //! - `names.rs`, `regions.rs`: the topics of the areas, and which of them an envelope may touch.
 //! - `enlarged.rs`: when a new or enlarged topic has all features of its area.
 //! - `features.rs`, `slots.rs`: the history and the areas of each feature.
@@ -20,6 +22,7 @@
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
+mod areas;
 mod batch;
 mod checkpoint;
 mod enlarged;

@@ -16,12 +16,13 @@ use geoclaim_common::{
 use geoclaim_consumer::areas::{Area, AreaSet};
 use object_store::{ObjectStoreExt as _, path::Path};
 
-use super::names::topics_of;
+use super::{areas::RoutedAreas, names::topics_of};
 use crate::{
     Connection, Notice,
     base::rings::rings_of,
     notice::NoticeList,
     state::{CurrentState, route::RouteRecord},
+    stream::stored_json::StoredJson,
     topics::{LogSpan, TopicRetention, WantedTopic, blocking, unfit_settings},
 };
 
@@ -64,22 +65,29 @@ pub(super) struct RegionalTopic {
 #[derive(Debug)]
 pub(super) struct RegionalTopics {
     pub(super) areas: Arc<AreaSet>,
+    /// Whether the topics also get the features within a margin around the areas.
+    pub(super) has_margin: bool,
     /// In the order of the areas.
     pub(super) topics: Vec<RegionalTopic>,
 }
 
 impl RegionalTopics {
     /// Creates the missing topics, and registers all in the store.
-    pub(super) async fn open(source: &RouteSource, areas: Arc<AreaSet>) -> Result<Self, Fault> {
+    pub(super) async fn open(source: &RouteSource, routed: &RoutedAreas) -> Result<Self, Fault> {
+        let areas = routed.to_set();
         let names = topics_of(&source.connection, &source.pattern, &areas)?;
         let each = names.iter().cloned().zip(areas.all().areas());
         let opening = Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area)));
         let mut topics = for_topics(opening).await?;
-        if areas.is_transformed() {
+        if routed.has_margin {
             topics.iter_mut().for_each(|it| it.mark += " with a margin");
         }
         source.retire_others(&names).await?;
-        Ok(Self { areas, topics })
+        Ok(Self {
+            areas,
+            has_margin: routed.has_margin,
+            topics,
+        })
     }
 
     pub(super) fn name(&self, number: RegionNumber) -> &str {
@@ -98,7 +106,7 @@ impl RegionalTopics {
             Ok(None) if envelope.vertex_count == Some(0) => return Vec::new(),
             // Only the body can tell, and the consumers fetch that.
             Ok(None) | Err(_) => return self.numbers().collect(),
-            Ok(Some(cover)) if self.areas.is_transformed() => {
+            Ok(Some(cover)) if self.has_margin => {
                 let boxes = cover.bbox().planar().chain(cover.bbox().aliases());
                 boxes.flat_map(|it| index.near(with_margin(it))).collect()
             }
@@ -262,6 +270,16 @@ impl RouteSource {
         without_colon(&output_status(Digest::of(names.as_bytes())))
     }
 
+    /// Returns the key of the [areas](super::areas) of all routers with this sink.
+    pub(super) fn areas_key(&self) -> Path {
+        let names = format!("areas\n{}\n{}", self.connection.topic_name(), self.pattern);
+        without_colon(&output_status(Digest::of(names.as_bytes())))
+    }
+
+    pub(super) fn areas_file(&self) -> StoredJson<RoutedAreas> {
+        StoredJson::new(&self.store, self.areas_key())
+    }
+
     async fn delete_checkpoints(&self) -> Result<(), Fault> {
         for partition in (0..).take(self.facts.partitions) {
             found(self.store.delete(&self.checkpoint_key(partition)).await)?;
@@ -269,22 +287,19 @@ impl RouteSource {
         Ok(())
     }
 
-    /// Returns the topics that the store lists for this source and sink, without those of removed areas.
-    /// They can be of an earlier group.
-    pub(super) async fn active_records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
-        let is_active = |it: &RouteRecord| {
-            it.source == self.connection.topic_name()
-                && it.pattern == self.pattern
-                && !it.is_retired
+    /// Returns the topics that the store lists for this source and sink. They can be of an earlier group.
+    pub(super) async fn records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
+        let is_own = |it: &RouteRecord| {
+            it.source == self.connection.topic_name() && it.pattern == self.pattern
         };
         let all = RouteRecord::all(&self.store).await?.into_iter();
-        Ok(all.filter(|it| is_active(&it.1)).collect())
+        Ok(all.filter(|it| is_own(&it.1)).collect())
     }
 
     /// Marks the topics of areas that the router has had before. They keep their records.
     async fn retire_others(&self, names: &[String]) -> Result<(), Fault> {
-        for (name, mut record) in self.active_records().await? {
-            if !names.contains(&name) {
+        for (name, mut record) in self.records().await? {
+            if !record.is_retired && !names.contains(&name) {
                 record.is_retired = true;
                 record.write(&self.store, &name).await?;
                 self.warn(format!(

@@ -87,7 +87,7 @@ impl RouterResync {
     ) -> Result<FeatureRoutes, Fault> {
         let progress = self.run.router.progress.clone();
         let span = source.span.clone();
-        let region = Region::read(source, self.areas_of(&targets), &progress).await?;
+        let region = Region::read_within(source, self.areas_of(&targets), &progress).await?;
         // The reader takes another state if the wanted one was deleted meanwhile.
         if region.reader.state.span != span {
             return Err(Fault::unavailable(
@@ -109,14 +109,12 @@ impl RouterResync {
         .await
     }
 
-    fn areas_of(&self, targets: &RegionStates) -> Arc<AreaSet> {
+    /// Returns the areas whose features the topics need; `None` if they need others too.
+    fn areas_of(&self, targets: &RegionStates) -> Option<Arc<AreaSet>> {
         let regions = &self.run.regions;
-        if regions.areas.is_transformed() {
-            return Arc::clone(&regions.areas);
-        }
         let numbered = regions.numbers().zip(regions.areas.all().areas());
         let chosen = numbered.filter(|it| targets.contains_key(&it.0));
-        Arc::new(AreaSet::new(chosen.map(|it| it.1).collect()))
+        (!regions.has_margin).then(|| Arc::new(AreaSet::new(chosen.map(|it| it.1).collect())))
     }
 
     /// Returns whether this resync covers a feature in a topic. A change from before a recreation of the source belongs

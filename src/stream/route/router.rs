@@ -17,6 +17,7 @@ use geoclaim_consumer::{ConsumeCounters, DeadLetters, areas::AreaSet};
 use tokio::sync::Notify;
 
 use super::{
+    areas::RoutedAreas,
     checkpoint::RouteCheckpoint,
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
@@ -51,6 +52,7 @@ pub(crate) struct Router {
 #[derive(Debug)]
 pub(crate) struct RouterRun {
     pub(super) router: Arc<Router>,
+    areas: RoutedAreas,
     pub(super) regions: RegionalTopics,
     pub(super) share: Arc<RouterShare>,
     /// The state of the source at the start.
@@ -63,15 +65,49 @@ pub(crate) struct RouterRun {
 }
 
 impl Router {
-    /// Opens the topics of some areas.
-    pub(crate) async fn prepare(
+    /// Opens the topics of some areas, and makes those the areas of all routers of the sink.
+    pub(crate) async fn set_areas(
         self: &Arc<Self>,
-        areas: Arc<AreaSet>,
+        areas: &AreaSet,
     ) -> Result<Arc<RouterRun>, Fault> {
         let source = &self.source;
+        let routed = RoutedAreas::new(&source.group, areas);
+        if routed.numbered().next().is_some() {
+            let records = source.records().await?.into_values();
+            routed.check_numbers(&Vec::from_iter(records.map(|it| (it.area, it.polygons))))?;
+            source.warn("the ids of areas are their positions in the file, and name their topics; unless you have chosen these numbers, give each area the property id or name, so that an edit cannot renumber it".to_owned());
+        }
+        let run = self.prepare(routed).await?;
+        // Only now, so that areas that cannot be routed stop no other member.
+        let replace = |stored: Option<RoutedAreas>| {
+            Ok((stored.as_ref() != Some(&run.areas)).then(|| run.areas.clone()))
+        };
+        source.areas_file().update(replace).await??;
+        Ok(run)
+    }
+
+    /// Opens the topics of the stored areas, for the run after the `last` one. `own` are the areas of this member.
+    pub(crate) async fn adopt_areas(
+        self: &Arc<Self>,
+        last: &RouterRun,
+        own: &AreaSet,
+    ) -> Result<Arc<RouterRun>, Fault> {
+        let source = &self.source;
+        let Some(other) = last.other_areas().await? else {
+            return self.prepare(last.areas.clone()).await;
+        };
+        other.check_group(&source.group)?;
+        if other != RoutedAreas::new(&source.group, own) {
+            source.warn("another router has started or reloaded with other areas, so this one adopts them; give all routers the same areas, or restart this one to set its own again".to_owned());
+        }
+        self.prepare(other).await
+    }
+
+    async fn prepare(self: &Arc<Self>, areas: RoutedAreas) -> Result<Arc<RouterRun>, Fault> {
+        let source = &self.source;
         let first = self.source_state().await?;
-        check_areas(&first, &areas).await?;
-        let regions = RegionalTopics::open(source, areas).await?;
+        check_areas(&first, &areas.to_set()).await?;
+        let regions = RegionalTopics::open(source, &areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
         if first.is_log_enough() && regions.topics.iter().all(|it| it.is_empty) {
             let checkpoint =
@@ -88,6 +124,7 @@ impl Router {
         source.record_enlargements(&regions, &first).await?;
         Ok(Arc::new(RouterRun {
             router: Arc::clone(self),
+            areas,
             regions,
             share: Arc::default(),
             first,
@@ -127,6 +164,18 @@ impl Router {
 }
 
 impl RouterRun {
+    /// Returns whether these are the areas both of this run and of the store.
+    pub(crate) async fn has_areas(&self, areas: &AreaSet) -> bool {
+        self.areas == RoutedAreas::new(&self.areas.group, areas)
+            && self.other_areas().await == Ok(None)
+    }
+
+    /// Returns the areas in the store, if it has others than this run.
+    pub(super) async fn other_areas(&self) -> Result<Option<RoutedAreas>, Fault> {
+        let stored = self.router.source.areas_file().read().await?.intact()?;
+        Ok(stored.filter(|it| *it != self.areas))
+    }
+
     pub(crate) fn topic_names(&self) -> Vec<String> {
         let topics = self.regions.topics.iter();
         topics.map(|topic| topic.name.clone()).collect()

@@ -53,6 +53,8 @@ pub(super) struct RouterShare {
     rounds: AtomicU64,
     /// Signals that a partition needs a takeover.
     pub(super) changed: Notify,
+    /// Signals that a partition was taken away, as when another member has started.
+    pub(super) released: Notify,
 }
 
 impl RouterShare {
@@ -127,6 +129,7 @@ impl PositionKeeper for RouterShare {
     fn release(&self, id: i32) {
         if let Some(partition) = self.partitions.lock().remove(&id) {
             partition.assignment.revoke();
+            self.released.notify_one();
         }
     }
 }

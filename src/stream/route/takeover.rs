@@ -41,6 +41,8 @@ impl RouterRun {
         // That ends a transaction of an earlier attempt.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
+        // After the assignment, so that the areas are at least as new as those of the last owner.
+        self.check_route().await?;
         let committed = self.router.committed().await?;
         let mut now = self.unchanged_source().await?;
         let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;

@@ -41,6 +41,7 @@ impl RouterMember {
         Self {
             regions: RegionalTopics {
                 areas: Arc::clone(areas),
+                has_margin: false,
                 topics: Vec::new(),
             },
             features: FeatureRoutes::new(&source.now.manifest, &Spool::default()).unwrap(),

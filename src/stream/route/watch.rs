@@ -5,6 +5,7 @@
 use std::{future::pending, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, telemetry};
+use object_store::ObjectStoreExt as _;
 
 use super::{
     regions::{RegionalTopic, for_topics},
@@ -35,12 +36,13 @@ impl RouterRun {
             () = self.source_changed() => {}
             () = self.partitions_added() => {}
             () = self.topic_changed() => {}
+            () = self.areas_changed() => {}
             () = self.found_outdated.notified() => {}
         }
     }
 
     /// Ends the run as outdated. Never completes.
-    pub(super) async fn start_over(&self) {
+    async fn start_over(&self) {
         self.found_outdated.notify_one();
         pending().await
     }
@@ -78,6 +80,40 @@ impl RouterRun {
                 Err(fault) => telemetry::minor_failure("look at the topic", &fault),
             }
         }
+    }
+
+    /// Completes when the store has other areas. Their file can be large, so it is read only after a change.
+    async fn areas_changed(&self) {
+        let source = &self.router.source;
+        let mut compared = None;
+        loop {
+            let _ = tokio::time::timeout(STORE_INTERVAL, self.share.released.notified()).await;
+            let version = source.store.head(&source.areas_key()).await.ok();
+            if version != compared {
+                match self.other_areas().await {
+                    Ok(Some(_)) => return,
+                    Ok(None) => compared = version,
+                    Err(fault) => telemetry::minor_failure("read the routed area", &fault),
+                }
+            }
+        }
+    }
+
+    /// Ends the run unless the store has its areas, and the records of just its topics. Another member can have
+    /// written a record late, or before it has failed.
+    pub(super) async fn check_route(&self) -> Result<(), Fault> {
+        let mut stored = self.router.source.records().await?;
+        stored.retain(|_, record| !record.is_retired);
+        let is_stored = |topic: &RegionalTopic| {
+            let record = stored.get(&topic.name);
+            record.is_some_and(|it| it.has_same_route(&topic.record))
+        };
+        let topics = &self.regions.topics;
+        let has_records = stored.len() == topics.len() && topics.iter().all(is_stored);
+        if !has_records || self.other_areas().await?.is_some() {
+            self.start_over().await;
+        }
+        Ok(())
     }
 
     async fn topic_changed(&self) {
