@@ -79,6 +79,16 @@ impl Health {
             Some(silent) if silent > LONGEST_POLL => {
                 Err(format!("no poll for {} s", silent.as_secs()))
             }
+            _ => self.check_progress(LONGEST_POLL),
+        }
+    }
+
+    /// Fails if the service is a router that has stalled for longer than `patience`.
+    fn check_progress(&self, patience: Duration) -> Result<(), String> {
+        match self.0.get().and_then(|it| it.as_ref()?.stalled_for()) {
+            Some(stall) if stall > patience => {
+                Err(format!("no progress for {} s", stall.as_secs()))
+            }
             _ => Ok(()),
         }
     }
@@ -90,7 +100,7 @@ impl Health {
             Some(Some(status)) if !status.has_joined() => {
                 Err("waiting for the consumer group".to_owned())
             }
-            Some(_) => self.check_alive(),
+            Some(_) => self.check_alive().and(self.check_progress(Duration::ZERO)),
         }
     }
 }

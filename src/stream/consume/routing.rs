@@ -26,7 +26,7 @@ use crate::{
     notice::NoticeList,
     sink::SinkUrl,
     state::route::offset_label,
-    stream::route::{PLACEHOLDER, RouteSource, Router, RouterRun, topics_of},
+    stream::route::{PLACEHOLDER, RouteSource, Router, RouterPulse, RouterRun, topics_of},
     topics::{blocking, wait_for_transactions},
 };
 
@@ -155,6 +155,7 @@ impl ConsumeJob {
             dead_letters: DeadLetters::new(opened.dead_letters).of_consumer(name),
             counters: Arc::clone(&status.counters),
             progress: status.progress.clone(),
+            pulse: RouterPulse::default(),
             has_end: self.until_end,
         });
         let first = router.set_areas(&self.areas).await?;
@@ -180,6 +181,7 @@ impl OpenRouter {
             ended = Box::pin(self.run_and_close(&selection, shutdown.clone())) => ended?,
             () = self.give_up_after(shutdown) => false,
             never = Box::pin(selection.follow(&self.status.notices)) => match never {},
+            never = self.show_progress() => match never {},
             never = self.refuse_questions() => match never {},
             never = Box::pin(self.route.follow(&selection)) => match never {},
         };
@@ -306,6 +308,17 @@ impl OpenRouter {
     fn refuse_reload(&self, fault: &Fault) {
         let cause = fault.one_line();
         self.status.notices.give(Notice::SelectionKept { cause });
+    }
+
+    async fn show_progress(&self) -> Infallible {
+        let show = |stall: Option<Duration>| {
+            let before = std::mem::replace(&mut *self.status.copy.stall.lock(), stall);
+            if before.is_none() && stall.is_some() {
+                let cause = "the router makes no progress, so the regions get no events; check the brokers and the store".to_owned();
+                self.status.notices.give(Notice::Routing { cause });
+            }
+        };
+        self.router.pulse.follow(&self.router.progress, show).await
     }
 
     async fn explain_waiting(&self) {

@@ -104,6 +104,8 @@ pub(super) struct CopyHealth {
     pub(super) is_paused: AtomicBool,
     pub(super) gauges: JobGauges,
     pub(super) regional_topics: Mutex<Vec<String>>,
+    /// See [`ConsumeStatus::stalled_for`].
+    pub(super) stall: Mutex<Option<Duration>>,
 }
 
 impl ConsumeStatus {
@@ -190,6 +192,12 @@ impl ConsumeStatus {
     #[doc(hidden)]
     pub fn regional_topics(&self) -> Vec<String> {
         self.copy.regional_topics.lock().clone()
+    }
+
+    /// Returns for how long a router has made no progress, once that is half a minute.
+    #[doc(hidden)]
+    pub fn stalled_for(&self) -> Option<Duration> {
+        *self.copy.stall.lock()
     }
 
     /// Returns the name of the consumer in the ledger.

@@ -19,6 +19,7 @@
 //! - `share.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `watch.rs`: changes that end a run.
+//! - `pulse.rs`: progress, for probes and alerts.
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
@@ -30,6 +31,7 @@ mod features;
 mod group;
 mod names;
 mod past;
+mod pulse;
 mod regions;
 mod resync;
 mod router;
@@ -40,6 +42,7 @@ mod takeover;
 mod watch;
 
 pub(crate) use names::{PLACEHOLDER, topics_of};
+pub(crate) use pulse::RouterPulse;
 pub(crate) use regions::RouteSource;
 pub(crate) use router::{Router, RouterRun};
 

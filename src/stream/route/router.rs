@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use super::{
     areas::RoutedAreas,
     checkpoint::RouteCheckpoint,
+    pulse::RouterPulse,
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
 };
@@ -46,6 +47,7 @@ pub(crate) struct Router {
     pub(crate) dead_letters: DeadLetters,
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) progress: StateProgress,
+    pub(crate) pulse: RouterPulse,
     pub(crate) has_end: bool,
 }
 

@@ -82,7 +82,11 @@ impl RouterRun {
 
     async fn follow(self: &Arc<Self>, source: &mut PolledSource) -> Result<(), Fault> {
         let mut features = None;
+        let pulse = &self.router.pulse;
+        // The last run can have left its work unfinished.
+        pulse.end_work(false);
         while let Some(records) = self.next_records(source).await? {
+            pulse.begin_work(records.iter().filter_map(|it| it.timestamp).min());
             // The source reports a partition before its first record, and a gap before the record after it.
             while self.share.is_busy() || (features.is_none() && !records.is_empty()) {
                 drop(features.take());
@@ -91,6 +95,7 @@ impl RouterRun {
             if let Some(known) = features.take() {
                 features = Some(self.route(known, records).await?);
             }
+            pulse.end_work(true);
         }
         Ok(())
     }
@@ -127,6 +132,10 @@ impl RouterRun {
             match Box::pin(self.take_over()).await {
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;
+                    // A rebalance can fail one attempt, and the next one may take long.
+                    if failures > 1 {
+                        self.router.pulse.note_failure();
+                    }
                     telemetry::retried("read the state of the topic", &fault, failures);
                     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
                 }

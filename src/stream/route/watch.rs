@@ -64,6 +64,7 @@ impl RouterRun {
         loop {
             tokio::time::sleep(BROKER_INTERVAL).await;
             let now = span(&self.router.source.connection).await;
+            let now = now.inspect(|_| self.router.pulse.note_answer());
             if is_changed(now.map(|it| it.offsets.len() > self.first.span.offsets.len())) {
                 return;
             }
