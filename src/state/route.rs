@@ -290,3 +290,18 @@ pub(crate) async fn check_areas(state: &CurrentState, areas: &AreaSet) -> Result
         None => Ok(()),
     }
 }
+
+/// Refuses to publish to a topic that a router feeds. That includes a recreated one, which it will refill.
+pub(crate) async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
+    let Some(file) = &state.list.route else {
+        return Ok(());
+    };
+    let topic = state.connection.topic_name();
+    match RouteRecord::read(&state.snapshots.store, topic).await? {
+        Some(record) if !record.is_retired => Err(Fault::configuration(format!(
+            "cannot publish to topic {topic}: a router feeds it, and it would differ from its source; publish to topic {}, or, if that router is gone for good, delete {} in the store",
+            record.source, file.location
+        ))),
+        _ => Ok(()),
+    }
+}

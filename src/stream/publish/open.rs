@@ -190,6 +190,8 @@ impl PublishJob {
             add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
         }
         let mut state = CurrentState::find(connection, &store).await?;
+        #[cfg(feature = "kafka")]
+        crate::state::route::check_unrouted(&state).await?;
         if may_keep && (place.is_local() || self.new_partitions.is_some()) {
             state = state.begin().await?;
         }
@@ -224,6 +226,8 @@ impl PublishJob {
                 span(connection).await?;
                 let store = connection.readable_store().await?;
                 let state = CurrentState::find(connection, &store).await?;
+                #[cfg(feature = "kafka")]
+                crate::state::route::check_unrouted(&state).await?;
                 (store, Some(state))
             }
         };
