@@ -15,7 +15,7 @@ use super::{
     kept::{KeepRule, KeptSnapshots, SnapshotClaim},
     referrers::facts_of,
 };
-use crate::{Connection, base::worker::StateProgress, parts::Snapshots};
+use crate::{Connection, base::worker::StateProgress, notice::REFILLING, parts::Snapshots};
 
 /// Name of the check of snapshots.
 const CHECK: &str = "state";
@@ -148,7 +148,7 @@ impl OpenAudit {
             false => (
                 Status::Wrong,
                 format!(
-                    "{key} is incomplete: {topic} has lost records that no snapshot had; resend the whole dataset and delete missing features"
+                    "{key} is incomplete: {topic} has lost records that no snapshot had; resend the whole dataset and delete missing features; {REFILLING}"
                 ),
             ),
         };

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use crate::{
     Connection,
     base::worker::{StateProgress, Worker},
+    notice::REFILLING,
     parts::{Manifest, Snapshots, transfers_for},
     state::span,
     topics::LogSpan,
@@ -175,7 +176,7 @@ impl KeptSnapshots {
             return Ok(span);
         };
         Err(Fault::configuration(format!(
-            "cannot continue {} with topic {topic}: {why}; resend the whole dataset and delete missing features",
+            "cannot continue {} with topic {topic}: {why}; resend the whole dataset and delete missing features; {REFILLING}",
             self.snapshots.key(newest.number)
         )).about(Setting::Resend))
     }

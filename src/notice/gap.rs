@@ -47,13 +47,16 @@ pub enum CopyGap {
 /// How an incomplete state becomes complete.
 pub(crate) const COMPLETING: &str = "publish the whole dataset and delete missing features";
 
+/// The same for a topic that a router feeds.
+pub(crate) const REFILLING: &str = "for a regional topic, run its router instead, which refills it; if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";
+
 impl fmt::Display for CopyGap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
-            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}"),
+            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}; {REFILLING}"),
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
-            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}"),
+            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; {REFILLING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; run its router with an area that contains them, or give the consumer smaller areas".to_owned(),

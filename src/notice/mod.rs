@@ -16,7 +16,7 @@ use std::time::Duration;
 use geoclaim_producer::read::InputNote;
 
 use crate::base::owner::SinkOwner;
-pub(crate) use gap::COMPLETING;
+pub(crate) use gap::{COMPLETING, REFILLING};
 pub use gap::{CopyGap, Shortfall};
 pub(crate) use list::{NoticeHandler, NoticeList, log};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]

@@ -229,7 +229,7 @@ pub(crate) fn missing(key: &Path) -> Fault {
 pub(crate) fn damaged(key: &Path, why: &dyn Display) -> Fault {
     let detail = match key.as_ref().starts_with(STATE) {
         true => format!(
-            "cannot read {key} of a snapshot: {why}; restore the file, or resend the whole dataset and delete missing features"
+            "cannot read {key} of a snapshot: {why}; restore the file, or resend the whole dataset and delete missing features; delete a regional topic instead, so that its router refills it"
         ),
         false => format!(
             "cannot read {key}: {why}; check that the server gives the file and no login page, restore the file, or let the publisher push all features again"

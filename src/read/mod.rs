@@ -29,7 +29,7 @@ use serde::Serialize;
 use crate::{
     Connection, Fault, FaultKind, StateProgress,
     base::selection::{TableChoice, TableSelection},
-    notice::COMPLETING,
+    notice::{COMPLETING, REFILLING},
     release::ReleaseChoice,
 };
 pub use feature::{FeatureChange, RegionFeature};
@@ -138,7 +138,7 @@ impl ReadReport {
             ),
             None if self.state_complete => return Ok(()),
             None => format!(
-                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; write a snapshot (geoclaim snapshot), then {COMPLETING}"
+                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; write a snapshot (geoclaim snapshot), then {COMPLETING}; {REFILLING}"
             ),
         };
         Err(Fault::new(FaultKind::Missing, why))
