@@ -156,6 +156,7 @@ impl ConsumeJob {
             counters: Arc::clone(&status.counters),
             progress: status.progress.clone(),
             pulse: RouterPulse::default(),
+            has_seen_stray: false.into(),
             has_end: self.until_end,
         });
         let first = router.set_areas(&self.areas).await?;

@@ -10,7 +10,7 @@ use geoclaim_common::{
     envelope::Content,
     fault::{RetrySettings, pause},
     order::Ruling,
-    stream::{IncomingRecord, OutgoingRecord, PartitionProgress, StoredRecord},
+    stream::{IncomingRecord, LogPosition, OutgoingRecord, PartitionProgress, StoredRecord},
     telemetry,
 };
 use geoclaim_consumer::{Outcome, dead_letter::Origin};
@@ -19,7 +19,11 @@ use super::{
     features::{Destinations, FeatureRoutes},
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
-use crate::{parts::RecordedChange, topics::blocking};
+use crate::{
+    parts::RecordedChange,
+    stream::partitioning::{partition_of_key, unexpected_partition},
+    topics::blocking,
+};
 
 /// A record of the source, and what has become of it.
 struct RoutedRecord {
@@ -50,6 +54,13 @@ impl RouterRun {
             Ok((features, routed))
         })
         .await?;
+        if !self.router.has_seen_stray.load(Ordering::Relaxed)
+            && let Some(warning) = self.stray_warning(&routed)
+            && self.has_more_partitions().await == Ok(false)
+        {
+            self.router.has_seen_stray.store(true, Ordering::Relaxed);
+            self.router.source.warn(warning);
+        }
         let mut transaction = Vec::new();
         let mut bytes = 0;
         for routed in routed {
@@ -65,6 +76,24 @@ impl RouterRun {
         }
         self.commit(transaction).await?;
         Ok(features)
+    }
+
+    /// Returns a warning if a record is not in the partition of its feature.
+    fn stray_warning(&self, routed: &[RoutedRecord]) -> Option<String> {
+        // A resync stands for the records from before partitions were added, so they count as duplicates.
+        let mut new = routed
+            .iter()
+            .filter(|it| !matches!(it.outcome, Ok(Outcome::Duplicate) | Err(_)));
+        new.find_map(|RoutedRecord { record, .. }| {
+            let key = record.key.as_ref()?;
+            let position = LogPosition {
+                partition: record.ticket.partition(),
+                offset: record.ticket.offset(),
+                timestamp: record.timestamp,
+            };
+            (position.partition != partition_of_key(key, self.first.span.offsets.len()))
+                .then(|| unexpected_partition(&String::from_utf8_lossy(key), position))
+        })
     }
 
     fn judge_all(

@@ -48,6 +48,8 @@ pub(crate) struct Router {
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) progress: StateProgress,
     pub(crate) pulse: RouterPulse,
+    /// Whether it has warned of a record in an unexpected partition.
+    pub(crate) has_seen_stray: AtomicBool,
     pub(crate) has_end: bool,
 }
 

@@ -127,6 +127,7 @@ impl RouterRun {
                 log: now.span.offsets.get(id).cloned().unwrap_or_default(),
                 // No router commits an offset before its last resync.
                 is_offset_foreign: is_foreign || usable.is_some_and(|it| start < it.from),
+                // That includes a checkpoint for another number of partitions.
                 is_output_unknown: usable.is_none(),
                 missed_from: (partition.has_gap || has_moved).then_some(start),
                 has_other_selection: !outdated.is_empty(),

@@ -63,12 +63,16 @@ impl RouterRun {
     async fn partitions_added(&self) {
         loop {
             tokio::time::sleep(BROKER_INTERVAL).await;
-            let now = span(&self.router.source.connection).await;
-            let now = now.inspect(|_| self.router.pulse.note_answer());
-            if is_changed(now.map(|it| it.offsets.len() > self.first.span.offsets.len())) {
+            if is_changed(self.has_more_partitions().await) {
                 return;
             }
         }
+    }
+
+    pub(super) async fn has_more_partitions(&self) -> Result<bool, Fault> {
+        let now = span(&self.router.source.connection).await?;
+        self.router.pulse.note_answer();
+        Ok(now.offsets.len() > self.first.span.offsets.len())
     }
 
     /// Completes when the records alone no longer lead to the state, as after a recreation.
