@@ -4,11 +4,11 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope, Fault,
+    Envelope, Fault, Timestamp,
     digest::Digester,
     envelope::{Content, check_id},
     limits,
-    order::{Arrival, FeatureHistory, Ruling, VersionMark, event_hash},
+    order::{Arrival, FeatureHistory, Ruling, VersionMark, event_hash, generated_at, may_be_known},
     stream::{LogPosition, StoredRecord},
 };
 use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
@@ -193,6 +193,16 @@ impl StateEntry {
         self.position == other.position && self.event_id == other.event_id
     }
 
+    /// Returns when a publisher has generated the event id; `None` for any other id.
+    pub(crate) fn generated_at(&self) -> Option<Timestamp> {
+        generated_at(&self.event_id, self.position.timestamp?)
+    }
+
+    /// Returns whether this record can neither repeat an event up to a time, nor lose to one.
+    pub(crate) fn is_fresh(&self, since: Timestamp) -> bool {
+        !may_be_known(self.version, self.generated_at(), Some(since))
+    }
+
     pub(crate) fn versions(&self) -> VersionMark {
         VersionMark {
             highest: self.version,
@@ -295,8 +305,6 @@ pub(crate) fn in_order_of_time<T>(records: Vec<T>, position: impl Fn(&T) -> LogP
 
 #[cfg(test)]
 mod tests {
-    use geoclaim_common::Timestamp;
-
     use super::*;
 
     /// Returns the event that wins, among events with a version, a partition and a time.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Digest, Fault};
+use geoclaim_common::{Digest, Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -38,6 +38,9 @@ pub(crate) struct Manifest {
     pub(crate) epoch_before_partitions: Option<u64>,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
+    /// Time of the latest generated event id, if the clock of its publisher was ahead of `written_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) latest_ms: Option<i64>,
     /// Size of all envelopes.
     pub(crate) envelope_bytes: u64,
     /// Parts with the envelopes, in spatial order.
@@ -105,6 +108,11 @@ impl Manifest {
     /// Returns the offset of a partition. One that was added later begins at 0.
     pub(crate) fn offset(&self, partition: i32) -> i64 {
         self.offsets.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// Returns a time after which no event of the snapshot was generated.
+    pub(crate) fn latest(&self) -> Timestamp {
+        Timestamp::from_millis(self.latest_ms.unwrap_or(self.written_ms))
     }
 
     /// Returns the number of the part of the index that can have an id.

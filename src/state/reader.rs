@@ -66,13 +66,12 @@ impl StateReader {
         worker.begin("records read");
         worker.count_to(state.tail_records());
         let mut sorter = RowSorter::new(worker);
-        let mut latest = Timestamp::from_millis(state.manifest.written_ms);
+        let mut latest = state.manifest.latest();
         let has_read_all = state.rows_in(&state.tail(), keeps, worker, |mut row| {
-            latest = row
-                .entry
-                .position
-                .timestamp
-                .map_or(latest, |at| at.max(latest));
+            let recorded = row.entry.position.timestamp;
+            // The timestamp can come from the clock of the broker.
+            let time = recorded.max(row.entry.generated_at());
+            latest = time.map_or(latest, |at| at.max(latest));
             visit(&mut row).and_then(|()| sorter.push(&row))
         })?;
         Ok(Self {

@@ -29,7 +29,9 @@ pub(super) fn write(
     worker: &Worker,
 ) -> Result<Option<Manifest>, Fault> {
     let (mut envelopes, mut tail_bytes) = (RowSorter::new(worker), 0);
+    let mut generated = Some(state.manifest.latest());
     let take_envelope = |row: &mut FeatureRow| {
+        generated = generated.max(row.entry.generated_at());
         if row.has_envelope() {
             tail_bytes += row.envelope.len() as u64;
             envelopes.push_as(&place_of(&row.entry), Some(row))?;
@@ -75,6 +77,7 @@ pub(super) fn write(
         },
         epoch_before_partitions: state.epoch_before_partitions().filter(|_| follows_last),
         written_ms: now.as_millis(),
+        latest_ms: generated.filter(|at| *at > now).map(Timestamp::as_millis),
         envelope_bytes,
         parts,
         has_values: true,

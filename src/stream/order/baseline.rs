@@ -113,7 +113,8 @@ impl Baseline {
         let areas = Arc::clone(&self.outline.areas);
         let keeps = move |envelope: &_| reaches(envelope, Some(&areas));
         let add = |row: FeatureRow| {
-            let entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
+            let mut entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
+            entry.is_fresh = row.entry.is_fresh(self.histories.snapshot.latest());
             self.histories.journal.add(&row.entry.feature_id, &entry)
         };
         let is_whole = self.state.rows_in(ranges, keeps, worker, add)?;

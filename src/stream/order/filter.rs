@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use geoclaim_common::{
-    Fault,
+    Fault, Timestamp,
     fault::{RetrySettings, pause},
-    order::{Arrival, FeatureHistory, Ruling},
+    order::{Arrival, FeatureHistory, Ruling, generated_at},
     stream::LogPosition,
     telemetry,
 };
@@ -17,13 +17,22 @@ use super::{
     run::{OrderedRun, OwnedPartition},
 };
 
-fn entry_of(record: &SubmittedRecord<'_>) -> JournalEntry {
+/// Returns when the event id of a record was generated, unless it has a version. The record is
+/// [fresh](JournalEntry::is_fresh) for a snapshot that is older.
+fn fresh_since(record: &SubmittedRecord<'_>) -> Option<Timestamp> {
+    let event_id = str::from_utf8(record.identity.event_id).ok()?;
+    let generated = generated_at(event_id, record.position.timestamp?);
+    generated.filter(|_| record.identity.version.is_none())
+}
+
+fn entry_of(record: &SubmittedRecord<'_>, snapshot_time: Timestamp) -> JournalEntry {
     let event_id = String::from_utf8_lossy(record.identity.event_id);
     JournalEntry {
         history: FeatureHistory::after(None, Arrival::new(&event_id, record.identity.version)),
         position: record.position,
         is_deletion: record.is_deletion,
         is_near: record.is_near,
+        is_fresh: fresh_since(record) > Some(snapshot_time),
         folded_to: None,
     }
 }
@@ -48,14 +57,20 @@ impl OwnedPartition {
 impl OrderingFilter for OrderedRun {
     fn skips(&self, record: &SubmittedRecord<'_>) -> bool {
         let state = &mut *self.state.lock();
+        let id = str::from_utf8(record.identity.feature_id);
+        if record.is_near
+            && let Ok(id) = id
+        {
+            self.read_ahead(state, id, fresh_since(record));
+        }
         let Some(partition) = state.partitions.get_mut(&record.position.partition) else {
             return false;
         };
         partition.polled = record.position.offset + 1;
-        let id = str::from_utf8(record.identity.feature_id);
         let (Some(baseline), Ok(id)) = (&mut state.baseline, id) else {
             return false;
         };
+        let snapshot_time = baseline.histories.snapshot.latest();
         // After an error, the record goes on to `judge`, which reports it.
         let journal = &mut baseline.histories.journal;
         if record.is_near && journal.mark_near(id).is_err() {
@@ -64,7 +79,9 @@ impl OrderingFilter for OrderedRun {
         partition.is_ready()
             && partition.done >= partition.skips_from
             && partition.is_distant(id, record)
-            && journal.add_distant(id, &entry_of(record)).unwrap_or(false)
+            && journal
+                .add_distant(id, &entry_of(record, snapshot_time))
+                .unwrap_or(false)
     }
 
     fn judge(
@@ -73,7 +90,6 @@ impl OrderingFilter for OrderedRun {
         original: Option<LogPosition>,
     ) -> Result<Admission, Fault> {
         let id = &*String::from_utf8_lossy(record.identity.feature_id);
-        let entry = entry_of(record);
         let at = record.position;
         let state = &mut *self.state.lock();
         let partition = state.partitions.get_mut(&at.partition);
@@ -83,6 +99,7 @@ impl OrderingFilter for OrderedRun {
             return Ok(Admission::Undecided);
         };
         let histories = &mut baseline.histories;
+        let entry = entry_of(record, histories.snapshot.latest());
         // The sink has never had the feature. The record only counts for the day on which it enters.
         if partition.is_distant(id, record) && histories.journal.add_distant(id, &entry)? {
             return Ok(Admission::Ends(Outcome::Discarded));

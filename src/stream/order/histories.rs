@@ -78,13 +78,16 @@ impl Histories {
     ) -> Result<Judgement, Fault> {
         let links = self.journal.links(id)?;
         let base = self.journal.read(links.base)?.map(|(entry, _)| entry);
-        // The journal begins with the near features. One that enters can have a higher version far away.
-        let part = self.snapshot.index_part_of(id);
-        if base.is_none() && part < self.snapshot.index.len() && !self.parts.contains(&part) {
-            return Ok(Judgement::NeedsPart(part));
-        }
         let at = record.position;
         let is_in_snapshot = self.is_in_snapshot(at.partition, at.offset);
+        let earlier = self.entries_before(links.last, at, base.is_some())?;
+        // The journal begins with the near features. One that enters can have a higher version far
+        // away. The earlier records count too: only if they have won do they tell where it was.
+        let lacking = base.is_none().then(|| self.unread_part(id)).flatten();
+        let is_fresh = record.is_fresh && earlier.records.iter().all(|it| it.is_fresh);
+        if let Some(part) = lacking.filter(|_| !is_fresh || is_in_snapshot || original.is_some()) {
+            return Ok(Judgement::NeedsPart(part));
+        }
         // The record is at 70, and the snapshot has the change at 90. That entry is then the future of
         // the record, and not its past. With the change at 60, the record has lost.
         let is_ahead = is_in_snapshot && base.as_ref().is_none_or(|it| it.is_from(at));
@@ -99,7 +102,6 @@ impl Histories {
             // It has forgotten the feature, which a late event at 85 must not bring back.
             None => self.snapshot.forgotten.is_empty(),
         };
-        let earlier = self.entries_before(links.last, at)?;
         let mut before = if is_ahead {
             earlier.folded
         } else {
@@ -138,12 +140,25 @@ impl Histories {
         let can_fold = earlier.read >= FOLDED_FROM && !earlier.has_later;
         if can_fold && let Some(mut folded) = before {
             folded.folded_to = Some((at.partition, at.offset - 1));
+            folded.is_fresh = lacking.is_some();
             self.journal.add(id, &folded)?;
         }
         if ruling == Ruling::Wins {
             self.journal.add(id, record)?;
         }
         Ok(Judgement::Ruled { ruling, was_near })
+    }
+
+    /// Returns the part of the index that a record of a feature waits for, unless it is fresh.
+    pub(super) fn lacking_part(&mut self, id: &str) -> Option<usize> {
+        let part = self.unread_part(id)?;
+        // `judge` reports an error of the journal.
+        (self.journal.links(id).ok()?.base == 0).then_some(part)
+    }
+
+    fn unread_part(&self, id: &str) -> Option<usize> {
+        let part = self.snapshot.index_part_of(id);
+        (part < self.snapshot.index.len() && !self.parts.contains(&part)).then_some(part)
     }
 
     /// Adds a part of the index. The journal has its features near the areas already.
@@ -161,7 +176,13 @@ impl Histories {
     }
 
     /// Reads the entries before a position that lie on its side of the snapshot.
-    fn entries_before(&self, mut link: u64, at: LogPosition) -> Result<EarlierEntries, Fault> {
+    /// With `has_base`, passes over the results that were folded without that.
+    fn entries_before(
+        &self,
+        mut link: u64,
+        at: LogPosition,
+        has_base: bool,
+    ) -> Result<EarlierEntries, Fault> {
         let side = self.is_in_snapshot(at.partition, at.offset);
         let mut found = EarlierEntries::default();
         while let Some((entry, next)) = self.journal.read(link)? {
@@ -174,7 +195,7 @@ impl Histories {
                 found.has_later |= side;
             } else if entry.folded_to.is_none() {
                 found.records.push(entry);
-            } else {
+            } else if !(entry.is_fresh && has_base) {
                 let is_new = |it: &JournalEntry| {
                     it.position.partition != partition || it.position.offset > offset
                 };
@@ -198,6 +219,7 @@ impl JournalEntry {
             position: entry.position,
             is_deletion: entry.content.is_none(),
             is_near,
+            is_fresh: false,
             folded_to: None,
         }
     }

@@ -31,6 +31,9 @@ pub(crate) struct JournalEntry {
     pub(crate) is_deletion: bool,
     /// Whether the change may put the feature into the selection.
     pub(crate) is_near: bool,
+    /// Whether the snapshot has no say on the record, because it has no version, and its event id
+    /// was generated later. A fresh result has only such records, and lacks the snapshot's entry.
+    pub(crate) is_fresh: bool,
     /// For the result of all earlier entries, the partition and the offset of the last record.
     pub(crate) folded_to: Option<(i32, i64)>,
 }
@@ -172,6 +175,7 @@ fn entry_of(mut from: &[u8]) -> (JournalEntry, u64) {
         is_folded,
         is_deletion,
         is_near,
+        is_fresh,
     ] = std::array::from_fn(|bit| flags >> bit & 1 == 1);
     let position = LogPosition {
         partition: from.get_i32_le(),
@@ -192,6 +196,7 @@ fn entry_of(mut from: &[u8]) -> (JournalEntry, u64) {
         position,
         is_deletion,
         is_near,
+        is_fresh,
         folded_to,
     };
     (entry, before)
@@ -223,6 +228,7 @@ fn header_of(entry: &JournalEntry, before: u64) -> [u8; HEADER_BYTES] {
         entry.folded_to.is_some(),
         entry.is_deletion,
         entry.is_near,
+        entry.is_fresh,
     ];
     let (folded_partition, folded_offset) = entry.folded_to.unwrap_or_default();
     let mut header = [0; HEADER_BYTES];

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -77,6 +77,8 @@ pub(super) struct OrderState {
     pub(super) repeats: RepeatedRanges,
     /// Parts of the index for which records wait.
     pub(super) wanted_parts: BTreeSet<usize>,
+    /// Arguments of [`OrderedRun::read_ahead`] for the records that wait for a takeover.
+    pub(super) upcoming: Vec<(String, Option<Timestamp>)>,
     pub(super) halt: Option<OrderHalt>,
     /// Whether the last release of a partition has run out of time.
     pub(super) is_stalled: bool,
@@ -137,6 +139,26 @@ impl OrderedRun {
         let released = state.released.values().flatten().copied();
         let gap = incomplete.or(owned.chain(released).next());
         gap.filter(|_| self.has_state)
+    }
+
+    /// Asks for the part of the index that a polled record needs, so that the requests of many
+    /// records overlap. It needs none of a snapshot from before `fresh_since`.
+    pub(super) fn read_ahead(
+        &self,
+        state: &mut OrderState,
+        id: &str,
+        fresh_since: Option<Timestamp>,
+    ) {
+        let Some(Baseline { histories, .. }) = &mut state.baseline else {
+            state.upcoming.push((id.to_owned(), fresh_since));
+            return;
+        };
+        if fresh_since <= Some(histories.snapshot.latest())
+            && let Some(part) = histories.lacking_part(id)
+            && state.wanted_parts.insert(part)
+        {
+            self.work.notify_one();
+        }
     }
 
     /// Forgets the gaps of partitions that other members have now.

@@ -229,6 +229,9 @@ impl OrderedRun {
         state.is_incomplete = !baseline.histories.is_complete;
         state.wanted_parts.clear();
         state.baseline = Some(baseline);
+        for (id, fresh_since) in std::mem::take(&mut state.upcoming) {
+            self.read_ahead(&mut state, &id, fresh_since);
+        }
     }
 
     /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,

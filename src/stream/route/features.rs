@@ -69,6 +69,7 @@ impl FeatureRoutes {
             position,
             is_deletion: envelope.content == Content::Deleted,
             is_near: !areas.is_empty(),
+            is_fresh: false,
             folded_to: None,
         };
         let id = &envelope.feature_id;

@@ -1,6 +1,8 @@
 use geoclaim_common::{Spool, Timestamp};
+use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
 use super::*;
+use crate::parts::manifest::PartFile;
 
 /// Returns a record of day `offset`.
 fn record(offset: i64, event: &str, version: Option<i64>) -> JournalEntry {
@@ -13,6 +15,7 @@ fn record(offset: i64, event: &str, version: Option<i64>) -> JournalEntry {
         },
         is_deletion: false,
         is_near: false,
+        is_fresh: false,
         folded_to: None,
     }
 }
@@ -121,5 +124,55 @@ fn without_a_state_only_a_deleted_feature_loses_its_version_after_five_weeks() {
         };
         let late = record(day, "b", Some(1));
         assert_eq!(ruling(&mut after_snapshot(&[last]), &late), expected);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn fresh_records_need_no_index_and_let_no_late_or_repeated_one_win(
+        steps in vec((0..30_u8, any::<bool>()), 1..40),
+        committed in 0..6_usize,
+    ) {
+        let old = [record(0, "first", Some(8)), record(1, "second", Some(9))];
+        let base = old[1].onto(Some(old[0].clone())).unwrap();
+        let mut histories = after_snapshot(&[]);
+        histories.tail = [(0, 2)].into();
+        histories.snapshot.index = vec![PartFile::of_index("")];
+        let mut seen = BTreeSet::new();
+        let mut was_near = false;
+        for (number, (kind, is_near)) in steps.into_iter().enumerate() {
+            let offset = 2 + number as i64;
+            let mut next = match kind {
+                0 => record(offset, "first", None),
+                1 => record(offset, "late", Some(4)),
+                _ => record(offset, &kind.to_string(), None),
+            };
+            next.is_fresh = kind > 1;
+            next.is_near = is_near;
+            let wins = seen.insert(kind) && next.is_fresh;
+            if number < committed {
+                histories.journal.add("f", &next).unwrap();
+            } else {
+                let mut judged = histories.judge("f", &next, None).unwrap();
+                if judged == Judgement::NeedsPart(0) {
+                    assert!(seen.first() < Some(&2), "all records are fresh");
+                    histories.journal.set_base("f", &base).unwrap();
+                    judged = histories.judge("f", &next, None).unwrap();
+                }
+                let Judgement::Ruled { ruling, was_near: found } = judged else {
+                    panic!("{judged:?}");
+                };
+                assert_eq!((ruling == Ruling::Wins, found), (wins, Some(was_near)));
+            }
+            if wins {
+                was_near = is_near;
+            }
+        }
     }
 }
