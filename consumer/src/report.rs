@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -122,6 +122,9 @@ pub struct ConsumeCounters {
     pub(crate) patches: PatchCounter,
     /// Events of features of which the state may know more than the sink.
     pub(crate) unproven: AtomicU64,
+    /// Whether a feature has entered the sink without a version. It can have had one elsewhere.
+    #[doc(hidden)]
+    pub may_lack_versions: AtomicBool,
     /// The feature and the fault of the batch that the engine is retrying.
     pub(crate) retried: Mutex<Option<(String, Fault)>>,
     exported: OnceLock<ExportedCounters>,

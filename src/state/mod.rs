@@ -25,6 +25,7 @@ mod extent;
 mod forgetting;
 mod job;
 mod known;
+mod lookups;
 mod reader;
 mod region;
 #[cfg(feature = "kafka")]
@@ -37,6 +38,7 @@ pub(crate) use extent::StateExtent;
 pub(crate) use forgetting::ForgottenDeletions;
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
+pub(crate) use lookups::{CheckedTail, LookupScope};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};

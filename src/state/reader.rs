@@ -174,7 +174,7 @@ impl StateReader {
 
 impl EntryLookup<'_> {
     /// Returns the entry of a feature in the snapshot.
-    pub(super) fn in_snapshot(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
+    fn in_snapshot(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
         let (range, state) = (self.reader.range_of(id), &self.reader.state);
         let entries = match self.part.take().filter(|(cached, _)| *cached == range) {
             Some((_, entries)) => entries,

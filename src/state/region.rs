@@ -1,18 +1,18 @@
 //! The state of a region: the features that may meet some areas.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{Envelope, Fault, lock::FileLock};
 use geoclaim_consumer::areas::AreaSet;
 
-use super::{CurrentState, StateReader};
+use super::{CurrentState, LookupScope, StateReader};
 use crate::{
     base::worker::{StateProgress, Worker},
     parts::{
-        FeatureRow,
+        FeatureRow, StateEntry,
         entry::{content_of, fold},
         near::{near_rows, reaches},
-        sorted::{RowSorter, SortedRows},
+        sorted::{RowCursor, RowSorter, SortedRows},
     },
     release::{EnvelopeMaker, ReleaseAhead},
 };
@@ -21,6 +21,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) reader: StateReader,
+    /// The scope that it was read with, and what the look-ups have added to it.
+    pub(crate) scope: LookupScope,
     /// Those of the snapshot.
     old: SortedRows,
     /// What the tail changes. An id without a row has left.
@@ -30,7 +32,8 @@ pub(crate) struct Region {
 }
 
 impl Region {
-    /// Reads the parts near the areas, and folds the tail onto them.
+    /// Reads the parts near the areas, and folds the tail onto them. The rows can lack the earlier
+    /// events and versions of their features.
     pub(crate) async fn read(
         state: CurrentState,
         areas: Arc<AreaSet>,
@@ -45,8 +48,23 @@ impl Region {
         areas: Option<Arc<AreaSet>>,
         progress: &StateProgress,
     ) -> Result<Self, Fault> {
+        let scope = LookupScope {
+            omits_histories: true,
+            ..LookupScope::default()
+        };
+        Self::read_with(state, areas, scope, progress).await
+    }
+
+    /// Does the same with the look-ups of a scope.
+    pub(crate) async fn read_with(
+        state: CurrentState,
+        areas: Option<Arc<AreaSet>>,
+        scope: LookupScope,
+        progress: &StateProgress,
+    ) -> Result<Self, Fault> {
         let (state, _pin) = state.pin().await?;
-        let select = move |state, worker: &_| Self::select(state, areas.as_ref(), worker);
+        let select =
+            move |state, worker: &_| Self::select(state, areas.as_ref(), scope.clone(), worker);
         let region = state.read(progress, select).await?;
         Ok(Self { _pin, ..region })
     }
@@ -54,10 +72,16 @@ impl Region {
     fn select(
         state: CurrentState,
         areas: Option<&Arc<AreaSet>>,
+        mut scope: LookupScope,
         worker: &Worker,
     ) -> Result<Self, Fault> {
         if let Some(ahead) = state.ahead.clone() {
             return Self::of_release(state, &ahead, areas, worker);
+        }
+        // A damaged or deleted snapshot has been replaced by another one.
+        if scope.checked.state != state.identity() {
+            scope.checked = Default::default();
+            scope.sure_since = None;
         }
         let of_tail = areas.cloned();
         let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
@@ -78,27 +102,41 @@ impl Region {
         worker.begin("changed features compared");
         let (mut tail, mut olds) = (reader.tail.from("")?, old.from("")?);
         let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::new(worker));
-        let mut lookup = reader.lookup(worker);
+        let mut entering = RowSorter::new(worker);
+        let mut parts = BTreeSet::new();
+        let mut are_all_new = true;
+        let may_omit = std::mem::take(&mut scope.omits_histories);
         while let Some((id, records)) = tail.take_feature()? {
             worker.count()?;
-            let before = match olds.take_entries(&id)?.pop() {
-                Some(before) => Some(before),
-                None if envelopes.find(&id, FeatureRow::has_envelope)?.is_none() => continue,
-                // The feature enters the region, unless the snapshot has a newer state elsewhere.
-                None => lookup.in_snapshot(&id)?,
-            };
-            if let Some(entry) = fold(before.as_ref(), records) {
-                let is_last =
-                    |row: &FeatureRow| row.has_envelope() && row.entry.is_same_record(&entry);
-                let row = envelopes
-                    .find(&id, is_last)?
-                    .map(|row| FeatureRow { entry, ..row });
-                changed.push_as(id.as_bytes(), row.as_ref())?;
+            let before = olds.take_entries(&id)?.pop();
+            if before.is_none() {
+                let Some(first) = envelopes.find(&id, FeatureRow::has_envelope)? else {
+                    continue;
+                };
+                let is_fresh = |it: &StateEntry| it.is_fresh(state.manifest.latest());
+                let is_new = state.manifest.index.is_empty() || scope.is_new(&first.entry);
+                if scope.leaves_out(&records) {
+                    are_all_new &= is_new;
+                    continue;
+                }
+                if !is_new && may_omit && records.iter().all(is_fresh) {
+                    scope.omits_histories = true;
+                } else if !is_new {
+                    // The feature enters the region, unless the snapshot has a newer state elsewhere.
+                    parts.insert(reader.range_of(&id));
+                    entering.push(&first.entry.into())?;
+                    continue;
+                }
             }
+            add_change(before, records, &mut envelopes, &mut changed)?;
         }
-        drop(lookup);
+        are_all_new &= add_entering(&reader, &entering.finish()?, &parts, &mut changed, worker)?;
+        if are_all_new && !scope.omits_histories {
+            scope.checked.new_before = state.span.ends();
+        }
         Ok(Self {
             reader,
+            scope,
             old,
             changed: changed.finish()?,
             _pin: None,
@@ -145,6 +183,7 @@ impl Region {
             old: rows.finish()?,
             changed: RowSorter::new(worker).finish()?,
             reader,
+            scope: LookupScope::default(),
             _pin: None,
         })
     }
@@ -177,4 +216,49 @@ impl Region {
         self.rows()?
             .try_for_each(|row| visit(worker.count().and(row)?))
     }
+}
+
+/// Adds the changes of the features that need these parts of the index, which are fetched side by
+/// side. Returns whether the snapshot has none of the features.
+fn add_entering(
+    reader: &StateReader,
+    entering: &SortedRows,
+    parts: &BTreeSet<usize>,
+    changed: &mut RowSorter,
+    worker: &Worker,
+) -> Result<bool, Fault> {
+    let mut entering = entering.from("")?;
+    let mut tail = reader.tail.from("")?;
+    let mut envelopes = reader.tail.from("")?;
+    let mut are_all_new = true;
+    for (part, entries) in parts.iter().zip(reader.state.index_parts(parts, worker)) {
+        let entries = entries?;
+        while let Some(id) = entering.row()?.map(|row| row.entry.feature_id)
+            && reader.range_of(&id) == *part
+        {
+            entering.take()?;
+            let found = entries.binary_search_by(|entry| entry.feature_id.cmp(&id));
+            let before = found.ok().map(|at| entries[at].clone());
+            are_all_new &= before.is_none();
+            add_change(before, tail.take_entries(&id)?, &mut envelopes, changed)?;
+        }
+    }
+    Ok(are_all_new)
+}
+
+/// Adds the last change of a feature, if one of its records in the tail wins.
+fn add_change(
+    before: Option<StateEntry>,
+    records: Vec<StateEntry>,
+    envelopes: &mut RowCursor,
+    changed: &mut RowSorter,
+) -> Result<(), Fault> {
+    let Some(entry) = fold(before.as_ref(), records) else {
+        return Ok(());
+    };
+    let id = entry.feature_id.clone();
+    let is_last = |row: &FeatureRow| row.has_envelope() && row.entry.is_same_record(&entry);
+    let row = envelopes.find(&id, is_last)?;
+    let row = row.map(|row| FeatureRow { entry, ..row });
+    changed.push_as(id.as_bytes(), row.as_ref())
 }

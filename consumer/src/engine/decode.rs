@@ -1,6 +1,6 @@
 //! Decodes a record and compares it with the areas. The result is the record's next step.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use geoclaim_common::{
     ClaimCheck, Envelope, Fault, FaultKind, Timestamp,
@@ -298,12 +298,21 @@ impl EngineContext {
         let created_at = position
             .timestamp
             .and_then(|time| generated_at(&envelope.event_id, time));
+        let may_lack_versions = &self.counters.may_lack_versions;
         if self.features.take_newcomer(&envelope.feature_id) {
-            return envelope.content != Content::Deleted
-                && may_be_known(envelope.version, created_at, self.knows_since);
+            let enters = envelope.content != Content::Deleted;
+            let is_unproven = may_be_known(envelope.version, created_at, self.knows_since);
+            if enters && !is_unproven && self.rows.is_none() {
+                may_lack_versions.store(true, Ordering::Relaxed);
+            }
+            return enters && is_unproven;
         }
+        // A feature that has entered without a look-up can have had a higher version far away.
+        let may_be_late = envelope.version.is_some()
+            && self.knows_since.is_some()
+            && may_lack_versions.load(Ordering::Relaxed);
         // An event that its source has named can be a retry at any time.
-        let may_be_retry = created_at.is_none() && self.rows.is_none();
+        let may_be_retry = (created_at <= self.knows_since || may_be_late) && self.rows.is_none();
         match reach {
             // The sink may know the feature only by an event after its load, such as a deletion.
             AreaMatch::Selected => may_be_retry && self.knows_since.is_some(),

@@ -193,6 +193,7 @@ async fn copy_facts(
 ) -> Result<CopyFacts, Fault> {
     let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
     let compared = context.compared_with(state).await?;
+    stamp.inform(&context.counters);
     let is_outdated = stamp.compared != compared;
     // The topic was plain when this copy began, and its state has not been complete since.
     let is_older = stamp.basis.is_empty() && state.manifest.epoch == 0 && !state.manifest.complete;

@@ -111,6 +111,9 @@ impl<'a> EngineRun<'a> {
             .status
             .as_ref()
             .map(|it| CopyStamp::of(&it.basis));
+        if let Some(stamp) = &stamp {
+            stamp.inform(&context.counters);
+        }
         let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
         let mut engine = order
             .map_or_else(

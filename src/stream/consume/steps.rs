@@ -1,6 +1,6 @@
 //! Executes the steps of a consumer other than following the topic.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, telemetry};
 use geoclaim_consumer::sink::CopyPhase;
@@ -266,6 +266,8 @@ impl JobParts {
                     stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
                     stamp.compared.unsure_run = Some(self.run.clone());
                 }
+                let counters = &self.context.counters;
+                stamp.may_lack_versions |= counters.may_lack_versions.load(Ordering::Relaxed);
                 stamp.last_record = last_record.or(stamp.last_record);
             });
             close.await

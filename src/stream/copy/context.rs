@@ -11,7 +11,7 @@ use crate::{
     base::selection::Selection,
     notice::NoticeList,
     release::ReleaseFiles,
-    state::{CurrentState, Region},
+    state::{CurrentState, LookupScope, Region},
     topics::blocking,
 };
 
@@ -76,7 +76,16 @@ impl CopyContext {
 
     /// Reads the state of the region.
     pub(crate) async fn region(&self, state: CurrentState) -> Result<Region, Fault> {
-        Region::read(state, Arc::clone(&self.selection.areas), &self.progress).await
+        self.region_with(state, LookupScope::default()).await
+    }
+
+    pub(super) async fn region_with(
+        &self,
+        state: CurrentState,
+        scope: LookupScope,
+    ) -> Result<Region, Fault> {
+        let areas = Some(Arc::clone(&self.selection.areas));
+        Region::read_with(state, areas, scope, &self.progress).await
     }
 
     /// Returns what a comparison with this state would hold for.

@@ -18,7 +18,7 @@ use crate::{
     base::worker::Worker,
     parts::{Delta, FeatureRow, StateEntry, difference},
     read::{RowSender, apply_rows},
-    state::{EntryLookup, Region},
+    state::{EntryLookup, LookupScope, Region},
 };
 
 /// Number of entries that are read from the sink at once.
@@ -35,6 +35,7 @@ pub(crate) struct Strangers {
 
 struct Diff<'a> {
     state: EntryLookup<'a>,
+    scope: &'a LookupScope,
     depth: Depth,
     sink: &'a Reconciler,
     rows: &'a mut RowSender,
@@ -82,9 +83,13 @@ impl Diff<'_> {
                 .name(&last.feature_id, &last.event_id, found);
             return Ok(());
         }
-        let has_history = entry
-            .as_ref()
-            .is_some_and(|it| it.history == Some(last.history()));
+        let wanted = last.history();
+        let history = entry.as_ref().and_then(|it| it.history.as_ref());
+        let has_history = history.is_some_and(|it| {
+            // Without a look-up, the sink can know more of a feature that returns than its row does.
+            let has_more = it.last == wanted.last && it.earlier.ends_with(&wanted.earlier);
+            *it == wanted || (self.scope.omits_histories && last.version.is_none() && has_more)
+        });
         // A stored body is not downloaded for its history alone.
         let spares_body = has_event && row.has_claim() && self.depth != Depth::Bodies;
         if let Some(sink) = self.sink.copy.replica()?.bookkeeping()
@@ -119,6 +124,10 @@ impl Diff<'_> {
             return Ok(());
         }
         if !(entry.has_row || entry.is_held) {
+            return Ok(());
+        }
+        let records = self.state.records_of(&id)?;
+        if (entry.is_marked || !records.is_empty()) && self.scope.leaves_out(records) {
             return Ok(());
         }
         let last = self.state.entry(&id)?;
@@ -232,6 +241,7 @@ impl CopyContext {
             let (replica, dataset) = (reconciler.copy.replica()?, reconciler.copy.dataset);
             let mut diff = Diff {
                 state: region.reader.lookup(worker),
+                scope: &region.scope,
                 depth,
                 sink: &reconciler,
                 rows,

@@ -70,7 +70,8 @@ impl CopyContext {
         }
         // Before the rows are read, so that a table that is replaced meanwhile stays due.
         let compared = self.compared_with(found).await?;
-        let region = self.region(found.clone()).await?;
+        let scope = self.scope_of(kind, found, &stamped);
+        let region = self.region_with(found.clone(), scope).await?;
         if !region.reader.is_complete() {
             return Ok(LiveCheckEnd::Unreadable);
         }
@@ -86,6 +87,9 @@ impl CopyContext {
         let Some(next) = position_within(&bookmarks, &state) else {
             return Ok(LiveCheckEnd::Outdated);
         };
+        let has_omitted = region.scope.omits_histories;
+        let mut checked = region.scope.checked.clone();
+        checked.judged = next.clone();
         let depth = match kind {
             LoadKind::Events => Depth::Events(next),
             _ => Depth::Values(next),
@@ -112,6 +116,8 @@ impl CopyContext {
             }
             stamp.basis = found.basis();
             stamp.last_record = last_record;
+            stamp.checked = checked.clone();
+            stamp.may_lack_versions |= has_omitted;
             stamp.known_since_ms = stamp.known_since_ms.max(Some(latest.as_millis()));
             if kind != LoadKind::Events {
                 stamp.compared = compared.clone();

@@ -3,6 +3,8 @@
 //! The load fences all other writers *before* it reads the state. So the sink has no change that the
 //! state lacks, and gets none until the load ends. A load that is killed leaves the copy doubtful.
 
+use std::sync::atomic::Ordering;
+
 use geoclaim_common::{Fault, FaultKind, Timestamp, telemetry};
 use geoclaim_consumer::sink::CopyPhase;
 
@@ -13,7 +15,10 @@ use super::{
     stamp::CopyStamp,
     status::{LoadTurn, RegionalCopy},
 };
-use crate::{CopyGap, Notice, state::CurrentState};
+use crate::{
+    CopyGap, Notice,
+    state::{CurrentState, LookupScope},
+};
 
 /// How a load has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +103,32 @@ impl CopyContext {
         }
     }
 
+    /// Returns the look-ups that a comparison needs after the one of a stamp.
+    pub(super) fn scope_of(
+        &self,
+        kind: LoadKind,
+        state: &CurrentState,
+        stamp: &CopyStamp,
+    ) -> LookupScope {
+        let mut scope = LookupScope {
+            omits_histories: kind != LoadKind::Repair,
+            ..LookupScope::default()
+        };
+        scope.checked.state = state.identity();
+        scope.checked.selection = self.selection.digest();
+        if matches!(kind, LoadKind::Events | LoadKind::Routine)
+            && stamp.checked.state == scope.checked.state
+            && stamp.checked.selection == scope.checked.selection
+        {
+            scope.checked = stamp.checked.clone();
+        }
+        if kind == LoadKind::Events {
+            let known_since = stamp.known_since_ms.map(Timestamp::from_millis);
+            scope.sure_since = known_since.max(Some(state.manifest.latest()));
+        }
+        scope
+    }
+
     /// `found` stands for the state, also if a damaged part makes the load use an earlier snapshot.
     async fn compare(
         &self,
@@ -107,7 +138,11 @@ impl CopyContext {
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
         let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
-        let region = self.region(found.clone()).await?;
+        let followed = self.bookmarks(found).await?;
+        let position = followed.and_then(|it| position_in_tail(&it, found));
+        let stamped = CopyStamp::of(&copy.status("").await?.basis);
+        let scope = self.scope_of(position.map_or(LoadKind::Fill, |_| kind), found, &stamped);
+        let region = self.region_with(found.clone(), scope).await?;
         if !region.reader.is_complete() {
             return Ok(LoadEnd::Unreadable(found.identity()));
         }
@@ -124,6 +159,9 @@ impl CopyContext {
             depth.position().is_none(),
             !matches!(depth, Depth::Events(_)),
         );
+        let has_omitted = region.scope.omits_histories;
+        let mut checked = region.scope.checked.clone();
+        checked.judged = depth.position().cloned().unwrap_or(state.span.ends());
         if jumps {
             turn.forget(&self.identity(&state)).await?;
         }
@@ -149,12 +187,18 @@ impl CopyContext {
         let restamp = |stamp: &mut CopyStamp| {
             (stamp.basis, stamp.last_record) = (found.basis(), last_record);
             stamp.known_since_ms = Some(latest.as_millis());
+            stamp.checked = checked.clone();
+            // A comparison of values has stored all other histories.
+            stamp.may_lack_versions = has_omitted || (stamp.may_lack_versions && !reads_values);
             if reads_values {
                 (stamp.compared, stamp.open_run) = (compared.clone(), None);
             }
         };
         let phase = gap.map_or(CopyPhase::Current, |_| CopyPhase::Doubtful);
         turn.finish(phase, restamp).await?;
+        self.counters
+            .may_lack_versions
+            .fetch_and(!reads_values, Ordering::Relaxed);
         let (applied, left) = (after.applied - before.applied, after.left - before.left);
         let has_changed = jumps || applied + left > 0;
         if has_changed {

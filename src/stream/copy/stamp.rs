@@ -4,9 +4,12 @@
 //! the basis, then the other fields as JSON. Text that cannot be read counts as a copy that was never
 //! compared, so the next run compares it.
 
-use std::fmt;
+use std::{fmt, sync::atomic::Ordering};
 
+use geoclaim_consumer::ConsumeCounters;
 use serde::{Deserialize, Serialize};
+
+use crate::state::CheckedTail;
 
 /// Facts about a copy at its last comparison, and about the end of its last run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +25,10 @@ pub(crate) struct CopyStamp {
     /// Time of the last record at the last comparison, in milliseconds since 1970. Of earlier events, the
     /// copy knows only those of its own features. `None` if it has read all events.
     pub(crate) known_since_ms: Option<i64>,
+    /// Spares the next comparison the look-ups of the last one.
+    pub(crate) checked: CheckedTail,
+    /// Whether a feature has entered the copy without a version, so that it can have had one elsewhere.
+    pub(crate) may_lack_versions: bool,
     /// Whether the copy has seen the topic with snapshots. A store without them is then wrong or lost.
     pub(crate) has_state: bool,
     /// Job that has begun to write, and has not ended cleanly.
@@ -71,6 +78,12 @@ impl ComparedWith {
 impl CopyStamp {
     /// Stands for the snapshot after a run that has left events unjudged.
     pub(crate) const UNSURE: &str = "unsure";
+
+    /// Lets an engine know what earlier runs and other members have recorded.
+    pub(crate) fn inform(&self, engine: &ConsumeCounters) {
+        let flag = &engine.may_lack_versions;
+        flag.fetch_or(self.may_lack_versions, Ordering::Relaxed);
+    }
 
     /// Reads the text of a status.
     pub(crate) fn of(text: &str) -> Self {

@@ -1,0 +1,89 @@
+//! Which of the features that enter a region in the tail are looked up in the index.
+//!
+//! The snapshot can have a newer change of such a feature elsewhere. With random ids, a few hundred
+//! look-ups fetch the index of the whole world.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::parts::StateEntry;
+
+/// What the comparisons of a copy have found out about the records after one snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CheckedTail {
+    /// [Identity](super::CurrentState::identity) of the state.
+    pub(crate) state: String,
+    /// Digest of the selection.
+    pub(crate) selection: i64,
+    /// The copy has judged the records before these offsets as the state does.
+    pub(crate) judged: BTreeMap<i32, i64>,
+    /// The snapshot has none of the features that enter the region before these offsets.
+    pub(crate) new_before: BTreeMap<i32, i64>,
+}
+
+/// What the reader of a region can do without. The default looks up each feature that enters.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LookupScope {
+    /// Whether a feature with only fresh records may lack its earlier events and versions. After
+    /// the read, whether one can lack them.
+    pub(crate) omits_histories: bool,
+    pub(crate) checked: CheckedTail,
+    /// For a comparison of events: the copy judges a record alone if that is fresh since this time.
+    pub(crate) sure_since: Option<Timestamp>,
+}
+
+impl LookupScope {
+    /// Returns whether the copy is right about a feature with these records in the tail. The region
+    /// can then lack it.
+    pub(crate) fn leaves_out(&self, records: &[StateEntry]) -> bool {
+        self.sure_since.is_some_and(|since| {
+            let mut all = records.iter();
+            all.all(|it| is_before(it, &self.checked.judged) || it.is_fresh(since))
+        })
+    }
+
+    /// Returns whether the snapshot is known to lack the feature that enters with a record.
+    pub(super) fn is_new(&self, entering: &StateEntry) -> bool {
+        is_before(entering, &self.checked.new_before)
+    }
+}
+
+fn is_before(record: &StateEntry, offsets: &BTreeMap<i32, i64>) -> bool {
+    offsets.get(&record.position.partition) > Some(&record.position.offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim_common::stream::LogPosition;
+
+    use super::*;
+
+    #[test]
+    fn only_judged_and_fresh_records_are_left_out() {
+        let mut scope = LookupScope::default();
+        assert!(!scope.leaves_out(&[]));
+        scope.checked.judged.insert(0, 5);
+        scope.sure_since = Some(Timestamp::from_millis(100));
+        let generated = |millis: i64| format!("{millis:012x}4{:019}", 0);
+        for (partition, offset, event_id, version, is_left_out) in [
+            (0, 4, "named".to_owned(), Some(1), true),
+            (0, 5, "named".to_owned(), None, false),
+            (1, 0, "named".to_owned(), None, false),
+            (0, 5, generated(101), None, true),
+            (0, 5, generated(101), Some(1), false),
+            (0, 5, generated(100), None, false),
+        ] {
+            let mut record = StateEntry::deleted("f", event_id);
+            record.version = version;
+            record.position = LogPosition {
+                partition,
+                offset,
+                timestamp: Some(Timestamp::from_millis(200)),
+            };
+            assert_eq!(scope.leaves_out(&[record]), is_left_out);
+        }
+    }
+}
