@@ -32,6 +32,7 @@ mod region;
 pub(crate) mod route;
 mod table;
 mod topic;
+mod watch;
 mod write;
 
 pub(crate) use extent::StateExtent;
@@ -43,6 +44,7 @@ pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};
 pub(crate) use topic::{CurrentState, positions, span};
+pub(crate) use watch::StateWatch;
 
 #[cfg(all(test, feature = "kafka"))]
 pub(crate) use topic::tests::ListedLog;

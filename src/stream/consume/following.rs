@@ -22,9 +22,12 @@ use super::{
     start::RunStart,
     steps::RESTART_PAUSE,
 };
-use crate::stream::{
-    copy::{CopyStamp, DoubtingWriter},
-    order::{OrderedRun, Resumption},
+use crate::{
+    state::StateWatch,
+    stream::{
+        copy::{CopyStamp, DoubtingWriter},
+        order::{OrderedRun, Resumption},
+    },
 };
 
 /// Time between two looks of a running consumer at its topic.
@@ -32,6 +35,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two checkpoints of the offsets of a running job, which may be killed before its last one.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Time for which a job that is stopped waits for its last look at the snapshots.
+const CLOSING_TIME: Duration = Duration::from_secs(2);
 
 /// Time between two prunings of the ledger.
 const PRUNING_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -56,51 +62,71 @@ impl<'a> EngineRun<'a> {
     }
 
     /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
-    async fn watch(&self, order: Option<&OrderedRun>) -> Step {
+    async fn watch(&self, topic: &mut StateWatch, order: Option<&OrderedRun>) -> Step {
         let Self { parts, start, .. } = *self;
-        let (mut state, mut others) = (start.state.clone(), OtherBookmarks::new());
+        let mut others = OtherBookmarks::new();
+        let mut is_listed = true;
         let (mut pruned, mut saved) = (None::<Stopwatch>, Stopwatch::start());
+        // The first checkpoint comes early, so that a job that has caught up is soon silent.
+        let mut saving_pause = LOOK_INTERVAL;
         let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
         loop {
+            let state = &topic.state;
             #[cfg(feature = "kafka")]
-            parts.route.watch(&state, &self.control.selection).await;
+            parts.route.watch(state, &self.control.selection).await;
             let look = async {
                 // Another member removes its stamp when it ends.
                 if start.is_stamped(parts) {
                     parts.open_run().await?;
                 }
-                let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+                let facts = start.later_facts(parts, state, Some(&mut others)).await?;
                 parts.decide(&facts).await
             };
             match look.await {
                 Ok(Step::Follow) => comparisons.note_none_due(),
-                Ok(Step::Compare(kind)) => comparisons.begin(kind, &state),
+                // Another member can have compared the copy with a newer snapshot.
+                Ok(_) if !is_listed => {
+                    topic.refresh().await;
+                    is_listed = true;
+                    continue;
+                }
+                Ok(Step::Compare(kind)) => comparisons.begin(kind, state),
                 Ok(step) => return step,
                 Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
             }
             if let Some(order) = order {
                 order.forget_released();
-                order.observe(&state);
+                order.observe(state);
                 parts.show_gap_of(order);
             }
             if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
-                parts.prune_ledger(&state).await;
+                parts.prune_ledger(state).await;
                 pruned = Some(Stopwatch::start());
             }
-            if saved.elapsed() > CHECKPOINT_INTERVAL {
+            if saved.elapsed() >= saving_pause {
                 parts.save_offsets().await;
                 saved = Stopwatch::start();
+                saving_pause = CHECKPOINT_INTERVAL;
             }
             tokio::select! {
                 kind = comparisons.difference() => return Step::Load(kind),
                 () = tokio::time::sleep(LOOK_INTERVAL) => {}
             }
-            match state.again().await {
-                Ok(now) => state = now,
-                // The engine outlives an outage, and reports it.
-                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
-            }
+            is_listed = topic.look().await;
         }
+    }
+
+    /// Lets the report of a job that is stopped rest on the last snapshot. The next run takes the
+    /// step that follows from it.
+    async fn look_last(&self, topic: &StateWatch) -> Result<(), Fault> {
+        let Self { parts, start, .. } = *self;
+        if topic.state.snapshots.list().await?.numbers != topic.state.list.numbers {
+            let state = topic.state.again().await?;
+            let mut others = OtherBookmarks::new();
+            let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+            parts.decide(&facts).await?;
+        }
+        Ok(())
     }
 
     /// Returns the engine for the records of the topic.
@@ -176,13 +202,14 @@ impl<'a> EngineRun<'a> {
         ));
         let failing = OptionFuture::from(order.as_ref().map(|it| it.failure()));
         let mut interruption = None;
+        let mut topic = StateWatch::new(self.start.state.clone());
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
                 Some(()) = failing => {}
                 Some(()) = gap => interruption = Some(Step::Restart),
                 () = outdated => interruption = Some(Step::Restart),
-                found = self.watch(order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
+                found = self.watch(&mut topic, order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
                 found = answering, if !self.parts.has_end() => interruption = Some(found),
                 never = waiting => match never {},
             }
@@ -202,6 +229,9 @@ impl<'a> EngineRun<'a> {
             None => running.await,
         };
         status.copy.is_paused.store(true, Ordering::Relaxed);
+        if control.is_stopped() && !self.parts.has_end() {
+            drop(tokio::time::timeout(CLOSING_TIME, Box::pin(self.look_last(&topic))).await);
+        }
         if let Some(order) = &order {
             self.parts.show_gap_of(order);
         }

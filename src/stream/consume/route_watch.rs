@@ -13,11 +13,11 @@ use tokio::sync::Mutex;
 use super::{live::LiveSelection, status::ConsumeStatus};
 use crate::{
     Notice,
-    state::{CurrentState, route::TopicRoute},
+    state::{CurrentState, StateWatch, route::TopicRoute},
 };
 
 /// Time between two looks of a job that lists the folder only for this.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time for which the last look of a job waits for the store.
 const CLOSING_TIME: Duration = Duration::from_secs(10);
@@ -140,13 +140,11 @@ impl RouteWatch {
 
     /// Looks regularly, for a job that has no other occasion.
     pub(super) async fn follow(&self, selection: &LiveSelection) -> Infallible {
+        let mut topic = StateWatch::new(self.last.lock().await.state.clone());
         while self.last.lock().await.can_be_regional() {
             tokio::time::sleep(LOOK_INTERVAL).await;
-            let state = self.last.lock().await.state.clone();
-            match state.again().await {
-                Ok(state) => self.watch(&state, selection).await,
-                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
-            }
+            topic.look().await;
+            self.watch(&topic.state, selection).await;
         }
         pending().await
     }

@@ -11,7 +11,7 @@ use super::{
     regions::{RegionalTopic, for_topics},
     router::RouterRun,
 };
-use crate::state::{CurrentState, span};
+use crate::state::{CurrentState, StateWatch, span};
 
 /// Time between two looks at the brokers. All members must stop routing within the time that the
 /// first one waits for the writers after partitions were added.
@@ -20,7 +20,7 @@ const BROKER_INTERVAL: Duration = Duration::from_secs(3);
 /// What each regional topic adds to the time between two looks at all of them.
 const TIME_PER_TOPIC: Duration = Duration::from_millis(100);
 
-/// Time between two looks at the store. No other look is rarer.
+/// Time between two looks at the stored areas. No look at the brokers is rarer.
 const STORE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Returns whether a look has found a change. Leaves a failure to the next look.
@@ -77,13 +77,10 @@ impl RouterRun {
 
     /// Completes when the records alone no longer lead to the state, as after a recreation.
     async fn source_changed(&self) {
-        let mut state = self.first.clone();
-        while self.is_of(&state) {
-            tokio::time::sleep(STORE_INTERVAL).await;
-            match state.again().await {
-                Ok(now) => state = now,
-                Err(fault) => telemetry::minor_failure("look at the topic", &fault),
-            }
+        let mut source = StateWatch::new(self.first.clone());
+        while self.is_of(&source.state) {
+            tokio::time::sleep(STORE_INTERVAL / 2).await;
+            source.look().await;
         }
     }
 
