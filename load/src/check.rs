@@ -120,11 +120,7 @@ pub(crate) async fn check(
 }
 
 fn lost(events: &EventTables, prefix: &str) -> impl Iterator<Item = Difference> {
-    let is_lost = |event: &SentEvent| {
-        event.is_acknowledged
-            && event.recorded.is_none()
-            && event.planned.expected == ExpectedState::Held
-    };
+    let is_lost = |event: &SentEvent| event.is_expected() && event.recorded.is_none();
     let lost = events.sent.iter().filter(move |(_, event)| is_lost(event));
     lost.map(move |(event_id, event)| Difference::Lost {
         feature_id: format!("{prefix}-{}", event.feature),

@@ -20,6 +20,8 @@ pub(crate) struct RecordingWriter {
     /// Share of records that are sent twice.
     duplicates: f64,
     random: Mutex<fastrand::Rng>,
+    /// Held during a send, so that events are remembered in the order of the log.
+    sending: tokio::sync::Mutex<()>,
 }
 
 impl RecordingWriter {
@@ -34,6 +36,7 @@ impl RecordingWriter {
             events,
             duplicates,
             random: Mutex::new(fastrand::Rng::with_seed(seed)),
+            sending: Default::default(),
         }
     }
 
@@ -77,6 +80,7 @@ impl EnvelopeWriter for RecordingWriter {
         let Some((event_id, feature, version)) = record.value.as_deref().and_then(event_of) else {
             return self.topic.send(record).await;
         };
+        let _sending = self.sending.lock().await;
         self.events.mark_sent(&event_id, feature, version);
         let again = self.draws_duplicate().then(|| record.clone());
         let sent = self.topic.send(record).await;

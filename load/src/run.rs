@@ -285,8 +285,7 @@ impl LoadTest {
 
     fn summarize(&self, tables: &EventTables, started: Timestamp, report: &mut LoadReport) {
         let acknowledged = || tables.sent.values().filter(|event| event.is_acknowledged);
-        let expected =
-            || acknowledged().filter(|event| event.planned.expected == ExpectedState::Held);
+        let expected = || acknowledged().filter(|event| event.is_expected());
         let recorded = || expected().filter(|event| event.recorded.is_some());
         let (latencies, seconds) = summarize(tables, started);
         let last = recorded().filter_map(|event| event.recorded).max();

@@ -44,8 +44,17 @@ pub(crate) struct SentEvent {
     pub(crate) version: u32,
     pub(crate) planned: PlannedEvent,
     pub(crate) is_acknowledged: bool,
+    /// Whether a higher version was sent before it. A deletion can overtake an upload.
+    is_late: bool,
     /// When the ledger of the sink recorded the event.
     pub(crate) recorded: Option<Timestamp>,
+}
+
+impl SentEvent {
+    /// Returns whether a sink must record the event. A router passes no late event on.
+    pub(crate) fn is_expected(&self) -> bool {
+        self.is_acknowledged && !self.is_late && self.planned.expected == ExpectedState::Held
+    }
 }
 
 /// All events of a test.
@@ -57,6 +66,8 @@ pub(crate) struct EventTables {
     /// Events that are planned and not sent yet, by feature and version. A repeat has the version
     /// of another event.
     planned: HashMap<(u32, u32), VecDeque<PlannedEvent>>,
+    /// Highest version that was sent of each feature.
+    highest: HashMap<u32, u32>,
     /// Sent events by event id.
     pub(crate) sent: HashMap<String, SentEvent>,
     /// Acknowledged events that the ledger must have, and has not recorded yet.
@@ -91,11 +102,14 @@ impl SentEvents {
         if waiting.get().is_empty() {
             waiting.remove();
         }
+        let highest = tables.highest.entry(feature).or_default();
+        *highest = version.max(*highest);
         let event = SentEvent {
             feature,
             version,
             planned,
             is_acknowledged: false,
+            is_late: version < *highest,
             recorded: None,
         };
         tables.sent.entry(event_id.to_owned()).or_insert(event);
@@ -119,7 +133,7 @@ impl SentEvents {
         };
         event.is_acknowledged = true;
         progress.acknowledged += 1;
-        if event.planned.expected == ExpectedState::Held {
+        if event.is_expected() {
             awaited.push(event_id.to_owned());
             progress.awaited += 1;
         }

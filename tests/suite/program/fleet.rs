@@ -41,7 +41,8 @@ fn behind_a_router_each_region_reads_less_than_the_router() {
     let Some(site) = Site::kafka("routed-fleet") else {
         return;
     };
-    let options = "--router --check --moves 30 --topic routed-fleet --report json";
+    // Deletions overtake the uploads of earlier versions, which the router then drops.
+    let options = "--router --check --moves 30 --deletions 40 --topic routed-fleet --report json";
     let report = site.run(0, &format!("{FLEET} {options}"), "").report();
     assert!(report["applied"].as_u64().unwrap() > 10, "{report}");
     for name in ["lost", "doubled", "wrong"] {
