@@ -1,17 +1,24 @@
 //! Generates events before they are due, so that the time for a large one does not count as delay.
 
+use std::sync::Arc;
+
 use geoclaim_common::Budget;
+use geoclaim_consumer::areas::AreaSet;
 use tokio::{runtime::Handle, sync::mpsc};
 
-use crate::synthetic::{EventKind, EventStream, SyntheticEvent};
+use crate::{
+    fleet::met_by,
+    synthetic::{EventKind, EventStream, SyntheticEvent},
+};
 
 /// Most events that wait, and their most bytes.
 const AHEAD: (usize, u64) = (1_024, 64 << 20);
 
 /// Events from another thread, which ends when they are dropped. Taking one may block.
-pub(crate) type EventsAhead = Box<dyn Iterator<Item = SyntheticEvent> + Send>;
+/// Each comes with the regions that it meets.
+pub(crate) type EventsAhead = Box<dyn Iterator<Item = (SyntheticEvent, Vec<Arc<str>>)> + Send>;
 
-pub(crate) fn ahead(stream: EventStream) -> EventsAhead {
+pub(crate) fn ahead(stream: EventStream, regions: Option<Arc<AreaSet>>) -> EventsAhead {
     let (sender, mut events) = mpsc::channel(AHEAD.0);
     let (budget, runtime) = (Budget::new(AHEAD.1), Handle::current());
     let thread = std::thread::spawn(move || {
@@ -20,15 +27,19 @@ pub(crate) fn ahead(stream: EventStream) -> EventsAhead {
                 EventKind::Broken(body) | EventKind::State { body, .. } => body.len(),
                 EventKind::Deletion => 0,
             };
+            let met = match (&event.kind, &regions) {
+                (EventKind::State { body, .. }, Some(regions)) => met_by(body, regions),
+                _ => None,
+            };
             let share = runtime.block_on(budget.take(bytes as u64));
-            if sender.blocking_send((event, share)).is_err() {
+            if sender.blocking_send((event, met, share)).is_err() {
                 break;
             }
         }
     });
     let mut thread = Some(thread);
     Box::new(std::iter::from_fn(move || match events.blocking_recv() {
-        Some((event, _share)) => Some(event),
+        Some((event, met, _share)) => Some((event, met.unwrap_or_default())),
         None => std::panic::resume_unwind(thread.take()?.join().err()?),
     }))
 }

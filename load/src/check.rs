@@ -1,19 +1,19 @@
 //! Compares the sink with what was sent: lost, doubled and wrong events, each by name.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt,
 };
 
 use geoclaim_common::Fault;
 use geoclaim_consumer::{
     compare::{FeatureReader, StoredFeature},
-    ledger::WriteLog,
+    ledger::{LedgerReader, WriteLog},
 };
 
-use crate::sent::{EventTables, ExpectedState, SentEvent};
+use crate::sent::EventTables;
 
-/// Number of features that are read in one query.
+/// Number of features or events that are read in one query.
 const PAGE: u32 = 1_000;
 
 /// File or database that is checked, with the copies that it has.
@@ -88,7 +88,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// Finds all differences in some sinks, which have the areas together.
+/// Finds all differences in some sinks, which have the areas together. With the ledger of a
+/// `fleet`, each copy must have the events and features of its own region.
 ///
 /// # Errors
 /// Returns an error if the sink cannot be read.
@@ -96,32 +97,58 @@ pub(crate) async fn check(
     events: &EventTables,
     prefix: &str,
     sinks: &[CheckedSink],
+    fleet: Option<&dyn LedgerReader>,
 ) -> Result<Vec<Difference>, Fault> {
-    let mut differences: Vec<Difference> = lost(events, prefix).collect();
+    let mut incomplete = HashSet::new();
+    if let Some(ledger) = fleet {
+        incomplete = missed_by_a_region(events, ledger).await?;
+    }
+    let mut differences: Vec<Difference> = lost(events, prefix, &incomplete).collect();
     let mut repeated: Vec<(String, u64)> = Vec::new();
-    let mut held: HashMap<u32, Option<i64>> = HashMap::new();
     for sink in sinks {
         for copy in &sink.copies {
             repeated.extend(sink.writes.repeated(&copy.consumer).await?);
-            for (feature, version) in read(copy.features.as_ref(), prefix).await? {
-                // A region that has missed a move has an older version than the others.
-                let oldest = held.entry(feature).or_insert(version);
-                *oldest = version.min(*oldest);
-            }
+            let held = read(copy.features.as_ref(), prefix).await?;
+            let region = fleet.map(|_| &*copy.consumer);
+            differences.extend(wrong(events, prefix, &held, region));
         }
     }
     let ours = repeated
         .into_iter()
         .filter(|(event, _)| events.sent.contains_key(event));
     differences.extend(ours.map(|(event_id, writes)| Difference::Doubled { event_id, writes }));
-    differences.extend(wrong(events, prefix, &held));
     differences.sort();
     Ok(differences)
 }
 
-fn lost(events: &EventTables, prefix: &str) -> impl Iterator<Item = Difference> {
-    let is_lost = |event: &SentEvent| event.is_expected() && event.recorded.is_none();
-    let lost = events.sent.iter().filter(move |(_, event)| is_lost(event));
+/// Returns the events that one of the regions which they meet has not recorded.
+async fn missed_by_a_region(
+    events: &EventTables,
+    ledger: &dyn LedgerReader,
+) -> Result<HashSet<String>, Fault> {
+    let mut missed = HashSet::new();
+    for ids in Vec::from_iter(events.sent.keys().cloned()).chunks(PAGE as usize) {
+        let entries = ledger.events("", ids).await?;
+        let recorded = entries.iter().map(|it| (&*it.event_id, &*it.consumer));
+        let recorded: HashSet<(&str, &str)> = recorded.collect();
+        for id in ids {
+            let mut regions = events.sent[id].planned.regions.iter();
+            if !regions.all(|region| recorded.contains(&(id.as_str(), &**region))) {
+                missed.insert(id.clone());
+            }
+        }
+    }
+    Ok(missed)
+}
+
+fn lost(
+    events: &EventTables,
+    prefix: &str,
+    incomplete: &HashSet<String>,
+) -> impl Iterator<Item = Difference> {
+    let lost = events.sent.iter().filter(move |(id, event)| {
+        event.is_expected() && (event.recorded.is_none() || incomplete.contains(*id))
+    });
     lost.map(move |(event_id, event)| Difference::Lost {
         feature_id: format!("{prefix}-{}", event.feature),
         event_id: event_id.clone(),
@@ -165,20 +192,21 @@ fn wrong<'a>(
     events: &'a EventTables,
     prefix: &'a str,
     held: &'a HashMap<u32, Option<i64>>,
+    region: Option<&'a str>,
 ) -> impl Iterator<Item = Difference> + 'a {
-    let mut last: HashMap<u32, BTreeMap<u32, (ExpectedState, bool)>> = HashMap::new();
+    let mut last: HashMap<u32, BTreeMap<u32, (bool, bool)>> = HashMap::new();
     for event in events.sent.values() {
         let versions = last.entry(event.feature).or_default();
         let (_, is_acknowledged) = versions
             .entry(event.version)
-            .or_insert((event.planned.expected, false));
+            .or_insert((event.is_in(region), false));
         *is_acknowledged |= event.is_acknowledged;
     }
     last.into_iter().filter_map(move |(feature, versions)| {
         let newest_first = versions.iter().rev();
         let mut possible = Vec::new();
-        for (version, (expected, is_acknowledged)) in newest_first {
-            possible.push((expected == &ExpectedState::Held).then_some(i64::from(*version)));
+        for (version, (is_held, is_acknowledged)) in newest_first {
+            possible.push(is_held.then_some(i64::from(*version)));
             if *is_acknowledged {
                 break;
             }
@@ -195,10 +223,11 @@ fn wrong<'a>(
                 format!("version {version}")
             })
         };
+        let place = region.map(|name| format!(" in region {name}"));
         Some(Difference::WrongState {
             feature_id: format!("{prefix}-{feature}"),
             expected: described(*possible.last()?),
-            found: described(found),
+            found: described(found) + &place.unwrap_or_default(),
         })
     })
 }
@@ -208,7 +237,7 @@ mod tests {
     use geoclaim_common::Timestamp;
 
     use super::*;
-    use crate::sent::{PlannedEvent, SentEvents};
+    use crate::sent::{ExpectedState, PlannedEvent, SentEvents};
 
     /// Sends events of one feature, each with its expected state and whether it is acknowledged.
     /// The versions count from 1.
@@ -223,6 +252,7 @@ mod tests {
                     due,
                     expected: *expected,
                     bytes: 0,
+                    regions: Vec::new(),
                 },
             );
             events.mark_sent(&version.to_string(), 7, version);
@@ -235,7 +265,7 @@ mod tests {
             .into_iter()
             .collect();
         let tables = events.tables();
-        wrong(&tables, "t", &held)
+        wrong(&tables, "t", &held, None)
             .map(|found| found.to_string())
             .collect()
     }

@@ -1,9 +1,14 @@
 //! A fleet: regional consumers that read one topic, each with its own part of an area.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use geoclaim_common::Fault;
-use geoclaim_consumer::ledger::{LedgerEntry, LedgerKey, LedgerReader};
-use geoclaim_geometry::Bbox;
+use geoclaim_consumer::{
+    areas::{AreaSet, refine},
+    ledger::{LedgerEntry, LedgerKey, LedgerReader},
+};
+use geoclaim_geometry::{Bbox, extent::measure};
 
 /// Cuts a box into `count` boxes, in rows. They share their edges, and leave no gap.
 ///
@@ -31,6 +36,12 @@ pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
         }
     }
     Ok(regions)
+}
+
+/// Returns the ids of the regions that a body meets; `None` if it has no readable geometry.
+pub(crate) fn met_by(body: &[u8], regions: &AreaSet) -> Option<Vec<Arc<str>>> {
+    let (extent, _) = measure(body, &Default::default()).ok()?;
+    refine(body, &extent.bbox?, regions.all(), &Default::default()).ok()
 }
 
 /// Ledgers of several regions, with the names of their consumers. An event counts as recorded when

@@ -76,6 +76,8 @@ impl LoadReport {
         let count = |of: fn(&Difference) -> bool| {
             differences.iter().filter(|found| of(found)).count() as u64
         };
+        self.lost = count(|found| matches!(found, Difference::Lost { .. }));
+        self.applied = self.expected - self.lost;
         self.doubled = Some(count(|found| matches!(found, Difference::Doubled { .. })));
         self.wrong = Some(count(|found| {
             matches!(found, Difference::WrongState { .. })

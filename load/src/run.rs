@@ -77,6 +77,7 @@ pub struct LoadTest {
     order: EventOrder,
     target: LoadTarget,
     checked: Vec<CheckedSink>,
+    regions: Option<Arc<AreaSet>>,
     events: Arc<SentEvents>,
     small_latencies: Arc<Mutex<Latencies>>,
 }
@@ -106,6 +107,7 @@ impl LoadTest {
             order: EventOrder::default(),
             target,
             checked: Vec::from_iter(checked),
+            regions: None,
             events: Arc::default(),
             small_latencies: Arc::default(),
         })
@@ -117,10 +119,16 @@ impl LoadTest {
         Self { order, ..self }
     }
 
-    /// Adds a sink to the check. The checked sinks must have all areas together.
+    /// Adds a sink to the check. Several copies need [`Self::check_regions`].
     #[doc(hidden)]
     pub fn check_sink(&mut self, sink: CheckedSink) {
         self.checked.push(sink);
+    }
+
+    /// Lets the check judge each copy by its own area, whose id is the name of its consumer.
+    #[doc(hidden)]
+    pub fn check_regions(&mut self, regions: AreaSet) {
+        self.regions = Some(Arc::new(regions));
     }
 
     /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
@@ -201,7 +209,8 @@ impl LoadTest {
         self.summarize(&tables, started, &mut report);
         drained.await?;
         if !self.checked.is_empty() {
-            report.set_differences(check(&tables, &self.settings.run, &self.checked).await?);
+            let fleet = self.regions.as_ref().map(|_| ledger.as_ref());
+            report.set_differences(check(&tables, &self.settings.run, &self.checked, fleet).await?);
         }
         Ok(report)
     }
@@ -235,7 +244,10 @@ impl LoadTest {
         let deleting = tokio::spawn(send_all(writer, sent_deletions));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let source = PacedEvents {
-            stream: ahead(EventStream::new(mix.clone(), run, Arc::clone(areas))),
+            stream: ahead(
+                EventStream::new(mix.clone(), run, Arc::clone(areas)),
+                self.regions.clone(),
+            ),
             settings: self.settings.clone(),
             clock: Stopwatch::start(),
             started,
@@ -348,7 +360,7 @@ impl Iterator for PacedEvents {
     fn next(&mut self) -> Option<Source> {
         loop {
             let due = self.wait()?;
-            let event = self.stream.next()?;
+            let (event, regions) = self.stream.next()?;
             let feature = event.feature;
             let version = event.version;
             let plan = |expected, bytes| {
@@ -359,6 +371,7 @@ impl Iterator for PacedEvents {
                         due,
                         expected,
                         bytes,
+                        regions,
                     },
                 );
             };

@@ -1,7 +1,10 @@
 //! Remembers the events that a load test has sent. The test uses them to measure latencies, and to
 //! check the sink at the end.
 
-use std::collections::{HashMap, VecDeque, hash_map::Entry};
+use std::{
+    collections::{HashMap, VecDeque, hash_map::Entry},
+    sync::Arc,
+};
 
 use geoclaim_common::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
@@ -29,12 +32,14 @@ pub(crate) enum ExpectedState {
 }
 
 /// Event that the generator has made, before its record is sent.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PlannedEvent {
     /// When the event was due. Latencies start here, so that a slow publisher does not hide them.
     pub(crate) due: Timestamp,
     pub(crate) expected: ExpectedState,
     pub(crate) bytes: u64,
+    /// Consumers of the regions that it meets, in a checked fleet.
+    pub(crate) regions: Vec<Arc<str>>,
 }
 
 /// Event whose record was sent.
@@ -51,9 +56,15 @@ pub(crate) struct SentEvent {
 }
 
 impl SentEvent {
+    /// Returns whether it puts its feature into a region; `None` stands for all areas.
+    pub(crate) fn is_in(&self, region: Option<&str>) -> bool {
+        let meets = |name: &str| self.planned.regions.iter().any(|it| **it == *name);
+        self.planned.expected == ExpectedState::Held && region.is_none_or(meets)
+    }
+
     /// Returns whether a sink must record the event. A router passes no late event on.
     pub(crate) fn is_expected(&self) -> bool {
-        self.is_acknowledged && !self.is_late && self.planned.expected == ExpectedState::Held
+        self.is_acknowledged && !self.is_late && self.is_in(None)
     }
 }
 

@@ -136,6 +136,18 @@ pub(super) async fn ledger(copies: &[TestedCopy]) -> Result<Box<dyn LedgerReader
     })
 }
 
+/// Returns the areas of a fleet, each with the name of its consumer.
+pub(super) fn areas(copies: &[TestedCopy]) -> Result<AreaSet, Failure> {
+    let mut areas = Vec::new();
+    for copy in copies {
+        for mut area in read_areas(&copy.aoi)? {
+            area.id = copy.group.as_str().into();
+            areas.push(area);
+        }
+    }
+    Ok(AreaSet::new(areas))
+}
+
 /// Begins to log the writes to all copies. Those in one database share a log, because its trigger fires
 /// for the writes of all.
 pub(super) async fn checked(copies: &[TestedCopy], run: &str) -> Result<Vec<CheckedSink>, Failure> {

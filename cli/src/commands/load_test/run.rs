@@ -133,6 +133,9 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         for sink in copies::checked(&copies, &run).await? {
             test.check_sink(sink);
         }
+        if copies.len() > 1 {
+            test.check_regions(copies::areas(&copies)?);
+        }
     }
     let small_latencies = test.small_latencies();
     let progress = test.progress();
