@@ -26,10 +26,10 @@ use super::{
 };
 use crate::{
     JobFuture, Notice, StateProgress,
-    base::turn::Turn,
     base::{
         ProblemHandler,
         boxed::{Shutdown, forward_shutdown},
+        turn::Turn,
     },
     maintenance::Upkeep,
     notice::{InputSameness, NoticeList},
