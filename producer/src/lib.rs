@@ -38,6 +38,8 @@ pub mod sizes;
 #[cfg(feature = "kafka")]
 pub mod sweep;
 
+#[doc(hidden)]
+pub use geoclaim_sources::event_time;
 #[cfg(feature = "parquet")]
 pub use geoclaim_sources::parquet;
 pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, source};

@@ -4,6 +4,8 @@
 //! for a dataset, it gives batches of typed rows. The crate `geoclaim-producer` re-exports these
 //! modules, and publishes what they read.
 
+#[doc(hidden)]
+pub mod event_time;
 pub mod identity;
 mod metadata;
 #[cfg(feature = "parquet")]

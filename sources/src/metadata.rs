@@ -1,17 +1,14 @@
 //! The id, the version and the time that a source gives to its own events.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
 use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits};
 use geoclaim_geometry::geojson::{member, scalar_text};
 
-use crate::identity::number_id;
-
-/// The years 1 to 9999, which envelopes and all sinks can hold, in milliseconds since 1970.
-const VALID_MILLIS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
-
-/// Lowest number that counts as milliseconds since 1970: March 1973. A lower one may be in seconds.
-const LOWEST_NUMERIC_TIME: i64 = 100_000_000_000;
+use crate::{
+    event_time::{VALID_MILLIS, check_not_ahead, read_time, read_version},
+    identity::number_id,
+};
 
 /// The id, the version and the time of an event. Each is optional.
 ///
@@ -113,17 +110,7 @@ impl EventProperties {
         body: &[u8],
         properties: Option<&Range<usize>>,
     ) -> Result<EventMetadata, String> {
-        let value = |name: &str| {
-            let found = properties.and_then(|at| member(body, at.clone(), name));
-            match found.map(|at| &body[at]) {
-                None => Err(
-                    "the feature does not have it; correct the name, or add the property"
-                        .to_owned(),
-                ),
-                Some(b"null") => Err("it is null; give it a value".to_owned()),
-                Some(value) => Ok(value),
-            }
-        };
+        let value = |name: &str| value_of(name, body, properties);
         let cannot = |name: &str, what: &str, cause: String| {
             format!("cannot use the property {name:?} as the event {what}: {cause}")
         };
@@ -132,45 +119,56 @@ impl EventProperties {
             given.id = Some(id.map_err(|cause| cannot(name, "id", cause))?);
         }
         if let Some(name) = self.time.as_ref().filter(|_| given.occurred_at.is_none()) {
-            let time = value(name).and_then(parse_time);
+            let time = value(name).and_then(text_of).and_then(|it| read_time(&it));
             given.occurred_at = Some(time.map_err(|cause| cannot(name, "time", cause))?);
         }
         Ok(given)
     }
+
+    /// Returns the version in the property `name` of a body.
+    #[doc(hidden)]
+    pub fn version(
+        &self,
+        name: &str,
+        body: &[u8],
+        properties: Option<&Range<usize>>,
+        now: Timestamp,
+    ) -> Result<i64, String> {
+        let text = value_of(name, body, properties).and_then(text_of)?;
+        // A number could be a counter, unless it is also the time of the event.
+        if self.time.as_deref() == Some(name)
+            && let Ok(time) = read_time(&text)
+        {
+            check_not_ahead(time, now)?;
+        }
+        read_version(&text, now)
+    }
+}
+
+fn value_of<'a>(
+    name: &str,
+    body: &'a [u8],
+    properties: Option<&Range<usize>>,
+) -> Result<&'a [u8], String> {
+    let found = properties.and_then(|at| member(body, at.clone(), name));
+    match found.map(|at| &body[at]) {
+        None => Err("the feature does not have it; correct the name, or add the property".into()),
+        Some(b"null") => Err("it is null; give it a value".into()),
+        Some(value) => Ok(value),
+    }
+}
+
+fn text_of(json: &[u8]) -> Result<String, String> {
+    scalar_text(json).ok_or_else(|| "it is no string or number; convert it to one".into())
 }
 
 fn parse_id(json: &[u8]) -> Result<String, String> {
-    let mut id = scalar_text(json).ok_or("it is no string or number; convert it to a string")?;
+    let mut id = text_of(json)?;
     if !json.starts_with(b"\"") {
         id = number_id(id);
     }
     check_id("it", &id, limits::EVENT_ID_BYTES).map_err(|fault| fault.detail)?;
     Ok(id)
-}
-
-fn parse_time(json: &[u8]) -> Result<Timestamp, String> {
-    const ADVICE: &str = "give a time with an offset, such as 2026-08-08T10:00:00Z";
-    let text = scalar_text(json).ok_or_else(|| format!("it is no string or number; {ADVICE}"))?;
-    if json.starts_with(b"\"") {
-        let time =
-            Timestamp::parse_rfc3339(&text).filter(|it| VALID_MILLIS.contains(&it.as_millis()));
-        let shown = || String::from_iter(text.chars().take(40));
-        return time.ok_or_else(|| {
-            format!(
-                "{:?} is no RFC 3339 time in the years 1 to 9999; {ADVICE}",
-                shown()
-            )
-        });
-    }
-    let number = number_id(text);
-    match number.parse() {
-        Ok(millis @ LOWEST_NUMERIC_TIME..) if VALID_MILLIS.contains(&millis) => {
-            Ok(Timestamp::from_millis(millis))
-        }
-        _ => Err(format!(
-            "{number:.40} is no time from March 1973 to 9999 in whole milliseconds since 1970; convert it, or {ADVICE}"
-        )),
-    }
 }
 
 #[cfg(test)]
@@ -183,22 +181,6 @@ mod tests {
             assert_eq!(parse_id(json.as_bytes()).unwrap(), "17");
         }
         assert_eq!(parse_id(br#""17.0""#).unwrap(), "17.0");
-    }
-
-    #[test]
-    fn a_number_is_a_time_only_if_it_is_clearly_in_milliseconds() {
-        let time = parse_time(b"1786183200000.0").unwrap();
-        assert_eq!(time.to_rfc3339(), "2026-08-08T10:00:00Z");
-        for json in [
-            "1786183200",
-            "1786183200.5",
-            "1786183200000000",
-            "20260808",
-            "-1",
-        ] {
-            let problem = parse_time(json.as_bytes()).unwrap_err();
-            assert!(problem.contains("whole milliseconds"), "{problem}");
-        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Finds the id, the version and the time of an event: from its sender, or else from its properties.
 
 use geoclaim_common::Timestamp;
-use geoclaim_geometry::geojson::{MemberRanges, member, scalar_text};
+use geoclaim_geometry::geojson::MemberRanges;
 use geoclaim_sources::{EventMetadata, EventProperties};
 
 use super::PublishSettings;
@@ -41,31 +41,15 @@ impl EventOrigin<'_> {
         settings: &PublishSettings,
     ) -> Result<EventMetadata, String> {
         let mut given = self.given.cloned().unwrap_or_default();
-        if given.version.is_none() {
-            given.version = version(body, members, settings)?;
+        let properties = members.properties.as_ref();
+        if given.version.is_none()
+            && let Some(name) = &settings.version_property
+        {
+            let cannot =
+                |cause| format!("cannot use the property {name:?} as the version: {cause}");
+            let version = self.properties.version(name, body, properties, self.now);
+            given.version = Some(version.map_err(cannot)?);
         }
-        self.properties
-            .complete(given, body, members.properties.as_ref())
+        self.properties.complete(given, body, properties)
     }
-}
-
-fn version(
-    body: &[u8],
-    members: &MemberRanges,
-    settings: &PublishSettings,
-) -> Result<Option<i64>, String> {
-    let Some(name) = &settings.version_property else {
-        return Ok(None);
-    };
-    let properties = members.properties.clone();
-    let value = properties.and_then(|properties| member(body, properties, name));
-    let Some(value) = value else {
-        return Err(format!(
-            "cannot use the property {name:?} as the version: the feature does not have it"
-        ));
-    };
-    let version = scalar_text(&body[value]).and_then(|text| text.parse().ok());
-    version.map(Some).ok_or_else(|| {
-        format!("cannot use the property {name:?} as the version: it is not an integer")
-    })
 }

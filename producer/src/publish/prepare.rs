@@ -400,7 +400,7 @@ mod tests {
             prepare(&with("1.5"), THEN, &settings)
                 .unwrap_err()
                 .problem
-                .contains("it is not an integer")
+                .contains("no integer")
         );
     }
 }

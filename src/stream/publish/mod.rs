@@ -185,15 +185,15 @@ impl PublishJob {
         self
     }
 
-    /// Takes the version of each feature from a property, an integer that grows with each change.
-    /// Default: no versions.
+    /// Takes the version of each feature from a property that grows with each change: an integer, or a
+    /// time in RFC 3339 that is at most a day ahead. Default: no versions.
     pub fn version_property(mut self, name: impl Into<String>) -> Self {
         self.version_property = Some(name.into());
         self
     }
 
-    /// Takes the time of each event from a property: RFC 3339 with an offset, or milliseconds since 1970.
-    /// Default: the time of publishing.
+    /// Takes the time of each event from a property: RFC 3339 with an offset, or seconds or
+    /// milliseconds since 1970. Default: the time of publishing.
     pub fn time_property(mut self, name: impl Into<String>) -> Self {
         self.event_properties.time = Some(name.into());
         self

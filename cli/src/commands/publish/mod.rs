@@ -8,16 +8,20 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    Compression, DeleteLimit, EnvelopeForm, EventMetadata, EventOrder, OpenPublish, PublishJob,
-    PublishSettings, Published, Timestamp,
+    Clock as _, Compression, DeleteLimit, EnvelopeForm, EventMetadata, EventOrder, OpenPublish,
+    PublishJob, PublishSettings, Published, Timestamp,
     common::{
         Encoding,
+        clock::SystemClock,
         encoding::{LEVEL, LEVELS},
         limits,
         retention::ProtocolTiming,
     },
     geometry::{Bbox, extent::MeasureOptions},
-    producer::source::InputSize,
+    producer::{
+        event_time::{read_time, read_version},
+        source::InputSize,
+    },
 };
 
 use crate::{
@@ -76,15 +80,16 @@ struct EventArgs {
     /// Only print what would be added, changed and deleted
     #[arg(long)]
     dry_run: bool,
-    /// Property with the version of a feature, an integer that grows with each change
+    /// Property with the version of a feature, which grows with each change: an integer, or a time in
+    /// RFC 3339 with an offset
     #[arg(long, value_name = "NAME")]
     version_property: Option<String>,
     /// Property with the id of the event, a string or a number. A retry with the same id changes nothing
     /// [default: a new id for each change]
     #[arg(long, value_name = "NAME")]
     event_id_property: Option<String>,
-    /// Property with the time of the event: RFC 3339 with an offset, or milliseconds since 1970 [default:
-    /// the time of publishing]
+    /// Property with the time of the event: RFC 3339 with an offset, or Unix seconds or milliseconds
+    /// [default: the time of publishing]
     #[arg(long, value_name = "NAME")]
     time_property: Option<String>,
     #[command(flatten)]
@@ -127,7 +132,8 @@ struct DeletionArgs {
         value_name = "N",
         requires = "delete",
         conflicts_with = "from",
-        allow_negative_numbers = true
+        allow_negative_numbers = true,
+        value_parser = parse_version
     )]
     delete_version: Option<i64>,
     /// With --delete, the event id of each deletion. A retry with the same id changes nothing
@@ -136,7 +142,7 @@ struct DeletionArgs {
     delete_event_id: Option<String>,
     /// With --delete, the time of each deletion, in RFC 3339 with an offset [default: the time of
     /// publishing]
-    #[arg(long, value_name = "TIME", requires = "delete", conflicts_with = "from", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", requires = "delete", conflicts_with = "from", value_parser = read_time)]
     delete_time: Option<Timestamp>,
     /// Delete all features of the topic that are missing from the input. Use it only if this input
     /// is all that you publish to the topic
@@ -161,9 +167,8 @@ pub(super) fn parse_box(text: &str) -> Result<Bbox, String> {
     }
 }
 
-fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
-    Timestamp::parse_rfc3339(text)
-        .ok_or("expected a time with an offset, such as 2026-08-08T10:00:00Z")
+fn parse_version(text: &str) -> Result<i64, String> {
+    read_version(text, SystemClock.now())
 }
 
 pub(super) fn form(name: &str) -> Result<EnvelopeForm, &'static str> {

@@ -83,7 +83,7 @@ fn an_invalid_id_or_time_costs_only_its_feature() {
             json!({"e": 1, "t": "2001-09-09T01:46:40"}),
             "is no RFC 3339",
         ),
-        (json!({"e": 1, "t": 1_000_000_000}), "in whole milliseconds"),
+        (json!({"e": 1, "t": 20_010_909}), "\"20010909\" is no"),
     ];
     let invalid = String::from_iter(cases.iter().map(|it| line("a", it.0.clone())));
     let input = invalid + &line("a", json!({"e": "valid", "t": TIME}));

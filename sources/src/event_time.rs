@@ -1,0 +1,155 @@
+//! Reads the version and the time of an event as feeds write them.
+//!
+//! An error is the cause with its advice. The caller names the property or the argument.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use geoclaim_common::Timestamp;
+
+/// The years 1 to 9999, which envelopes and all sinks can hold, in milliseconds since 1970.
+pub(crate) const VALID_MILLIS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
+
+/// Numbers that count as seconds since 1970: those with ten digits, from September 2001 on.
+const SECONDS: RangeInclusive<i64> = 1_000_000_000..=9_999_999_999;
+
+/// Numbers that count as milliseconds since 1970: from March 1973 on.
+const MILLIS: RangeInclusive<i64> = 100_000_000_000..=*VALID_MILLIS.end();
+
+/// How far a time that serves as a version can be ahead of the clock.
+const MOST_AHEAD: Duration = Duration::from_secs(86_400);
+
+/// What the text of a version or a time says.
+enum WrittenValue<'a> {
+    /// The whole part, and the decimals without their last zeros.
+    Number(i64, &'a str),
+    Time(Timestamp),
+}
+
+fn read(text: &str) -> Option<WrittenValue<'_>> {
+    let text = text.trim();
+    let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
+    if let Ok(whole) = whole.parse()
+        && decimals.bytes().all(|it| it.is_ascii_digit())
+    {
+        return Some(WrittenValue::Number(whole, decimals.trim_end_matches('0')));
+    }
+    Timestamp::parse_rfc3339(text)
+        .filter(|it| VALID_MILLIS.contains(&it.as_millis()))
+        .map(WrittenValue::Time)
+}
+
+/// Reads a version: a whole number, or a time in RFC 3339, which counts as its milliseconds.
+///
+/// # Errors
+/// Returns an error for any other text, and for a time that is more than a day after `now`.
+pub fn read_version(text: &str, now: Timestamp) -> Result<i64, String> {
+    match read(text) {
+        Some(WrittenValue::Number(version, "")) => Ok(version),
+        Some(WrittenValue::Time(time)) => check_not_ahead(time, now).map(|()| time.as_millis()),
+        _ => Err(unreadable(text, "integer of 64 bits")),
+    }
+}
+
+/// Reads a time: RFC 3339, or seconds or milliseconds since 1970.
+///
+/// # Errors
+/// Returns an error for a time without an offset, and for a number whose unit is unclear.
+pub fn read_time(text: &str) -> Result<Timestamp, String> {
+    match read(text) {
+        Some(WrittenValue::Time(time)) => Ok(time),
+        Some(WrittenValue::Number(seconds, decimals)) if SECONDS.contains(&seconds) => {
+            let millis: i64 = format!("{decimals:0<3.3}").parse().unwrap_or_default();
+            Ok(Timestamp::from_millis(seconds * 1_000 + millis))
+        }
+        Some(WrittenValue::Number(millis, _)) if MILLIS.contains(&millis) => {
+            Ok(Timestamp::from_millis(millis))
+        }
+        _ => Err(unreadable(
+            text,
+            "Unix time in seconds (10 digits) or milliseconds",
+        )),
+    }
+}
+
+/// Checks a time that serves as a version.
+pub(crate) fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
+    if time.since(now) <= MOST_AHEAD {
+        return Ok(());
+    }
+    Err(format!(
+        "{} is more than a day ahead, and would hide all changes of the feature until then; check the clocks of the source and the publisher",
+        time.to_rfc3339()
+    ))
+}
+
+fn unreadable(text: &str, number: &str) -> String {
+    let shown = String::from_iter(text.chars().take(40));
+    format!(
+        "{shown:?} is no RFC 3339 time and no {number}; give such a number, or a time with an offset, such as 2026-08-08T10:00:00Z"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2026-08-08T10:00:00Z.
+    const NOW: Timestamp = Timestamp::from_millis(1_786_183_200_000);
+
+    #[test]
+    fn a_time_is_the_same_in_each_spelling() {
+        for (text, millis) in [
+            ("1786183200", 0),
+            (" 1786183200.0 ", 0),
+            ("1786183200.5", 500),
+            ("1786183200.012999", 12),
+            ("1786183200012.0", 12),
+            ("2026-08-08 12:00:00.012999+02", 12),
+        ] {
+            let expected = NOW.after(Duration::from_millis(millis));
+            assert_eq!(read_time(text), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_time_without_a_clear_unit_or_offset_is_refused() {
+        for text in [
+            "1786183200000000",
+            "17861832000",
+            "20260808",
+            "-1",
+            "1.78618E+12",
+            "2026-08-08T10:00:00",
+            "",
+        ] {
+            let problem = read_time(text).unwrap_err();
+            assert!(problem.contains("no Unix time"), "{problem}");
+        }
+    }
+
+    #[test]
+    fn a_version_keeps_each_digit_of_its_number() {
+        for (text, version) in [
+            ("2.0", 2),
+            ("-20", -20),
+            ("1786183200", 1_786_183_200),
+            ("9223372036854775807.00", i64::MAX),
+        ] {
+            assert_eq!(read_version(text, NOW), Ok(version));
+        }
+        for text in ["1.5", "1.0.0", "1.0e3", "9223372036854775808", "2026-08-08"] {
+            let problem = read_version(text, NOW).unwrap_err();
+            assert!(problem.contains("no integer"), "{problem}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_a_version_up_to_a_day_ahead() {
+        assert_eq!(
+            read_version("2026-08-09T10:00:00Z", NOW),
+            Ok(1_786_269_600_000)
+        );
+        let problem = read_version("2026-08-09T10:00:00.001Z", NOW).unwrap_err();
+        assert!(problem.contains("more than a day ahead"), "{problem}");
+    }
+}

@@ -1,0 +1,42 @@
+"""`publish` takes feeds of alerts and ships as their sources write them."""
+
+import json
+import sqlite3
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import shapely
+
+from regional import RoutedTopic, feature
+
+
+def alert(name, sent):
+    return feature(name, shapely.Point(5, 45), sent=sent)
+
+
+def copied(program, columns):
+    """Updates a copy, and returns its rows."""
+    program.run("consume", "--local=data", "--aoi=0,40,20,50", "--sink=copy.gpkg", "--until-end")
+    with closing(sqlite3.connect("copy.gpkg")) as copy:
+        return sorted(copy.execute(f"SELECT feature_id, {columns} FROM features"))
+
+
+@pytest.mark.parametrize(
+    ("version", "when", "expected"),
+    [("seen", "seconds", 1767225900000), ("seq", "millis", 2), ("seconds", "seconds", 1767225900)],
+)
+def test_the_newer_position_wins_and_a_clock_that_jumps_costs_only_its_row(program, version, when, expected):
+    ahead = int(time.time()) + 2 * 86_400
+    Path("ships.csv").write_text(
+        "id,seen,seconds,millis,seq,lon,lat\n"
+        f"ferry,{time.strftime('%FT%TZ', time.gmtime(ahead))},{ahead},unknown,3.0,9.9,47.6\n"
+        "ferry,2026-01-01T01:05:00+01:00,1767225900,1767225900000,2.0,9.5,47.6\n"
+        "ferry,2026-01-01T00:01:00Z,1767225660,1767225660000,1.0,9.1,47.6\n"
+    )
+    run = program.run("publish", "ships.csv", "--local=data", "--version-property", version, "--time-property", when, code=1)
+    run.says("1 rejected feature", "no Unix time" if version == "seq" else "more than a day ahead")
+    assert copied(program, "version, occurred_at") == [("ferry", expected, "2026-01-01T00:05:00.000Z")]
+    program.run("publish", "--local=data", "--delete=ferry", "--delete-version=2026-01-01T00:06:00Z", "--delete-time=1767225960")
+    assert copied(program, "version") == []
