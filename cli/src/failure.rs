@@ -131,6 +131,8 @@ impl FailureCause {
             FaultKind::Unavailable => Self::Unavailable,
             FaultKind::Fenced => Self::Interrupted,
             FaultKind::Rejected => Self::Refused,
+            // An empty input names the limit only as advice.
+            FaultKind::Malformed if fault.settings().contains(&Setting::Delete) => Self::BadInput,
             // The limit of a publisher is a guard too.
             FaultKind::Malformed if fault.settings().contains(&Setting::MaxDelete) => Self::Refused,
             FaultKind::Malformed | FaultKind::TooLarge | FaultKind::Hostile => Self::BadInput,

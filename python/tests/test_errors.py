@@ -44,8 +44,8 @@ def test_input_that_is_wrong_as_a_whole_deletes_nothing(topic: geoclaim.Connecti
 
     union = pyarrow.UnionArray.from_sparse(pyarrow.array([0] * 12, pyarrow.int8()), [pyarrow.array(range(12))])
     for data, cause in [
-        (parcels[:0], "no features|empty"),
-        ([], "no features|empty"),
+        (parcels[:0], "lacks 12 of 12"),
+        ([], "lacks 12 of 12"),
         (parcels[:2], "max_delete="),
         (parcels.drop(columns="parcel_id"), "no column 'parcel_id'"),
         (table.drop_columns("geometry"), "no geometry"),

@@ -40,3 +40,21 @@ def test_the_newer_position_wins_and_a_clock_that_jumps_costs_only_its_row(progr
     assert copied(program, "version, occurred_at") == [("ferry", expected, "2026-01-01T00:05:00.000Z")]
     program.run("publish", "--local=data", "--delete=ferry", "--delete-version=2026-01-01T00:06:00Z", "--delete-time=1767225960")
     assert copied(program, "version") == []
+
+
+def poll(program, alerts, *options, code=0):
+    Path("alerts.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": alerts}))
+    return program.run("publish", "alerts.geojson", "--local=data", "--delete-missing", "--report=json", *options, code=code)
+
+
+def test_a_valid_empty_input_deletes_what_the_limit_allows(program):
+    poll(program, [alert("flood", 1), alert("storm", 1)])
+    poll(program, [], code=1).says("has no features", "--max-delete").answers("bad_input")
+    poll(program, [], "--max-delete=1", code=1).says("lacks 2 of 2")
+    for name, text in [("a.geojson", ""), ("a.geojsonl", "\n"), ("a.csv", ""), ("b.csv", "Sorry, try later"), ("a.json", "{}")]:
+        Path(name).write_text(text)
+        program.run("publish", name, "--local=data", "--delete-missing", "--max-delete=100%", code=(1, 2)).says(name)
+    assert len(copied(program, "version")) == 2
+    for deleted in [2, 0]:
+        assert poll(program, [], "--max-delete=100%").reports[-1]["deleted"] == deleted
+    assert copied(program, "version") == []

@@ -69,7 +69,7 @@ impl Deletions {
         self.send(deletions.into_iter(), &count).await?;
         let named = BTreeSet::from_iter(named);
         if let Some(gate) = whole {
-            check_whole(report, missing_pages)?;
+            check_whole(report, missing_pages, self.limit)?;
             return self.delete_missing(gate, named, count).await;
         }
         let Some(sent) = sent else {
@@ -78,7 +78,7 @@ impl Deletions {
             }
             return Ok(());
         };
-        check_whole(report, missing_pages)?;
+        check_whole(report, missing_pages, self.limit)?;
         let check = |missing, existing| self.check_limit(missing, existing);
         let delete = |ids| self.delete(ids, count);
         let (connection, store) = (&self.connection, &self.store);
@@ -199,7 +199,11 @@ fn deletion(id: String, event_ids: &mut EventIds) -> Envelope {
 }
 
 /// Checks that a run has published a whole dataset, so that all other features are missing.
-fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<(), Fault> {
+fn check_whole(
+    report: &PublishReport,
+    missing_pages: Option<String>,
+    limit: Option<DeleteLimit>,
+) -> Result<(), Fault> {
     let cannot = |why: &str| Fault::malformed(format!("cannot delete missing features: {why}"));
     if report.interrupted {
         return Err(cannot("the run was stopped; publish again"));
@@ -212,9 +216,9 @@ fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<
     if let Some(cause) = missing_pages {
         return Err(cannot(&format!("{cause}; name all pages in one command")));
     }
-    if report.read == 0 {
-        let why = "the input has no features; to delete a feature, name its id";
-        return Err(cannot(why).about(Setting::Delete));
+    if report.read == 0 && limit.is_none() {
+        let why = "the input has no features; if that can be right, set a limit such as 100%, or name the ids to delete";
+        return Err(cannot(why).about(Setting::MaxDelete).about(Setting::Delete));
     }
     Ok(())
 }

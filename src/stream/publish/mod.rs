@@ -223,9 +223,9 @@ impl PublishJob {
         self
     }
 
-    /// Deletes all features of the topic that the sources do not have. If the sources are empty, or
-    /// a feature is not published, the job deletes none of them and ends with an error. Such
-    /// jobs of one topic wait for each other.
+    /// Deletes all features of the topic that the sources do not have. If a feature is not published,
+    /// the job deletes none of them and ends with an error. So it does if the sources are empty, unless
+    /// it has a [limit](Self::max_delete). Such jobs of one topic wait for each other.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
         self

@@ -149,7 +149,8 @@ struct DeletionArgs {
     #[arg(long)]
     delete_missing: bool,
     /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
-    /// percentage such as 10% or 10percent [default: no limit, and a warning above 50%]
+    /// percentage such as 10% or 10percent. An input without features needs this option
+    /// [default: no limit, and a warning above 50%]
     #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
     /// With --delete-missing, also delete the rows that PostgreSQL's row-level security hides from
