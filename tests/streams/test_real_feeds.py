@@ -58,3 +58,16 @@ def test_a_valid_empty_input_deletes_what_the_limit_allows(program):
     for deleted in [2, 0]:
         assert poll(program, [], "--max-delete=100%").reports[-1]["deleted"] == deleted
     assert copied(program, "version") == []
+
+
+@pytest.mark.parametrize("options", [[], ["--version-property=sent"]], ids=str)
+def test_a_row_that_was_missing_from_one_poll_comes_back_with_its_event_id(program, options):
+    # The events of the storm in each poll, and how many of them are sent.
+    polls = [([1], 1), ([], 0), ([1], 1), ([1], 0), ([2], 1), ([], 0), ([1, 2], 2), ([2], 0), ([3], 1)]
+    if not options:
+        # A cache answers with an old row first, and an id leaves no room for more.
+        polls += [([], 0), ([2], 1), ([3], 1), (["x" * 256], 1), ([], 0), (["x" * 256], 1)]
+    for events, sent in polls:
+        run = poll(program, [alert("storm", it) for it in events], "--event-id-property=sent", "--max-delete=1", *options)
+        assert run.reports[-1]["published"] == sent
+        assert [json.loads(it)["sent"] for _, it in copied(program, "properties")] == events[-1:]

@@ -2,26 +2,39 @@
 //!
 //! The id decides, and not the values. A new id is sent even with unchanged values: otherwise the state
 //! would not know it, and a later retry would replace a newer change.
+//!
+//! A whole dataset can bring a deleted row back under an id that copies know. Such an event is sent as
+//! `ID@back-D`, where `D` stands for the deletion. The next run derives the same id, so it stays a retry.
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Envelope, Fault,
+    Digest, Envelope, Fault,
+    limits::EVENT_ID_BYTES,
     order::{Arrival, Ruling},
 };
 
 use super::{ChangeGate, GateState};
-use crate::state::Encounter;
+use crate::{parts::StateEntry, state::Encounter};
+
+/// Text between the id of a returning event and the digest of the deletion.
+const BACK: &str = "@back-";
 
 impl ChangeGate {
     /// Counts a named event with this `content`, and returns whether it must be sent.
     pub(super) async fn needs_named(
         &self,
         inner: &mut GateState,
-        envelope: &Envelope,
+        envelope: &mut Envelope,
         stored: Option<&Bytes>,
         met: Encounter,
         content: Option<i64>,
     ) -> Result<bool, Fault> {
+        if self.mode.is_whole
+            && let Some(before) = inner.known()?.entry(&met)?
+            && let Some(event_id) = returning_id(&envelope.event_id, &before)
+        {
+            envelope.event_id = event_id;
+        }
         let id = &envelope.feature_id;
         if met.is_repeated {
             // The job has changed the history that it has read, so the consumers decide.
@@ -57,4 +70,21 @@ impl ChangeGate {
         }
         Ok(!inner.is_sure || (is_same && self.mode.resends))
     }
+}
+
+/// Returns the id for a known event of a feature that is deleted, or has had no new event since its return.
+fn returning_id(event_id: &str, before: &StateEntry) -> Option<String> {
+    let digest = |id: &str| Digest::of(id.as_bytes()).to_string();
+    let deletion = match before.content {
+        None => digest(&before.event_id),
+        Some(_) => before.event_id.rsplit_once(BACK)?.1.to_owned(),
+    };
+    if before.history().judge(Arrival::new(event_id, None)) != Ruling::Repeats {
+        return None;
+    }
+    let suffix = format!("{BACK}{deletion:.12}");
+    if event_id.len() + suffix.len() > EVENT_ID_BYTES {
+        return Some(digest(event_id) + &suffix);
+    }
+    Some(format!("{event_id}{suffix}"))
 }

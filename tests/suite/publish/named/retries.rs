@@ -178,9 +178,9 @@ async fn a_whole_dataset_keeps_its_ids_and_is_told_of_changes_under_old_ones() {
     let run = site.run(0, &whole, &format!("{edited}{b}{c}"));
     assert!(
         run.stderr
-            .contains(r#"event id was published before: 2, such as "a""#),
+            .contains(r#"event id was published before: 1, such as "a""#),
         "{}",
         run.stderr
     );
-    _ = site.assert_copies(&only(&["a", "c"])).await;
+    _ = site.assert_copies(&only(&["a", "b", "c"])).await;
 }
