@@ -71,3 +71,20 @@ def test_a_row_that_was_missing_from_one_poll_comes_back_with_its_event_id(progr
         run = poll(program, [alert("storm", it) for it in events], "--event-id-property=sent", "--max-delete=1", *options)
         assert run.reports[-1]["published"] == sent
         assert [json.loads(it)["sent"] for _, it in copied(program, "properties")] == events[-1:]
+
+
+@pytest.mark.kafka
+def test_the_advice_after_a_mistyped_option_publishes_the_skipped_records(program):
+    topic = RoutedTopic(program, {})
+    source = f"{topic.name}-source"
+    topic.create_plain(source)
+    for name in ["flood", "storm"]:
+        topic.send_bytes(name, json.dumps(alert(name, "2026-05-01T10:00:00Z")), source)
+    command = ["publish", "--from", source, "--create-topic", "--partitions=1", "--until-end"]
+    run = program.run(*command, "--time-property=time", "--quiet", code=1).says("were skipped")
+    first, second = (it for it in run.said.splitlines() if "correct the name" in it)
+    assert "--from-group" in first
+    assert "--from-group" not in second
+    program.run(*command, "--time-property=sent").says("no new features", "--from-group")
+    program.run(*command, "--time-property=sent", "--from-group", source)
+    assert sorted(it.key() for it in topic.records(topic.name)) == [b"flood", b"storm"]

@@ -247,6 +247,9 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     if job_status.has_read_input() && args.from.topic().is_none() {
         print_missing_ids(&published.report, args.input.id_property());
     }
+    if let Some(topic) = args.from.topic().filter(|_| job_status.has_read_input()) {
+        report::print_source_position(&published.report, topic);
+    }
     failure.map_or(Ok(status(!published.is_complete())), Err)
 }
 

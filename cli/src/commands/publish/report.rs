@@ -166,6 +166,20 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
     }
 }
 
+/// Says how to read a source topic again, after a run that has published none of it.
+pub(super) fn print_source_position(report: &PublishReport, topic: &str) {
+    let advice = "to read the topic again, give a new --from-group";
+    if report.read == 0 {
+        output::line(&format!(
+            "the group got no new features from {topic}; {advice}"
+        ));
+    } else if report.published == 0 && report.rejected > 0 {
+        output::warning(&format!(
+            "all features from {topic} were skipped, and the group has moved past them; {advice}"
+        ));
+    }
+}
+
 /// Prints the report.
 pub(super) fn print(published: &Published, is_dry_run: bool) {
     let deleted = published.deleted;

@@ -1,11 +1,15 @@
 //! One batch of records: reads it, and writes its envelopes in transactions.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{
-    Body, Fault,
+    Body, Fault, Setting,
     clock::Stopwatch,
     stream::{
         EnvelopeSource, IncomingRecord, OutgoingRecord, PartitionProgress, PolledSource,
@@ -167,7 +171,7 @@ impl TopicRun {
             }
         }
         pending.tickets.into_iter().for_each(Ticket::finish);
-        self.count(count, pending.stored.len(), &pending.problems);
+        self.count(count, pending.stored.len(), pending.problems);
         Ok(())
     }
 
@@ -183,19 +187,31 @@ impl TopicRun {
         blocking(move || output.write(&records, &progress).map(drop)).await
     }
 
-    fn count(&self, published: usize, stored: usize, problems: &[Problem]) {
+    fn count(&self, published: usize, stored: usize, problems: Vec<Problem>) {
         let counters = &self.publisher.counters;
         add(&counters.published, published as u64);
         add(&counters.stored, stored as u64);
         add(&counters.inline, (published - stored) as u64);
-        for problem in problems {
-            add(&counters.rejected, 1);
+        for mut problem in problems {
+            if counters.rejected.fetch_add(1, Ordering::Relaxed) == 0 {
+                problem.problem = with_way_back(&problem.problem);
+            }
             if problem.kind == ProblemKind::NoId {
                 add(&counters.without_id, 1);
             }
-            (self.publisher.on_problem)(problem);
+            (self.publisher.on_problem)(&problem);
         }
     }
+}
+
+/// Adds to the first problem of a run that a corrected command alone does not get the record.
+fn with_way_back(problem: &str) -> String {
+    let (sentence, mut settings) = Setting::split(problem);
+    settings.push(Setting::SourceGroup);
+    let text = format!(
+        "{sentence}; this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
+    );
+    settings.into_iter().fold(text, |text, it| it.after(text))
 }
 
 /// Returns how far a batch has read each partition.

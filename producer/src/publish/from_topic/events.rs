@@ -116,11 +116,10 @@ impl TopicRun {
             ForeignChange::Elsewhere(pointer) => {
                 let allowed = &self.input.allowed_urls;
                 if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
-                    let problem = Setting::AllowedUrls.after(format!(
-                        "the feature is at {}, which is not allowed; allow its folder, and read the record again with a new group",
+                    return Ok(Err(Setting::AllowedUrls.after(format!(
+                        "the feature is at {}, which is not allowed; allow its folder",
                         pointer.place()
-                    ));
-                    return Ok(Err(Setting::SourceGroup.after(problem)));
+                    ))));
                 }
                 match self.fetch(&pointer, recorded).await {
                     Ok(body) => body.into(),
