@@ -317,3 +317,22 @@ def test_rows_without_values_of_the_user_follow_their_features_too(program, copy
     program.pull(copy, *PLACE)
     push_points(program, rows, "--id-property=p")
     assert changes(program.pull(copy)) == (0, 0, 0)
+
+
+@pytest.mark.parametrize("is_of_0_1_1", [False, True])
+def test_a_reference_moves_to_the_key_when_the_column_of_a_former_key_goes(source, file, is_of_0_1_1):
+    source.column = "fid"
+    user = annotated(source, file)
+    before = user.names()
+    del source.rows["Parcel 2"]
+    # The column stays, but only an integer can be the key.
+    source.type = "double"
+    source.push()
+    source.program.pull(file)
+    if is_of_0_1_1:
+        file.execute("DROP INDEX IF EXISTS geoclaim_parcels_fid_key")
+        file.execute("CREATE UNIQUE INDEX IF NOT EXISTS parcels_fid_key ON parcels (fid)")
+    source.numbering = source.column = "b"
+    source.push()
+    source.program.pull(file)
+    user.assert_follows(before, source)

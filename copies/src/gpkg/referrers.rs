@@ -68,7 +68,7 @@ pub(super) fn keep_unique(connection: LayerConnection<'_>, column: &str) -> Resu
     };
     let made = connection.file.execute_batch(&format!(
         "CREATE UNIQUE INDEX IF NOT EXISTS {} ON {} ({})",
-        quoted(&format!("{layer}_{column}_key")),
+        quoted(&format!("geoclaim_{layer}_{column}_key")),
         connection.features(),
         quoted(column)
     ));
@@ -78,6 +78,26 @@ pub(super) fn keep_unique(connection: LayerConnection<'_>, column: &str) -> Resu
         }
         failure => failure,
     })
+}
+
+/// Drops the indexes of [`keep_unique`] whose columns go. Returns these columns.
+pub(super) fn release_former_keys(
+    connection: LayerConnection<'_>,
+    goes: impl Fn(&str) -> bool,
+) -> Result<Vec<String>> {
+    // Up to version 0.1.1, the name had no prefix.
+    const INDEXES: &str = "SELECT list.name, info.name FROM pragma_index_list(?1) AS list, pragma_index_info(list.name) AS info
+      WHERE list.name GLOB 'geoclaim_*_key' OR lower(list.name) = lower(?1 || '_fid_key')";
+    let file = connection.file;
+    let mut indexes: Vec<(String, String)> = file
+        .prepare(INDEXES)?
+        .query_map([connection.tables.name()], |row| row.try_into())?
+        .collect::<Result<_>>()?;
+    indexes.retain(|(_, column)| goes(column));
+    for (index, _) in &indexes {
+        file.execute_batch(&format!("DROP INDEX {}", quoted(index)))?;
+    }
+    Ok(indexes.into_iter().map(|(_, column)| column).collect())
 }
 
 /// Returns a list of columns of one table. With its name, SQLite does not take a missing column for a text.

@@ -14,7 +14,10 @@ use super::{
     definitions::{self, TableDefinition},
     rows::{RowFailure, last_key},
 };
-use crate::{Dialect, TableColumns, TableLayout, blocked};
+use crate::{
+    Dialect, TableColumns, TableLayout, blocked,
+    columns::{Renaming, renamed},
+};
 
 /// Index or trigger of the user, which is created again from its statement.
 pub(super) struct UserObject {
@@ -72,11 +75,12 @@ impl UserObject {
 
 /// Creates the table again, and returns the indexes that it must get after its rows are written. The rows keep
 /// the values of the columns that stay. They keep their keys too, unless they are `renumbered` by the
-/// table `geoclaim_keys`.
+/// table `geoclaim_keys`. What refers to one of the `former_keys`, which go, then refers to the key.
 pub(super) fn reshape(
     connection: LayerConnection<'_>,
     (old, layout): (&TableLayout, &TableLayout),
     columns: &TableColumns,
+    former_keys: &[String],
     renumbered: bool,
 ) -> Result<Vec<UserObject>, RowFailure> {
     let LayerConnection { file, tables } = connection;
@@ -86,7 +90,7 @@ pub(super) fn reshape(
         file,
         tables: &tables.with_columns(&old.key.0, &old.geometry),
     })?;
-    let definition = rename_columns(connection, columns, (old, layout))?;
+    let definition = rename_columns(connection, columns, (old, layout), former_keys)?;
     let triggers = objects(connection, "type = 'trigger'")?;
     let indexes = objects(connection, "type = 'index'")?;
 
@@ -140,11 +144,19 @@ fn rename_columns(
     connection: LayerConnection<'_>,
     columns: &TableColumns,
     (old, layout): (&TableLayout, &TableLayout),
+    former_keys: &[String],
 ) -> Result<TableDefinition> {
     const INHERIT: &str = "UPDATE sqlite_schema SET sql = replace(sql, ?1 ->> 0, ?1 ->> 1)
       WHERE instr(sql, ?1 ->> 0) AND NOT (type = 'table' AND name = {features_name} COLLATE NOCASE)";
     let (file, table) = (connection.file, connection.features());
-    let steps = columns.renamings(old, layout);
+    let mut steps = columns.renamings(old, layout);
+    for name in former_keys {
+        steps.push(Renaming {
+            from: renamed(&steps, name).to_owned(),
+            to: format!("{name} (former key)"),
+            heir: Some(layout.key.0.clone()),
+        });
+    }
     for step in &steps {
         let (from, to) = (quoted(&step.from), quoted(&step.to));
         // Otherwise any broken view in the file would be an error.

@@ -71,15 +71,26 @@ pub(super) fn with_all(
         )?;
         links.renumber(file)?;
     }
+    let goes = |name: &str| {
+        old.is_of_source(name) && !layout.is_of_source(name) && name != old.id_column().name
+    };
+    let former_keys = referrers::release_former_keys(connection, goes)?;
     let mut indexes = Vec::new();
     if before != change.shape || is_renumbered || !columns.flaws().is_empty() {
-        indexes = reshape::reshape(connection, (&old, layout), &columns, is_renumbered)?;
+        indexes = reshape::reshape(
+            connection,
+            (&old, layout),
+            &columns,
+            &former_keys,
+            is_renumbered,
+        )?;
     }
     file.execute_batch("DROP TABLE IF EXISTS temp.geoclaim_keys")?;
     let written = write_rows(connection, layout, change)?;
     indexes.iter().try_for_each(|it| it.restore(connection))?;
 
-    let mut renumbered = Vec::from_iter(is_renumbered.then_some(&*layout.key.0));
+    let has_other_keys = is_renumbered || !former_keys.is_empty();
+    let mut renumbered = Vec::from_iter(has_other_keys.then_some(&*layout.key.0));
     renumbered.extend(has_other_ids.then_some(&*layout.id_column().name));
     links.follow(connection, &renumbered)?;
     if !old.key.0.eq_ignore_ascii_case(&layout.key.0) {
