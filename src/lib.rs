@@ -183,7 +183,7 @@ pub use {
     state::{SnapshotJob, SnapshotReport},
     status::{DatasetStatus, GroupLag, ReleaseSummary, RouterStatus, StoreStatus},
     stream::{
-        changes::{ChangeBatch, ChangeBatches},
+        changes::{ChangeBatch, ChangeBatches, ChangeEvent},
         consume::{ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, VerifyJob},
         handler::{RegionEvent, SendHandler},
         owners::LayerOwners,

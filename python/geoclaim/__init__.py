@@ -10,6 +10,7 @@ Start with `connect`::
 from ._changes import Changes
 from ._connection import Connection, connect
 from ._errors import ConfigurationError, Error, IncompleteError, InputError, UnavailableError
+from ._events import Event
 from ._features import Batch, Features
 from ._native import __version__
 from ._partitions import Partition
@@ -22,6 +23,7 @@ __all__ = [
     "Connection",
     "Consumed",
     "Error",
+    "Event",
     "Features",
     "IncompleteError",
     "InputError",

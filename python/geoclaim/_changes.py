@@ -24,7 +24,7 @@ def _steps(job: _native.Job, changes: _native.Changes) -> Generator[Batch | None
             if content is None:
                 patience = yield None
                 continue
-            batch = Batch(*content[:3], changes, content[3])
+            batch = Batch(*content[:3], changes, *content[3:])
             try:
                 patience = yield batch
             finally:

@@ -1,14 +1,34 @@
-"""Arguments that give a deletion its event id, version and time."""
+"""The id, the version and the time of an event."""
 
 from __future__ import annotations
 
 import datetime
 import numbers
 import uuid
+from typing import NamedTuple, Optional, Tuple
 
 from ._errors import ConfigurationError
 
 _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+
+# Feature id, event id, version, and time in milliseconds.
+EventRow = Tuple[str, str, Optional[int], Optional[int]]
+
+
+class Event(NamedTuple):
+    """The event that has made a change. Its time is in UTC; a removal that is taken from the state has none."""
+
+    event_id: str
+    version: int | None
+    occurred_at: datetime.datetime | None
+
+
+def time_of(millis: int | None) -> datetime.datetime | None:
+    """Returns None for a time before the year 1, which only a foreign publisher can send."""
+    try:
+        return None if millis is None else _EPOCH + datetime.timedelta(milliseconds=millis)
+    except OverflowError:
+        return None
 
 
 def metadata_of(event_id: object, version: object, occurred_at: object) -> dict[str, object]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _display, _native
 from ._errors import Error
+from ._events import Event, EventRow, time_of
 from ._packages import require
 from ._reports import ReadReport
 from ._returning import is_json, remember
@@ -139,18 +141,30 @@ class Batch(Rows):
     """
 
     def __init__(
-        self, table: _native.Table, left: list[str], deleted: list[str], changes: _native.Changes, token: str = ""
+        self,
+        table: _native.Table,
+        left: list[str],
+        deleted: list[str],
+        changes: _native.Changes,
+        token: str = "",
+        events: Sequence[EventRow] = (),
     ) -> None:
         super().__init__(table)
         self.left = left
         self.deleted = deleted
         self.token = token
+        self._events = events
         self._changes: _native.Changes | None = changes
         self._is_committed = False
         self._process: int | None = os.getpid()
 
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_changes": None, "_process": None}
+
+    @functools.cached_property
+    def events(self) -> dict[str, Event]:
+        """The event of each change, by the id of its feature. Removals have one too."""
+        return {id: Event(event_id, version, time_of(millis)) for id, event_id, version, millis in self._events}
 
     def commit(self) -> None:
         """Lets the group move past this batch. Call it before you take the next one, or the batch comes again."""

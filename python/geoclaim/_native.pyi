@@ -1,6 +1,8 @@
 from collections.abc import Iterator, Mapping
 from typing import final
 
+from ._events import EventRow
+
 __version__: str
 
 @final
@@ -22,7 +24,7 @@ class Job:
 
 @final
 class Changes:
-    def take(self, milliseconds: int) -> tuple[Table, list[str], list[str], str] | None: ...
+    def take(self, milliseconds: int) -> tuple[Table, list[str], list[str], str, list[EventRow]] | None: ...
     def commit(self) -> None: ...
 
 @final

@@ -3,7 +3,7 @@
 use std::{sync::mpsc, time::Duration};
 
 use geoclaim::{
-    ChangeBatch, ChangeBatches, Fault, FeatureChange, RowOrder, Spool, TableBuilder,
+    ChangeBatch, ChangeBatches, Fault, FeatureChange, RowOrder, Spool, TableBuilder, Timestamp,
     topics::blocking,
 };
 use parking_lot::Mutex;
@@ -11,8 +11,11 @@ use pyo3::prelude::*;
 
 use crate::{fork::has_lost_threads, table::PythonTable};
 
-/// Table of a batch, the ids of the features that have left and that were deleted, and its token.
-type BatchContent = (PythonTable, Vec<String>, Vec<String>, String);
+/// Table of a batch, the ids of the features that have left and that were deleted, its token, and its events.
+type BatchContent = (PythonTable, Vec<String>, Vec<String>, String, Vec<EventRow>);
+
+/// Feature id, event id, version, and time in milliseconds.
+type EventRow = (String, String, Option<i64>, Option<i64>);
 
 /// Receiver of batches.
 #[pyclass(name = "Changes", module = "geoclaim._native", frozen)]
@@ -65,12 +68,17 @@ fn content(batch: &ChangeBatch, spool: &Spool) -> Result<BatchContent, Fault> {
         let wanted = features.iter().filter(|feature| feature.change == change);
         wanted.map(|feature| feature.id.clone()).collect()
     };
+    let events = features.iter().zip(batch.events()).map(|(feature, it)| {
+        let millis = it.occurred_at.map(Timestamp::as_millis);
+        (feature.id.clone(), it.event_id.clone(), it.version, millis)
+    });
     let table = PythonTable::of(table.finish()?)?;
     Ok((
         table,
         ids(FeatureChange::Left),
         ids(FeatureChange::Deleted),
         batch.token().to_owned(),
+        events.collect(),
     ))
 }
 

@@ -10,7 +10,7 @@ mod tracker;
 use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind, Spool};
+use geoclaim_common::{Fault, FaultKind, Spool, Timestamp};
 use geoclaim_consumer::{
     areas::AreaSet,
     sink::{Change, Effect, Sink},
@@ -28,14 +28,32 @@ pub(crate) use tracker::GroupTracker;
 #[must_use = "a batch comes again unless it is committed"]
 pub struct ChangeBatch {
     features: Vec<RegionFeature>,
+    events: Vec<ChangeEvent>,
     token: String,
     commit: oneshot::Sender<()>,
+}
+
+/// The event that has made a change in a [`ChangeBatch`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeEvent {
+    /// Id of the event. It is the same when the change comes again.
+    pub event_id: String,
+    /// Version of the feature, if the event has one.
+    pub version: Option<i64>,
+    /// Time of the event, if it has one. A removal that is taken from the state has none.
+    pub occurred_at: Option<Timestamp>,
 }
 
 impl ChangeBatch {
     /// Returns the features that have changed, have left the areas, or were deleted.
     pub fn features(&self) -> &[RegionFeature] {
         &self.features
+    }
+
+    /// Returns the event of each of the [`features`](Self::features), in the same order.
+    pub fn events(&self) -> &[ChangeEvent] {
+        &self.events
     }
 
     /// Returns a text to keep with the features, for [`ConsumeJob::after`] in the next run.
@@ -97,14 +115,24 @@ struct BatchSink {
     group: Arc<Mutex<GroupTracker>>,
 }
 
-/// Returns the last change of each feature.
-fn last_changes(batch: &[Change], spool: &Spool) -> Result<Vec<RegionFeature>, Fault> {
+/// Returns the last change of each feature, and its event.
+fn last_changes(
+    batch: &[Change],
+    spool: &Spool,
+) -> Result<(Vec<RegionFeature>, Vec<ChangeEvent>), Fault> {
     let last: HashMap<&str, usize> = batch.iter().map(|it| &*it.feature_id).zip(0..).collect();
     batch
         .iter()
         .enumerate()
         .filter(|(at, change)| last.get(&*change.feature_id) == Some(at))
-        .map(|(_, change)| RegionFeature::of_change(change, spool))
+        .map(|(_, change)| {
+            let event = ChangeEvent {
+                event_id: change.event_id.clone(),
+                version: change.version,
+                occurred_at: change.occurred_at,
+            };
+            RegionFeature::of_change(change, spool).map(|feature| (feature, event))
+        })
         .collect()
 }
 
@@ -118,12 +146,13 @@ impl Sink for BatchSink {
         let spool = group.spool.clone();
         group.save_first_batch().await;
         drop(group);
-        let features = blocking(move || last_changes(&batch, &spool)).await?;
+        let (features, events) = blocking(move || last_changes(&batch, &spool)).await?;
         let (commit, committed) = oneshot::channel();
         let _ = self
             .batches
             .send(ChangeBatch {
                 features,
+                events,
                 token,
                 commit,
             })
