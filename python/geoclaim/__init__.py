@@ -12,8 +12,10 @@ from ._connection import Connection, connect
 from ._errors import ConfigurationError, Error, IncompleteError, InputError, UnavailableError
 from ._events import Event
 from ._features import Batch, Features
+from ._feed import Feed
 from ._native import __version__
 from ._partitions import Partition
+from ._receipts import Receipt
 from ._reports import Consumed, Published, Pulled, Pushed, ReadReport, Verified
 
 __all__ = [
@@ -25,6 +27,7 @@ __all__ = [
     "Error",
     "Event",
     "Features",
+    "Feed",
     "IncompleteError",
     "InputError",
     "Partition",
@@ -32,6 +35,7 @@ __all__ = [
     "Pulled",
     "Pushed",
     "ReadReport",
+    "Receipt",
     "UnavailableError",
     "Verified",
     "__version__",

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import datetime
 import json
 import numbers
 import os
 import threading
-import uuid
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
 
@@ -15,8 +13,9 @@ from . import _display, _jobs, _native
 from ._changes import Changes
 from ._deletions import Deleted, change_options, id_of, is_empty
 from ._errors import ConfigurationError, Error, IncompleteError, InputError
-from ._events import metadata_of
+from ._events import EventId, EventValue, metadata_of
 from ._features import Features, Rows
+from ._feed import Feed
 from ._inputs import Area, Data, FilePath, area_of, crs_name_of, data_of, is_database, path_of, returning_data_of
 from ._json import is_of
 from ._packages import require
@@ -110,6 +109,17 @@ def _cache_of(directory: FilePath | None, size: object) -> dict[str, object]:
     if directory is None:
         directory = os.environ.get("GEOCLAIM_BODY_CACHE") or None
     return {"directory": None if directory is None else os.path.abspath(path_of(directory)), "max_bytes": int(size)}
+
+
+def _check_partitions(partitions: int) -> None:
+    if not 0 < partitions < 2**31:
+        raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
+
+
+def _event_options(event_id: str | None, version: str | None, time: str | None, *, patches: bool) -> dict[str, object]:
+    names = {"event_id": event_id, "version": version, "time": time}
+    properties = {key: None if name is None else str(name) for key, name in names.items()}
+    return {**properties, "patches": bool(patches)}
 
 
 def _names_of(names: Columns) -> list[str]:
@@ -414,8 +424,7 @@ class Connection:
         Raises:
             InputError: If a row is invalid, or the release exceeds a limit. Nothing is sent then.
         """
-        if not 0 < partitions < 2**31:
-            raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
+        _check_partitions(partitions)
         if bbox is not None and no_bbox:
             raise ConfigurationError("cannot use bbox= with no_bbox=; give one of them")
         if data is None and not changes:
@@ -694,6 +703,8 @@ class Connection:
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
+        The call reads all of `data` first, and returns when its events are durable. For live events, use `feed`.
+
         Args:
             data: A GeoDataFrame, Arrow data with a geometry column, GeoJSON dicts, paths or URLs of files, or a
                 `postgres://` URL.
@@ -720,16 +731,15 @@ class Connection:
             accept_page: Accept the response from a URL as the whole table, even if it looks like one page of several.
             order: Order of the events. With `"feature"`, an event does not wait for the uploads of other features.
             event_id_property: Column or property with the id of each event. A retry with the same id changes nothing.
-            version_property: Column or property with the version of each feature, an integer that grows with each change.
-            time_property: Column or property with the time of each event: a time with a zone, or milliseconds since 1970.
+            version_property: Column or property with the version of each feature: an integer that grows, or a time with a zone.
+            time_property: Column or property with the time of each event: a time with a zone, or Unix seconds or milliseconds.
             patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
                 only the patch.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
         """
-        if not 0 < partitions < 2**31:
-            raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
+        _check_partitions(partitions)
         source, id_names = _keyed(data, id, is_whole=delete_missing)
         arguments = {
             "id": id_names or None,
@@ -752,17 +762,42 @@ class Connection:
                 accept_page=accept_page,
             ),
         }
-        names = {"event_id": event_id_property, "version": version_property, "time": time_property}
-        events = {key: None if name is None else str(name) for key, name in names.items()}
-        return self._run(self._topic.publish(source, arguments, order, {**events, "patches": bool(patches)}), Published)
+        events = _event_options(event_id_property, version_property, time_property, patches=patches)
+        return self._run(self._topic.publish(source, arguments, order, events), Published)
+
+    def feed(
+        self,
+        *,
+        id: Key | None = None,
+        create_topic: bool = True,
+        partitions: int = 6,
+        order: Literal["input", "feature"] = "input",
+        event_id_property: str | None = None,
+        version_property: str | None = None,
+        time_property: str | None = None,
+        patches: bool = False,
+    ) -> Feed:
+        """Starts a feed, which publishes events one by one. Use it in `with` or `async with`, and keep it open.
+
+        Each event is sent, without a comparison with the state. The arguments are those of `publish`. What you give
+        to `Feed.send` takes precedence over the properties that they name.
+        """
+        _check_partitions(partitions)
+        arguments = {
+            "id": _names_of_key(id) or None,
+            "partitions": partitions if create_topic else None,
+            "order": order,
+            "events": _event_options(event_id_property, version_property, time_property, patches=patches),
+        }
+        return Feed(*self._topic.feed(arguments))
 
     def delete(
         self,
         ids: str | int | Iterable[str | int],
         *,
-        event_id: str | int | uuid.UUID | None = None,
-        version: int | None = None,
-        occurred_at: datetime.datetime | None = None,
+        event_id: EventId | None = None,
+        version: EventValue | None = None,
+        occurred_at: EventValue | None = None,
     ) -> Published:
         """Deletes the features with these ids. Consumers remove them from their copies.
 

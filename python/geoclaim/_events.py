@@ -5,12 +5,15 @@ from __future__ import annotations
 import datetime
 import numbers
 import uuid
-from typing import NamedTuple, Optional, Tuple
+from typing import NamedTuple, Optional, Tuple, Union
 
 from ._errors import ConfigurationError
 
 _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
 
+EventId = Union[str, int, uuid.UUID]
+# A version or a time: a number, a text, or a time with its zone.
+EventValue = Union[int, float, str, datetime.datetime]
 # Feature id, event id, version, and time in milliseconds.
 EventRow = Tuple[str, str, Optional[int], Optional[int]]
 
@@ -35,8 +38,8 @@ def metadata_of(event_id: object, version: object, occurred_at: object) -> dict[
     """Checks the types of the arguments, and returns them for the native library."""
     return {
         "event_id": None if event_id is None else _id_of(event_id),
-        "version": None if version is None else _version_of(version),
-        "millis": None if occurred_at is None else _millis_of(occurred_at),
+        "version": None if version is None else _text_of("version", version),
+        "time": None if occurred_at is None else _text_of("occurred_at", occurred_at),
     }
 
 
@@ -46,13 +49,12 @@ def _id_of(event_id: object) -> str:
     raise ConfigurationError(f"cannot use event_id={event_id!r}: it is no text, integer or UUID; convert it to a text")
 
 
-def _version_of(version: object) -> int:
-    if isinstance(version, numbers.Integral) and not isinstance(version, bool) and -(2**63) <= int(version) < 2**63:
-        return int(version)
-    raise ConfigurationError(f"cannot use version={version!r}: it is no integer of 64 bits; give one")
-
-
-def _millis_of(time: object) -> int:
-    if isinstance(time, datetime.datetime) and time.tzinfo is not None:
-        return (time - _EPOCH) // datetime.timedelta(milliseconds=1)
-    raise ConfigurationError(f"cannot use occurred_at={time!r}: it is no datetime with a zone; give one")
+def _text_of(name: str, value: object) -> str:
+    """Returns a version or a time as text, which the library reads as it reads a property."""
+    if isinstance(value, numbers.Integral) and not isinstance(value, bool):
+        return str(int(value))
+    if not isinstance(value, datetime.datetime):
+        return str(value)
+    if value.tzinfo is None:
+        raise ConfigurationError(f"cannot use {name}={value!r}: it is no datetime with a zone; give one")
+    return value.isoformat()

@@ -1,6 +1,10 @@
 //! Arguments about the events of a job.
 
-use geoclaim::{EventMetadata, PublishJob, Timestamp};
+use geoclaim::{
+    Clock as _, EventMetadata, Fault, PublishJob,
+    common::clock::SystemClock,
+    producer::event_time::{read_time, read_time_as_version, read_version},
+};
 use pyo3::prelude::*;
 
 /// Options of `Connection.publish` that `push` does not have.
@@ -30,21 +34,35 @@ impl EventArguments {
     }
 }
 
-/// Options of `Connection.delete`.
+/// The id, the version and the time that a caller gives to an event.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-pub(crate) struct DeleteArguments {
+pub(crate) struct MetadataArguments {
     event_id: Option<String>,
-    version: Option<i64>,
-    millis: Option<i64>,
+    version: Option<String>,
+    time: Option<String>,
 }
 
-impl From<DeleteArguments> for EventMetadata {
-    fn from(arguments: DeleteArguments) -> Self {
-        let time = arguments.millis.map(Timestamp::from_millis);
-        let mut metadata = Self::new();
-        metadata = arguments.event_id.into_iter().fold(metadata, Self::id);
-        metadata = arguments.version.into_iter().fold(metadata, Self::version);
-        time.into_iter().fold(metadata, Self::occurred_at)
+impl MetadataArguments {
+    pub(crate) fn read(self) -> Result<EventMetadata, Fault> {
+        let cannot =
+            |name: &str, why: String| Fault::configuration(format!("cannot use {name}: {why}"));
+        let mut metadata = EventMetadata::new();
+        if let Some(id) = self.event_id {
+            metadata = metadata.id(id);
+        }
+        if let Some(text) = self.version {
+            let version = if self.time.as_ref() == Some(&text) {
+                read_time_as_version(&text, SystemClock.now())
+            } else {
+                read_version(&text, SystemClock.now())
+            };
+            metadata = metadata.version(version.map_err(|why| cannot("version=", why))?);
+        }
+        if let Some(text) = self.time {
+            let time = read_time(&text);
+            metadata = metadata.occurred_at(time.map_err(|why| cannot("occurred_at=", why))?);
+        }
+        Ok(metadata)
     }
 }

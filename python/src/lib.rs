@@ -6,6 +6,7 @@
 mod changes;
 mod error;
 mod events;
+mod feed;
 mod fork;
 mod frame;
 mod job;
@@ -53,6 +54,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<topic::PythonTopic>()?;
     module.add_class::<job::PythonJob>()?;
     module.add_class::<changes::PythonChanges>()?;
+    module.add_class::<feed::PythonFeed>()?;
     module.add_class::<table::PythonTable>()?;
     module.add_function(wrap_pyfunction!(log::take_log, module)?)?;
     module.add_function(wrap_pyfunction!(partition::read_partition, module)?)?;

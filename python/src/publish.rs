@@ -171,7 +171,7 @@ pub(crate) fn limit_of(name: &str, text: Option<&str>) -> PyResult<Option<geocla
     text.map(str::parse).transpose().map_err(wrong)
 }
 
-fn order_of(name: &str) -> Result<EventOrder, Fault> {
+pub(crate) fn order_of(name: &str) -> Result<EventOrder, Fault> {
     match name {
         "input" => Ok(EventOrder::Input),
         "feature" => Ok(EventOrder::Feature),

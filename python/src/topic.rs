@@ -12,7 +12,8 @@ use pyo3::prelude::*;
 use crate::{
     changes::PythonChanges,
     error::{exception, with_arguments},
-    events::{DeleteArguments, EventArguments},
+    events::{EventArguments, MetadataArguments},
+    feed::{FeedArguments, PythonFeed},
     job::{JobControl, JobOutcome, PythonJob, outcome},
     partition::of_partitions,
     publish::{self, PublishArguments},
@@ -321,6 +322,10 @@ impl PythonTopic {
         )
     }
 
+    fn feed(&self, arguments: FeedArguments) -> PyResult<(PythonJob, PythonFeed)> {
+        PythonFeed::start(&self.connection()?, self.spool.clone(), arguments)
+    }
+
     fn push(
         &self,
         data: Vec<(Option<String>, Bound<'_, PyAny>)>,
@@ -447,8 +452,9 @@ impl PythonTopic {
         })
     }
 
-    fn delete(&self, ids: Vec<String>, event: DeleteArguments) -> PyResult<PythonJob> {
-        let job = self.connection()?.delete_with(ids, event.into());
+    fn delete(&self, ids: Vec<String>, event: MetadataArguments) -> PyResult<PythonJob> {
+        let metadata = event.read().map_err(exception)?;
+        let job = self.connection()?.delete_with(ids, metadata);
         let job = job.settings(publish::settings(self.spool.clone()));
         PythonJob::start(async move |control| publish::run(job, false, control).await)
     }

@@ -50,6 +50,15 @@ pub fn read_version(text: &str, now: Timestamp) -> Result<i64, String> {
     }
 }
 
+/// Does the same for a text that is also the time of the event. A number is then no counter.
+///
+/// # Errors
+/// The errors of [`read_version`] and [`read_time`].
+pub fn read_time_as_version(text: &str, now: Timestamp) -> Result<i64, String> {
+    check_not_ahead(read_time(text)?, now)?;
+    read_version(text, now)
+}
+
 /// Reads a time: RFC 3339, or seconds or milliseconds since 1970.
 ///
 /// # Errors
@@ -72,7 +81,7 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// Checks a time that serves as a version.
-pub(crate) fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
+fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
     if time.since(now) <= MOST_AHEAD {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits};
 use geoclaim_geometry::geojson::{member, scalar_text};
 
 use crate::{
-    event_time::{VALID_MILLIS, check_not_ahead, read_time, read_version},
+    event_time::{VALID_MILLIS, read_time, read_time_as_version, read_version},
     identity::number_id,
 };
 
@@ -135,11 +135,8 @@ impl EventProperties {
         now: Timestamp,
     ) -> Result<i64, String> {
         let text = value_of(name, body, properties).and_then(text_of)?;
-        // A number could be a counter, unless it is also the time of the event.
-        if self.time.as_deref() == Some(name)
-            && let Ok(time) = read_time(&text)
-        {
-            check_not_ahead(time, now)?;
+        if self.time.as_deref() == Some(name) {
+            return read_time_as_version(&text, now);
         }
         read_version(&text, now)
     }

@@ -64,6 +64,12 @@ impl NewFeature {
         Self::of_parts(id_of(id)?, None, properties)
     }
 
+    /// Takes GeoJSON in one line, which only the job checks.
+    #[doc(hidden)]
+    pub fn of_json(text: Bytes) -> Self {
+        Self(text)
+    }
+
     fn of_parts(
         (name, id): (String, Value),
         geometry: Option<&GeometryValue>,

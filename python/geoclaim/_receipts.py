@@ -1,0 +1,72 @@
+"""The result of one event of a feed."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Generator
+
+from ._jobs import logger
+
+if TYPE_CHECKING:
+    _Future = Future[None]
+else:
+    # It takes no type argument before Python 3.9.
+    _Future = Future
+
+
+class Failures:
+    """Logs the failed events of a feed, and counts those whose receipts no caller has checked."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.unchecked = 0
+        self.last = ""
+
+    def add(self, message: str) -> None:
+        # The end of a feed fails thousands of events with the same words.
+        if message != self.last:
+            logger.warning("%s", message)
+        self.last = message
+        with self.lock:
+            self.unchecked += 1
+
+
+class Receipt(_Future):
+    """Tells when an event is durable: call `result()`, or await it. Both raise the error of an event that has failed.
+
+    It is a `concurrent.futures.Future`. A timeout or a cancelled wait does not cancel the event.
+    """
+
+    def __init__(self, failures: Failures) -> None:
+        super().__init__()
+        self.set_running_or_notify_cancel()
+        self._failures = failures
+        self._is_checked = False
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Waits for the event, and returns its error, or None if it is durable."""
+        error = super().exception(timeout)
+        if error is not None:
+            with self._failures.lock:
+                if not self._is_checked:
+                    self._failures.unchecked -= 1
+                self._is_checked = True
+        return error
+
+    def result(self, timeout: float | None = None) -> None:
+        """Waits until the store has the body, and the topic has acknowledged the envelope."""
+        self.exception(timeout)
+        super().result()
+
+    def __await__(self) -> Generator[Any, None, None]:
+        import asyncio
+
+        return asyncio.wrap_future(self).__await__()
+
+    def _resolve(self, error: Exception | None) -> None:
+        if error is None:
+            self.set_result(None)
+        else:
+            self._failures.add(str(error))
+            self.set_exception(error)

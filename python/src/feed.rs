@@ -1,0 +1,183 @@
+//! Hands the events of Python to a feed, and their results back.
+
+use std::{
+    pin::{Pin, pin},
+    sync::{Arc, OnceLock, mpsc},
+    task::{Context, Poll, Wake, Waker},
+    thread::{self, Thread},
+    time::Duration,
+};
+
+use geoclaim::{
+    Connection, Fault, FaultKind, FeedSender, NewFeature, PublishJob, Spool, bytes::Bytes,
+};
+use parking_lot::Mutex;
+use pyo3::{prelude::*, pybacked::PyBackedBytes};
+
+use crate::{
+    error::exception,
+    events::{EventArguments, MetadataArguments},
+    fork::has_lost_threads,
+    job::{PythonJob, outcome},
+    publish::{order_of, settings},
+};
+
+/// Options of `Connection.feed`.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct FeedArguments {
+    id: Option<Vec<String>>,
+    partitions: Option<usize>,
+    order: String,
+    events: EventArguments,
+}
+
+/// GeoJSON of a feature, or the id of a feature to delete.
+#[derive(FromPyObject)]
+enum OfferedContent {
+    Feature(PyBackedBytes),
+    Deletion(String),
+}
+
+/// Python's receipt of an event, and its exception if it has failed.
+type FeedAnswer = (Py<PyAny>, Option<PyErr>);
+
+type AwaitedAnswer = Pin<Box<dyn Future<Output = FeedAnswer> + Send>>;
+
+/// Sender of a feed, with the answers that Python has not taken.
+#[pyclass(name = "Feed", module = "geoclaim._native", frozen)]
+pub(crate) struct PythonFeed {
+    /// `None` once the feed is closed.
+    senders: Mutex<Option<(FeedSender, mpsc::Sender<AwaitedAnswer>)>>,
+    /// The oldest answer, and the later ones.
+    awaited: Mutex<(Option<AwaitedAnswer>, mpsc::Receiver<AwaitedAnswer>)>,
+    /// Is set when the topic and the store are open.
+    opened: Arc<OnceLock<()>>,
+}
+
+impl PythonFeed {
+    pub(crate) fn start(
+        connection: &Connection,
+        spool: Spool,
+        arguments: FeedArguments,
+    ) -> PyResult<(PythonJob, Self)> {
+        let (mut job, sender) = connection.feed();
+        job = job.order(order_of(&arguments.order).map_err(exception)?);
+        job = arguments.id.into_iter().fold(job, PublishJob::id_columns);
+        if let Some(partitions) = arguments.partitions {
+            job = job.create_topic(partitions);
+        }
+        job = arguments.events.apply_to(job.settings(settings(spool)));
+        // Each problem reaches Python through its receipt.
+        job = job.on_problem(|_| {});
+        let (answers, later) = mpsc::channel();
+        let feed = Self {
+            senders: Mutex::new(Some((sender, answers))),
+            awaited: Mutex::new((None, later)),
+            opened: Arc::default(),
+        };
+        let opened = Arc::clone(&feed.opened);
+        let job = PythonJob::start(async move |control| {
+            let job = control.run(job.open()).await?;
+            let _ = opened.set(());
+            let ended = job.run_until(control.stopped()).await;
+            outcome(&ended.map_err(exception)?, None)
+        })?;
+        Ok((job, feed))
+    }
+}
+
+#[pymethods]
+impl PythonFeed {
+    fn is_open(&self) -> bool {
+        self.opened.get().is_some()
+    }
+
+    /// Sends an event, unless the job has no room or has ended. Returns whether `receipt` will get an answer.
+    fn offer(
+        &self,
+        content: OfferedContent,
+        metadata: MetadataArguments,
+        receipt: Py<PyAny>,
+    ) -> PyResult<bool> {
+        let metadata = metadata.read().map_err(exception)?;
+        let senders = self.senders.lock();
+        let Some((sender, answers)) = &*senders else {
+            return Ok(false);
+        };
+        let sending = pin!(async move {
+            match content {
+                OfferedContent::Feature(text) => {
+                    let feature = NewFeature::of_json(Bytes::from_owner(text));
+                    sender.send_with(feature, metadata).await
+                }
+                OfferedContent::Deletion(id) => sender.delete_with(id, metadata).await,
+            }
+        });
+        let sent = match sending.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Pending => return Ok(false),
+            Poll::Ready(Err(fault)) if fault.kind == FaultKind::Fenced => return Ok(false),
+            Poll::Ready(sent) => sent.map_err(exception)?,
+        };
+        let answer = async move { (receipt, sent.durable().await.err().map(failure)) };
+        Ok(answers.send(Box::pin(answer)).is_ok())
+    }
+
+    /// Waits without the GIL, and returns the next answers in the order of their events. Returns `None`
+    /// after the last answer of a closed feed.
+    fn answers(&self, python: Python<'_>, milliseconds: u64) -> Option<Vec<FeedAnswer>> {
+        python.detach(|| {
+            let patience = Duration::from_millis(milliseconds);
+            let (oldest, later) = &mut *self.awaited.lock();
+            if oldest.is_none() {
+                *oldest = match later.recv_timeout(patience) {
+                    Err(mpsc::RecvTimeoutError::Disconnected) => return None,
+                    next => next.ok(),
+                };
+            }
+            let waker = Waker::from(Arc::new(ThreadWaker(thread::current())));
+            let mut ready = Vec::new();
+            while let Some(next) = oldest.as_mut()
+                && let Poll::Ready(answer) = next.as_mut().poll(&mut Context::from_waker(&waker))
+            {
+                ready.push(answer);
+                *oldest = later.try_recv().ok();
+            }
+            if ready.is_empty() && oldest.is_some() {
+                thread::park_timeout(patience);
+            }
+            Some(ready)
+        })
+    }
+
+    /// Takes no more events. The job ends after those that it has.
+    fn close(&self) {
+        self.senders.lock().take();
+    }
+}
+
+impl Drop for PythonFeed {
+    fn drop(&mut self) {
+        // The end of the sender would wake a runtime that only the parent has.
+        if has_lost_threads() {
+            let awaited = std::mem::replace(self.awaited.get_mut(), (None, mpsc::channel().1));
+            std::mem::forget((self.senders.get_mut().take(), awaited));
+        }
+    }
+}
+
+/// Returns the exception of a receipt. A feed that has ended is like an outage: the event can be sent again.
+fn failure(fault: Fault) -> PyErr {
+    match fault.kind {
+        FaultKind::Fenced => exception(Fault::unavailable(fault.detail)),
+        _ => exception(fault),
+    }
+}
+
+struct ThreadWaker(Thread);
+
+impl Wake for ThreadWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

@@ -1,0 +1,228 @@
+"""A feed publishes events one by one, and says what has become of each."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import pickle
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+import shapely
+from confluent_kafka import Consumer, TopicPartition
+from support.web import Answer, Proxy, Request
+
+import geoclaim
+
+PATIENCE = 300
+THEN = datetime(2026, 1, 1, tzinfo=UTC)
+MILLIS = 1_767_225_600_000
+# With this property, a feature is a stored body.
+LARGE = "x" * 300_000
+
+on_kafka = pytest.mark.parametrize("place", ["kafka"], indirect=True)
+
+
+def bus(id: object, x: float = 8, **properties: object) -> dict[str, Any]:
+    return {"type": "Feature", "id": id, "geometry": {"type": "Point", "coordinates": [x, 47]}, "properties": properties}
+
+
+def recorded_ids(place: dict[str, str]) -> list[str]:
+    """Reads the keys of a topic with one partition."""
+    settings = {"bootstrap.servers": place["brokers"], "group.id": place["topic"], "enable.partition.eof": True}
+    with closing(Consumer({**settings, "enable.auto.commit": False})) as consumer:
+        consumer.assign([TopicPartition(place["topic"], 0, 0)])
+        ids = []
+        while not (record := consumer.poll(PATIENCE)).error():
+            ids.append(record.key().decode())
+        return ids
+
+
+class Store(Proxy):
+    """Stands before S3. Uploads of bodies wait until `is_open` is set, and then get `refusal` if there is one."""
+
+    def __init__(self) -> None:
+        super().__init__(os.environ["AWS_ENDPOINT"], self.disturb)
+        self.is_open = threading.Event()
+        self.refusal: Answer | None = None
+
+    def disturb(self, request: Request, forward: Callable[[], Answer]) -> Answer:
+        if request.method != "PUT" or "/geom/" not in request.path:
+            return forward()
+        self.is_open.wait(PATIENCE)
+        return self.refusal or forward()
+
+
+@pytest.fixture
+def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[Store]:
+    with Store() as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT", proxy.origin)
+        yield proxy
+        proxy.is_open.set()
+
+
+@on_kafka
+def test_a_thousand_inline_events_cost_at_most_fifty_requests(place: dict[str, str], store: Store) -> None:
+    with geoclaim.connect(**place).feed(partitions=1) as feed:
+        for number in range(1_000):
+            feed.send(bus(number)).result(PATIENCE)
+    print(f"requests to the store: {len(store.requests)}")
+    assert 0 < len(store.requests) <= 50
+    assert recorded_ids(place) == [str(it) for it in range(1_000)]
+
+
+def test_changes_carry_the_id_the_version_and_the_time_of_their_events(topic: geoclaim.Connection) -> None:
+    def events() -> dict[str, geoclaim.Event]:
+        found = {}
+        for batch in topic.changes((7, 46, 9, 48), group="town", until_end=True):
+            assert batch.events.keys() == {it["id"] for it in batch}
+            found.update(pickle.loads(pickle.dumps(batch)).events)
+            batch.commit()
+        return found
+
+    with topic.feed(event_id_property="e", version_property="t", time_property="t") as feed:
+        feed.send({**bus("a", e="own", t=THEN, speed=float("nan")), "geometry": shapely.Point(8, 47)})
+        feed.send(bus("a", e="late", t=THEN - timedelta(seconds=1)))
+        feed.send(bus(7, text=LARGE), event_id=1, version=2.0, occurred_at=THEN.timestamp()).result(PATIENCE)
+        assert events() == {"a": ("own", MILLIS, THEN), "7": ("1", 2, THEN)}
+        feed.send(bus("a", x=20), event_id="away", version=MILLIS + 1, occurred_at=MILLIS)
+        feed.delete(7, event_id="gone", version=THEN, occurred_at=THEN.isoformat())
+    assert events() == {"a": ("away", MILLIS + 1, THEN), "7": ("gone", MILLIS, THEN)}
+    assert (feed.report.published, feed.report.deleted) == (4, 1)
+
+
+def test_no_failed_event_goes_unnoticed(topic: geoclaim.Connection, caplog: pytest.LogCaptureFixture) -> None:
+    ahead = int(time.time()) + 2 * 86_400
+    with topic.feed() as feed:
+        for feature, arguments, cause in [
+            (shapely.Point(8, 47), {}, "no feature"),
+            (bus("a", value=object()), {}, "type object"),
+            (bus("a"), {"event_id": ""}, "0 bytes"),
+            (bus("a"), {"version": datetime.fromtimestamp(ahead, UTC)}, "a day ahead"),
+            (bus("a"), {"version": ahead, "occurred_at": ahead}, "a day ahead"),
+            (bus("a"), {"occurred_at": THEN.replace(tzinfo=None)}, "with a zone"),
+            (bus(None), {}, "no id"),
+        ]:
+            with pytest.raises(geoclaim.InputError, match=cause):
+                feed.send(feature, **arguments).result(PATIENCE)
+    with pytest.raises(geoclaim.Error, match="closed"):
+        feed.delete("a")
+
+    feed = topic.feed()
+    feed.send(bus("astray", x=8_000))
+    feed.send(bus("valid")).result(PATIENCE)
+    assert "astray" in caplog.text
+    with pytest.raises(geoclaim.IncompleteError, match=r"1 failed.*astray"), feed:
+        sys.exit()
+    assert [it["id"] for it in topic.read()] == ["valid"]
+
+
+def test_threads_share_a_feed(topic: geoclaim.Connection) -> None:
+    with topic.feed(id="name", order="feature") as feed, ThreadPoolExecutor(4) as threads:
+        sent = list(threads.map(lambda name: [feed.send(bus(0, name=name, step=it)) for it in range(400)], "abcd"))
+    assert all(receipt.done() for receipts in sent for receipt in receipts)
+    assert {it["id"]: it["properties"]["step"] for it in topic.read()} == dict.fromkeys("abcd", 399)
+
+
+@on_kafka
+def test_a_full_feed_holds_back_a_task_but_not_its_loop(place: dict[str, str], store: Store) -> None:
+    async def send() -> int:
+        async with geoclaim.connect(**place).feed(partitions=1) as feed:
+            receipts = [await feed.asend(bus(0, text=LARGE))]
+            while len(receipts) < 2_000:
+                try:
+                    receipts.append(await asyncio.wait_for(feed.asend(bus(len(receipts))), 1))
+                except TimeoutError:
+                    break
+            assert 1_024 <= len(receipts) < 2_000
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(receipts[0], 0.01)
+            waiting = asyncio.gather(*(feed.adelete(it) for it in "abc"))
+            store.is_open.set()
+            await asyncio.gather(*receipts, *await waiting)
+            return len(receipts)
+
+    count = asyncio.run(send())
+    assert recorded_ids(place) == [*map(str, range(count)), *"abc"]
+
+
+@on_kafka
+def test_the_error_that_ends_a_feed_reaches_each_caller(place: dict[str, str], store: Store) -> None:
+    topic = geoclaim.connect(**place)
+    with pytest.raises(geoclaim.ConfigurationError, match="create_topic="), topic.feed(create_topic=False):
+        pytest.fail("the feed has opened")
+    store.refusal = Answer(403, b"<Error><Code>AccessDenied</Code></Error>")
+    feed = topic.feed(partitions=1)
+    receipts = [feed.send(bus("large", text=LARGE)), feed.send(bus("small"))]
+    store.is_open.set()
+    assert [type(it.exception(PATIENCE)) for it in receipts] == [geoclaim.ConfigurationError, geoclaim.UnavailableError]
+    for call in [lambda: feed.delete("small"), feed.close]:
+        with pytest.raises(geoclaim.ConfigurationError, match=r"403|AccessDenied"):
+            call()
+
+
+# Sends until it is interrupted. The upload of the event 200 hangs. It then prints which receipts have succeeded.
+SERVICE = """
+import json, signal, sys, geoclaim
+signal.signal(signal.SIGINT, signal.default_int_handler)
+receipts = []
+try:
+    with geoclaim.connect(**json.loads(sys.argv[1])).feed(partitions=1) as feed:
+        for number in range(5_000):
+            properties = {"text": "x" * 300_000 * (number == 200)}
+            receipts.append(feed.send({"type": "Feature", "id": number, "geometry": None, "properties": properties}))
+            if number == 1_200:
+                receipts[199].result()
+                print("full", flush=True)
+finally:
+    print(json.dumps([str(number) for number, it in enumerate(receipts) if it.exception(0) is None]))
+"""
+
+
+@on_kafka
+@pytest.mark.usefixtures("store")
+def test_ctrl_c_ends_a_full_feed_and_loses_no_durable_event(place: dict[str, str]) -> None:
+    with subprocess.Popen([sys.executable, "-c", SERVICE, json.dumps(place)], stdout=subprocess.PIPE, text=True) as service:
+        try:
+            assert service.stdout.readline() == "full\n"
+            service.send_signal(signal.SIGINT)
+            durable = json.loads(service.communicate(timeout=PATIENCE)[0])
+        finally:
+            service.kill()
+    assert service.returncode == -signal.SIGINT
+    assert durable == recorded_ids(place) == [str(it) for it in range(200)]
+
+
+def test_a_feed_that_is_left_open_ends_with_its_process_and_not_with_a_fork(topic: geoclaim.Connection) -> None:
+    code = f"import geoclaim, os; feed = geoclaim.connect(local='data').feed(); os.fork() and os.wait(); feed.send({bus('a')})"
+    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE, check=True)
+    assert "was forked" in run.stderr
+    assert [it["id"] for it in topic.read()] == ["a"]
+
+
+def test_the_guide_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    def run(code: str) -> str:
+        return subprocess.check_output([sys.executable, "-c", code], text=True, timeout=PATIENCE)
+
+    guide = Path(__file__).parents[2] / "docs/guides/python-feed.md"
+    service, with_asyncio, follow = re.findall(r"```python\n(.*?)```", guide.read_text(), re.DOTALL)
+    monkeypatch.setenv("GEOCLAIM_LOCAL", "data")
+    Path("vehicles.py").write_text(service)
+    run(with_asyncio)
+    assert run(follow).count("[8.51, ") == 3
+    run(service.replace("sleep(0.5)", "sleep(0.01)"))
+    printed = run(follow)
+    assert "bus-0 deleted" in printed
+    assert printed.count("[8.509, ") == 2
