@@ -41,7 +41,7 @@ class Changes(Generator[Batch, None, None]):
     Cancelling an asynchronous wait loses no batch, and the iterator can go on.
     """
 
-    def __init__(self, group: str, start: Callable[[], tuple[_native.Job, _native.Changes]]) -> None:
+    def __init__(self, group: str | None, start: Callable[[], tuple[_native.Job, _native.Changes]]) -> None:
         def begin() -> Generator[Batch | None, int, None]:
             steps = _steps(*start())
             next(steps)

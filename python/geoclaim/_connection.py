@@ -930,6 +930,7 @@ class Connection:
         aoi: Area | None = None,
         *,
         until_end: bool = False,
+        from_state: bool = False,
         clip: bool = False,
         group: str | None = None,
         layer: str | None = None,
@@ -945,6 +946,7 @@ class Connection:
             sink: A GeoPackage file, `postgres://USER@HOST/DATABASE`, or another sink of the command.
             aoi: Areas of the copy.
             until_end: Return at the end of the topic. By default, the call runs until Ctrl-C or `stop`.
+            from_state: Give a new group the features of the snapshot and the later changes, instead of the whole log.
             clip: Store only the part of each feature that lies in the areas.
             group: Consumer group. With Kafka, each copy needs its own. Default: `geoclaim`; locally, one for each sink.
             layer: Layer or table. Default: `features`.
@@ -960,9 +962,8 @@ class Connection:
         if stop is not None and not hasattr(stop, "is_set"):
             raise ConfigurationError(f"cannot use stop={stop!r}: it is no event; give a threading.Event")
         target = {"sink": path_of(sink), "group": group, "layer": layer, "cache": _cache_of(cache, cache_size)}
-        return self._run(
-            self._topic.consume(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), until_end), Consumed, stop
-        )
+        areas = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where)
+        return self._run(self._topic.consume(target, areas, until_end, from_state), Consumed, stop)
 
     def verify(
         self,
@@ -989,8 +990,9 @@ class Connection:
         self,
         aoi: Area | None = None,
         *,
-        group: str,
+        group: str | None,
         until_end: bool = False,
+        from_state: bool = False,
         clip: bool = False,
         token: str | None = None,
         cache: FilePath | None = None,
@@ -1003,8 +1005,10 @@ class Connection:
 
         Args:
             aoi: Areas to follow. A group keeps those of its first run.
-            group: Name under which the topic keeps the position.
+            group: Name under which the topic keeps the position. For a table in memory, give None and `from_state`:
+                each call then begins with all features, and leaves no position.
             until_end: Stop at the end of the topic. By default, the iterator waits for more changes.
+            from_state: Give a new group the features of the snapshot and the later changes, instead of the whole log.
             clip: Give only the part of each feature that lies in the areas.
             token: The `token` of the last batch that you have applied. With it, a local directory that was recreated
                 or restored is noticed, too.
@@ -1017,5 +1021,7 @@ class Connection:
             IncompleteError: If changes could not be passed on, or the group has missed deletions that the topic has
                 forgotten.
         """
+        if group is None and not from_state:
+            raise ConfigurationError("cannot follow changes: no group keeps the position; name one, or give from_state=True")
         kept = _cache_of(cache, cache_size)
-        return Changes(group, lambda: self._topic.changes(group, area_of(aoi, clip=clip), until_end, token, kept))
+        return Changes(group, lambda: self._topic.changes(group, area_of(aoi, clip=clip), until_end, from_state, token, kept))

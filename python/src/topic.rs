@@ -504,15 +504,13 @@ impl PythonTopic {
         sink: SinkArguments,
         areas: AreaArguments,
         until_end: bool,
+        from_state: bool,
     ) -> PyResult<PythonJob> {
         let (connection, settings) = (self.connection()?, self.settings());
         PythonJob::start(async move |control| {
-            consume(
-                areas.of_sink(&connection, sink)?.settings(settings),
-                until_end,
-                control,
-            )
-            .await
+            let job = areas.of_sink(&connection, sink)?.settings(settings);
+            let job = if from_state { job.from_state() } else { job };
+            consume(job, until_end, control).await
         })
     }
 
@@ -559,22 +557,30 @@ impl PythonTopic {
         })
     }
 
+    #[allow(clippy::too_many_arguments, reason = "those of the method in Python")]
     fn changes(
         &self,
         python: Python<'_>,
-        group: &str,
+        group: Option<&str>,
         areas: AreaArguments,
         until_end: bool,
+        from_state: bool,
         token: Option<String>,
         cache: CacheArguments,
     ) -> PyResult<(PythonJob, PythonChanges)> {
         let _counted = crate::fork::CountedJob::begin()?;
         let set = python.detach(|| crate::error::guarded(|| areas.read()))?;
-        let (job, batches) = self
-            .connection()?
-            .changes(group, set.unwrap_or_else(AreaSet::world));
+        let (job, batches) = self.connection()?.changes(
+            group.unwrap_or("geoclaim"),
+            set.unwrap_or_else(AreaSet::world),
+        );
         let job = cache.applied_to(job.settings(self.settings()))?;
         let job = if areas.clip { job.clip() } else { job };
+        let job = match group {
+            None => job.without_group(),
+            Some(_) if from_state => job.from_state(),
+            Some(_) => job,
+        };
         let job = token.into_iter().fold(job, ConsumeJob::after);
         let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
         let job = PythonJob::start(async move |control| {

@@ -92,7 +92,7 @@ impl GroupCheckpoint {
         GroupPast {
             selection: Some(name_of((self.areas.clone(), self.clip))),
             committed: self.committed.clone(),
-            was_unordered: false,
+            ..GroupPast::default()
         }
     }
 }

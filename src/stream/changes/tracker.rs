@@ -48,14 +48,18 @@ impl GroupTracker {
         }
     }
 
+    /// Keeps what the batches of a run of `changes` need.
+    pub(crate) fn prepare_batches(&mut self, context: &CopyContext, now: &CurrentState) {
+        self.topic_id.clone_from(&now.span.id);
+        self.spool.clone_from(context.progress.spool());
+    }
+
     /// Begins a run of `changes`, and stores its first checkpoint. Refuses a group that cannot continue.
     pub(crate) async fn begin_changes(
         &mut self,
         context: &CopyContext,
         now: &CurrentState,
     ) -> Result<(), Fault> {
-        self.topic_id.clone_from(&now.span.id);
-        self.spool.clone_from(context.progress.spool());
         let file = self.find_file(now).await?;
         let new = GroupCheckpoint::new(context, now);
         let mut own = new.clone();

@@ -45,6 +45,9 @@ impl RunStart {
         match (report.consumed, progress.read) {
             _ if parts.loads.lock().has_changed => None,
             (0, _) if parts.job.replay.is_some() => None,
+            (0, 0) if self.first.values().any(|at| *at > 0) => {
+                Some(Notice::NothingInAreas { areas })
+            }
             // The start has said what is missing.
             (0, 0) if progress.missed > 0 => None,
             (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),

@@ -103,8 +103,7 @@ impl RunStart {
                 .map(|id| (*id, bookmarks.reached(*id))),
         );
         if self.cause != Some(Shortfall::OlderSink) && reached.values().all(|next| *next == 0) {
-            let is_long = self.state.manifest.offsets.values().sum::<i64>() > WORTH_A_LOAD;
-            let needs_load = needs_state || is_long;
+            let needs_load = needs_state || self.prefers_load(parts);
             return Ok(CopyPlace::Nowhere { needs_load });
         }
         // Other members can have moved the bookmarks since the ends were read.
@@ -116,6 +115,17 @@ impl RunStart {
             // The sink has taken the offsets of its group, and was never at an earlier place.
             false => CopyPlace::Nowhere { needs_load: false },
         })
+    }
+
+    /// Returns whether a copy without a position loads the state, although the log would do.
+    fn prefers_load(&self, parts: &JobParts) -> bool {
+        let snapshot = &self.state.manifest;
+        let covered: i64 = snapshot.offsets.values().sum();
+        let records = covered.unsigned_abs() + self.state.tail_records();
+        // Even a short log can have many versions of a large body.
+        let is_superseded =
+            self.cause == Some(Shortfall::NewSink) && records >= 2 * snapshot.features();
+        covered > WORTH_A_LOAD || (covered > 0 && (is_superseded || parts.job.starts_from_state))
     }
 
     /// Returns the facts beside the engine, or after it. `others` has those of the look before.

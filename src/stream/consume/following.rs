@@ -174,7 +174,7 @@ impl<'a> EngineRun<'a> {
         }
         let order = self
             .parts
-            .ordered_run(self.start.kind != StateKind::Plain)
+            .ordered_run(self.start.kind != StateKind::Plain, &self.start.first)
             .await;
         let outdated = async {
             let bookmarks = self.start.bookmarks.as_deref();

@@ -132,7 +132,12 @@ impl ConsumerInput {
         });
         let topic = job.connection.topic_name().to_owned();
         let letters = job.connection.dead_letter_topic_name();
-        let replay = job.replay.clone();
+        // A replay joins no group. The ordered run moves it to the offsets of the job.
+        let without_group = job
+            .uncommitted
+            .as_ref()
+            .map(|_| geoclaim_common::stream::ReplayFrom::Start);
+        let replay = job.replay.clone().or(without_group);
         blocking(move || {
             let topic = directory.open(&topic)?;
             let id = topic.id()?;

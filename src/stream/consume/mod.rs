@@ -51,7 +51,7 @@ use tokio::sync::Mutex;
 use crate::{
     Connection, JobFuture, RegionEvent, SelectionHandle, SendHandler,
     sink::{SinkOptions, SinkUrl},
-    stream::{changes::GroupTracker, handler::HandlerSink},
+    stream::{changes::GroupTracker, handler::HandlerSink, order::UncommittedOffsets},
 };
 pub use layers::ConsumedLayer;
 pub use opened::OpenConsume;
@@ -91,6 +91,9 @@ pub struct ConsumeJob {
     name: Option<String>,
     until_end: bool,
     trusts_group: bool,
+    starts_from_state: bool,
+    /// The offsets of a job without a group.
+    uncommitted: Option<Arc<UncommittedOffsets>>,
     replay: Option<ReplayFrom>,
     settings: ConsumeSettings,
     order: ConsumeOrder,
@@ -177,6 +180,8 @@ impl ConsumeJob {
             name: None,
             until_end: false,
             trusts_group: false,
+            starts_from_state: false,
+            uncommitted: None,
             replay: None,
             settings: ConsumeSettings::default(),
             order: ConsumeOrder::default(),
@@ -307,6 +312,27 @@ impl ConsumeJob {
     pub fn trust_group(mut self) -> Self {
         self.trusts_group = true;
         self
+    }
+
+    /// Lets a new group get its areas from the snapshot, with one upsert for each feature, and then the later
+    /// changes. By default, it gets each change that the log still has. A group with offsets or a checkpoint
+    /// continues, so the call can stay in the program.
+    ///
+    /// It makes a sink of your own [ordered](Self::ordered), and lets a new GeoPackage or PostGIS copy load the state.
+    /// A [replay](Self::replay) and the other sinks refuse it. Without a complete state, the job reads the log.
+    #[allow(clippy::wrong_self_convention, reason = "named after its option")]
+    pub fn from_state(mut self) -> Self {
+        self.starts_from_state = true;
+        self
+    }
+
+    /// Starts [from the state](Self::from_state) each time, for a table in memory, which is empty at each start.
+    ///
+    /// The job reads all partitions, and leaves neither offsets nor checkpoints. With Kafka, it joins the temporary
+    /// group `GROUP.from-state.ID`. A GeoPackage and PostGIS refuse it.
+    pub fn without_group(mut self) -> Self {
+        self.uncommitted = Some(Arc::default());
+        self.from_state()
     }
 
     /// Reads the topic again from this position to its end. The group keeps its offsets, and a sink

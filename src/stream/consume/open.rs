@@ -47,7 +47,7 @@ impl ConsumeJob {
             Some(SinkUrl::Topic(_)) => self.emits_envelopes(),
             _ => false,
         };
-        !is_exempt && self.changes.is_none() && self.replay.is_none()
+        !is_exempt && self.changes.is_none() && self.replay.is_none() && self.uncommitted.is_none()
     }
 
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
@@ -68,6 +68,10 @@ impl ConsumeJob {
     async fn open_all(mut self) -> Result<OpenConsume, Fault> {
         self.check()?;
         self.read_selection();
+        self.check_start()?;
+        if self.starts_from_state {
+            self.is_ordered = Some(true);
+        }
         #[cfg(feature = "kafka")]
         if let Some(pattern) = self.route_pattern().map(str::to_owned) {
             let router = Box::pin(self.open_router(pattern)).await?;
@@ -123,6 +127,7 @@ impl ConsumeJob {
         let status = ConsumeStatus {
             connection: self.connection.clone(),
             group,
+            uncommitted: self.uncommitted.clone(),
             name,
             default_name,
             counters: Arc::clone(&context.counters),
@@ -240,8 +245,12 @@ impl ConsumeJob {
     /// Returns the settings of the source. A replay has its own group, and ends at the end of the
     /// topic.
     pub(super) fn source_settings(&self) -> SourceSettings {
+        let mut group = self.group_name();
+        if self.uncommitted.is_some() {
+            group = format!("{group}.from-state.{}", new_run());
+        }
         let source = SourceSettings {
-            group: self.group_name(),
+            group,
             in_flight_bytes: self.settings.record_bytes(),
             ..SourceSettings::default()
         };

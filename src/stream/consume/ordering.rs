@@ -1,6 +1,8 @@
 //! Decides whether a job applies the [ordering rule](crate::stream::order) for its sink, and shows what that finds.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
+
+use geoclaim_common::Fault;
 
 use super::{ConsumeJob, parts::JobParts};
 use crate::{
@@ -14,10 +16,34 @@ use crate::{
 };
 
 impl ConsumeJob {
+    /// Checks that a start from the state fits the sink and the other settings.
+    pub(super) fn check_start(&self) -> Result<(), Fault> {
+        let is_copy = self.url.as_ref().is_some_and(SinkUrl::keeps_state)
+            || self.sink.as_ref().is_some_and(|it| it.replica().is_some());
+        let can_order = matches!(self.url, None | Some(SinkUrl::StandardOutput))
+            && self.is_ordered != Some(false)
+            && self.areas.selected_digests().count() == self.areas.digests().len();
+        let cause = if !self.starts_from_state {
+            return Ok(());
+        } else if self.replay.is_some() {
+            "a replay reads the log; choose one of the two"
+        } else if is_copy && self.uncommitted.is_some() {
+            "a copy outlasts its job, so it needs a group; give it one"
+        } else if !is_copy && !can_order {
+            "this sink takes the events of the log; use a GeoPackage, PostGIS, stdout: or an ordered handler with all its areas"
+        } else {
+            return Ok(());
+        };
+        Err(Fault::configuration(format!(
+            "cannot start from the state: {cause}"
+        )))
+    }
+
     /// Returns whether each job writes all events, because its lines keep nothing of the last one.
     pub(super) fn begins_anew(&self) -> bool {
         self.url == Some(SinkUrl::StandardOutput)
             && self.group.is_none()
+            && self.uncommitted.is_none()
             && self.connection.place().is_local()
     }
 
@@ -29,6 +55,15 @@ impl ConsumeJob {
         state: &CurrentState,
         group: &str,
     ) -> Option<Arc<CheckpointStore>> {
+        let weaken = |cause: &str| {
+            let cause = cause.to_owned();
+            context.notices.give(Notice::WeakOrdering { cause });
+        };
+        if self.handler.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
+            weaken(
+                "a replay also passes on late and repeated events; to fill a table, call `without_group()` instead, or choose with `ordered`",
+            );
+        }
         let sink = &context.sink;
         let is_built_in = self
             .url
@@ -44,10 +79,6 @@ impl ConsumeJob {
             context.notices.give(Notice::UnorderedSink);
             return None;
         }
-        let weaken = |cause: &str| {
-            let cause = cause.to_owned();
-            context.notices.give(Notice::WeakOrdering { cause });
-        };
         if self.areas.selected_digests().count() < self.areas.digests().len() {
             weaken("the job reads only some of its areas; select all of them");
             return None;
@@ -64,7 +95,7 @@ impl ConsumeJob {
             }
         }
         sink.trust_ordering();
-        let continues = self.replay.is_none() && !self.begins_anew();
+        let continues = self.replay.is_none() && self.uncommitted.is_none() && !self.begins_anew();
         Some(Arc::new(CheckpointStore::new(
             context, state, group, continues,
         )))
@@ -73,9 +104,17 @@ impl ConsumeJob {
 
 impl JobParts {
     /// Returns the ordering rule for the next run of the engine, if the job applies it.
-    pub(super) async fn ordered_run(&self, has_state: bool) -> Option<Arc<OrderedRun>> {
+    pub(super) async fn ordered_run(
+        &self,
+        has_state: bool,
+        first: &BTreeMap<i32, i64>,
+    ) -> Option<Arc<OrderedRun>> {
         let checkpoints = self.checkpoints.clone()?;
-        let past = self.group_past().await;
+        let past = GroupPast {
+            first: first.clone(),
+            uncommitted: self.job.uncommitted.clone(),
+            ..self.group_past().await
+        };
         let context = self.context.clone();
         Some(OrderedRun::new(context, checkpoints, past, has_state))
     }

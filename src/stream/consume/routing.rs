@@ -128,6 +128,7 @@ impl ConsumeJob {
         .await?;
 
         let status = ConsumeStatus {
+            uncommitted: None,
             connection: self.connection.clone(),
             group: group.clone(),
             name: name.clone(),

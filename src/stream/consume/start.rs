@@ -47,6 +47,8 @@ pub(super) struct RunStart {
     pub(super) positions: Positions,
     /// Where the group was at that time.
     pub(super) of_group: Positions,
+    /// Where a start from the state begins the partitions without an offset.
+    pub(super) first: BTreeMap<i32, i64>,
 }
 
 impl RunStart {
@@ -55,7 +57,10 @@ impl RunStart {
         let job = &parts.job;
         if let Some(changes) = &job.changes {
             let mut tracker = changes.lock().await;
-            tracker.begin_changes(&parts.context, &state).await?;
+            tracker.prepare_batches(&parts.context, &state);
+            if job.uncommitted.is_none() {
+                tracker.begin_changes(&parts.context, &state).await?;
+            }
         }
         let mut start = Self {
             kind: parts.kind_of(&state).await,
@@ -66,6 +71,7 @@ impl RunStart {
             gaps: None,
             positions: Positions::new(),
             of_group: Positions::new(),
+            first: BTreeMap::new(),
         };
         if let Some(tracker) = parts.tracker.as_ref().filter(|_| start.kind.is_kept()) {
             let mut tracker = tracker.lock().await;
@@ -99,6 +105,15 @@ impl RunStart {
         {
             let held = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
             parts.context.sink.assume_held(held);
+        }
+        if let Some(checkpoints) = &parts.checkpoints
+            && job.starts_from_state
+            && start.kind == StateKind::Complete
+        {
+            let past = parts.group_past().await;
+            start.first = checkpoints
+                .first_offsets(&start.state, &start.of_group, &past)
+                .await?;
         }
         // Other sinks without bookmarks would forget their features in a restart.
         if parts.checkpoints.is_some() && start.bookmarks.is_none() && job.replay.is_none() {
@@ -239,7 +254,7 @@ impl RunStart {
 
 /// Reads the offsets of the group.
 pub(super) async fn group_positions(parts: &JobParts) -> Result<Positions, Fault> {
-    crate::state::positions(&parts.job.connection, &parts.status.group).await
+    parts.status.positions().await
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.

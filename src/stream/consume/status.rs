@@ -1,6 +1,7 @@
 //! Progress and result of a consume job.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -11,13 +12,17 @@ use std::{
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
+    stream::{GroupPosition, GroupProgress},
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
 use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions, PatchCounts};
 use parking_lot::Mutex;
 
 use super::questions::CatchUpQuestions;
-use crate::{Connection, CopyGap, Notice, StateProgress, notice::NoticeList};
+use crate::{
+    Connection, CopyGap, Notice, StateProgress, notice::NoticeList,
+    stream::order::UncommittedOffsets,
+};
 
 /// Result of a consume job. The copy can be incomplete although the job has no error, so
 /// [check](Self::check) it.
@@ -80,6 +85,8 @@ pub struct ConsumeStatus {
     pub(super) connection: Connection,
     /// Group that reads the topic. A replay has its own.
     pub(super) group: String,
+    /// Takes the place of its offsets, in a job without a group.
+    pub(super) uncommitted: Option<Arc<UncommittedOffsets>>,
     pub(super) name: String,
     pub(super) default_name: String,
     pub(super) counters: Arc<ConsumeCounters>,
@@ -215,8 +222,16 @@ impl ConsumeStatus {
     /// # Errors
     /// Returns an error if the broker does not answer.
     pub async fn unread(&self) -> Result<u64, Fault> {
-        let (place, topic) = (self.connection.place(), self.connection.topic_name());
-        Ok(place.progress(topic, &self.group).await?.unread)
+        Ok(GroupProgress::of(self.positions().await?.values()).unread)
+    }
+
+    /// Reads the position of the job in each partition.
+    pub(super) async fn positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+        let mut positions = crate::state::positions(&self.connection, &self.group).await?;
+        if let Some(uncommitted) = &self.uncommitted {
+            uncommitted.apply_to(&mut positions);
+        }
+        Ok(positions)
     }
 
     /// Returns whether the consumer group has assigned partitions. A local topic needs no

@@ -196,6 +196,9 @@ impl JobParts {
 
     /// Sets the offsets of the group. This fails while it has members, which commit their own.
     pub(super) async fn commit(&self, offsets: BTreeMap<i32, i64>) {
+        if let Some(uncommitted) = &self.job.uncommitted {
+            return uncommitted.set(offsets);
+        }
         if offsets.is_empty() {
             return;
         }

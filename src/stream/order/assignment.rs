@@ -109,6 +109,8 @@ impl OrderedRun {
 
 impl PositionKeeper for AssignmentListener {
     fn start(&self, id: i32, committed: i64) -> i64 {
+        let past = &self.run.past;
+        let committed = past.uncommitted.as_ref().map_or(committed, |it| it.get(id));
         let bookmarks = self.prefilter.keeper();
         let committed = bookmarks.map_or(committed, |it| it.start(id, committed));
         // The topic can have deleted the records at the offset of the group.
@@ -116,7 +118,7 @@ impl PositionKeeper for AssignmentListener {
             .resumption
             .as_ref()
             .map_or(0, |it| super::offset_of(&it.next, id));
-        let start = committed.max(next);
+        let start = past.start_of(id, committed).max(next);
         let partition = OwnedPartition {
             committed,
             done: start,
@@ -142,6 +144,10 @@ impl PositionKeeper for AssignmentListener {
             *reached = next.max(*reached);
         }
         drop(state);
+        if let Some(uncommitted) = &self.run.past.uncommitted {
+            uncommitted.set([(id, next)]);
+            return None;
+        }
         self.prefilter
             .keeper()
             .map_or(Some(next), |it| it.advance(id, next))

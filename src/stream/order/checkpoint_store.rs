@@ -16,6 +16,7 @@ use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
     offset_of,
     outline::{SelectionOutline, StoredOutline, name_of},
+    uncommitted::UncommittedOffsets,
 };
 use crate::{
     Notice,
@@ -36,6 +37,10 @@ pub(crate) struct GroupPast {
     pub(crate) committed: Offsets,
     /// Whether its sink can have got late events and other areas, and missed removals.
     pub(crate) was_unordered: bool,
+    /// Where a start from the state begins the partitions without an offset.
+    pub(crate) first: Offsets,
+    /// Takes the place of the offsets, in a job without a group.
+    pub(crate) uncommitted: Option<Arc<UncommittedOffsets>>,
 }
 
 /// The files of one group.
@@ -175,6 +180,14 @@ impl CheckpointStore {
 }
 
 impl GroupPast {
+    /// Returns the offset from which on a partition needs its records.
+    pub(super) fn start_of(&self, partition: i32, committed: i64) -> i64 {
+        match committed {
+            0 => offset_of(&self.first, partition),
+            _ => committed,
+        }
+    }
+
     /// Returns the checkpoint of a partition that has none. `skipped` leads from the committed
     /// offset to the next record.
     pub(super) fn first_checkpoint(

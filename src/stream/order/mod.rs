@@ -21,6 +21,7 @@
 //! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the
 //!   engine through `filter.rs` and `sink.rs`.
 //! - `takeover.rs`, `acquire.rs`, `resync.rs`: the work beside the engine.
+//! - `from_state.rs`, `uncommitted.rs`: the offsets of a start from the state, and of a job without a group.
 
 mod acquire;
 mod assignment;
@@ -29,6 +30,7 @@ mod checkpoint;
 mod checkpoint_store;
 mod deliveries;
 mod filter;
+mod from_state;
 mod histories;
 mod journal;
 mod outline;
@@ -37,6 +39,7 @@ mod resync;
 mod run;
 mod sink;
 mod takeover;
+mod uncommitted;
 
 pub(crate) use assignment::Resumption;
 pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
@@ -44,6 +47,7 @@ pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 pub(crate) use journal::JournalEntry;
 pub(crate) use outline::name_of;
 pub(crate) use run::OrderedRun;
+pub(crate) use uncommitted::UncommittedOffsets;
 
 /// An offset for each partition.
 type Offsets = std::collections::BTreeMap<i32, i64>;

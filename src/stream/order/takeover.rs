@@ -152,7 +152,10 @@ impl OrderedRun {
         let (earlier, taken) = self.begin_takeover();
         let context = &self.context;
         let group = positions(&context.connection, &self.checkpoints.group).await?;
-        let mut starts = Offsets::from_iter(group.iter().map(|(id, at)| (*id, at.next)));
+        let mut starts = Offsets::new();
+        for (id, at) in group {
+            starts.insert(id, self.past.start_of(id, at.next - at.missed));
+        }
         let mut now = CurrentState::find(&context.connection, &context.store).await?;
         now.list.numbers.retain(|it| !damaged.contains_key(it));
         self.acquire(&taken, &now).await?;

@@ -141,15 +141,16 @@ async fn a_restored_sink_and_a_second_one_of_the_group_catch_up() {
     };
     _ = consume("c.gpkg").await;
     fs::copy(path("c.gpkg"), path("backup")).unwrap();
-    data.publish(points(&[("a", 2)]))
+    // With fewer features, the new sink would load the state.
+    data.publish(points(&[("a", 2), ("c", 1), ("d", 1), ("e", 1)]))
         .delete(["b"])
         .await
         .unwrap();
     _ = consume("c.gpkg").await;
     fs::copy(path("backup"), path("c.gpkg")).unwrap();
     for (name, shortfall, count) in [
-        ("c.gpkg", Shortfall::OlderSink, 2),
-        ("d.gpkg", Shortfall::NewSink, 4),
+        ("c.gpkg", Shortfall::OlderSink, 5),
+        ("d.gpkg", Shortfall::NewSink, 7),
     ] {
         let consumed = consume(name).await;
         let [Notice::ReadingAgain { cause, events, .. }] = consumed.notices[..] else {
@@ -159,7 +160,7 @@ async fn a_restored_sink_and_a_second_one_of_the_group_catch_up() {
             (cause, events, consumed.report.consumed),
             (shortfall, count, count)
         );
-        assert_eq!(rows(&path(name)), ["a@2"]);
+        assert_eq!(rows(&path(name)), ["a@2", "c@1", "d@1", "e@1"]);
         assert_eq!(consume(name).await.report.consumed, 0);
     }
 }

@@ -57,6 +57,15 @@ pub(crate) struct ConsumeArgs {
     /// Stop at the end of the topic. By default, the consumer waits for more events
     #[arg(short = 'e', long, visible_alias = "exit-at-end")]
     pub(super) until_end: bool,
+    /// Give a new group the features of the snapshot, and then the later changes, instead of each
+    /// change in the log. A group that has run before continues. For stdout:, a GeoPackage and
+    /// PostGIS
+    #[arg(long)]
+    pub(super) from_state: bool,
+    /// With --sink stdout:, start from the state each time, and leave no offsets or checkpoints.
+    /// For a reader that keeps its table in memory
+    #[arg(long)]
+    pub(super) without_group: bool,
     /// With --until-end, exit with 1 if changes remain in the write-ahead log of the GeoPackage, as
     /// happens while another program reads it. The .gpkg file alone then lacks them
     #[arg(long)]

@@ -128,6 +128,8 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .given(args.group.as_ref(), ConsumeJob::group)
         .given(args.consumer.as_ref(), ConsumeJob::name)
         .when(args.until_end, ConsumeJob::until_end)
+        .when(args.from_state, ConsumeJob::from_state)
+        .when(args.without_group, ConsumeJob::without_group)
         .given(
             args.replay.from(connection.topic_name())?,
             ConsumeJob::replay,

@@ -49,6 +49,8 @@ pub(crate) fn without_effect(option: Arg) -> Arg {
     let headings = ["Replay", "Clipped copies", "Another topic"];
     let names = [
         "until_end",
+        "from_state",
+        "without_group",
         "require_whole_file",
         "order",
         "status",
