@@ -209,3 +209,61 @@ fn by_feature(batch: &[Change]) -> Vec<Vec<&Change>> {
     features.sort_by_key(|changes| Reverse(changes.len()));
     features
 }
+
+#[cfg(all(test, feature = "gpkg"))]
+mod tests {
+    use geo_types::Point;
+
+    use super::*;
+    use crate::Connection;
+
+    // The runtime has one thread, so the subscriber of this thread gets all that the engine logs.
+    #[tokio::test]
+    async fn a_call_runs_in_the_span_of_its_event_and_a_warning_names_the_failing_feature() {
+        let folder = tempfile::tempdir().unwrap();
+        let ships = Connection::local(folder.path().join("ships"));
+        let ship = |id| NewFeature::new(id, &Point::new(8.5, 54.0), ()).unwrap();
+        ships
+            .publish([NewFeature::source(["ferry", "tug"].map(ship))])
+            .await
+            .unwrap();
+        ships.snapshot().await.unwrap();
+        // With a single subscriber, `tracing` would cache that the threads of other tests want no log.
+        let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+        for start in ["log", "state"] {
+            let path = folder.path().join(start);
+            let file = std::fs::File::create(&path).unwrap();
+            let log = tracing_subscriber::fmt().with_ansi(false).with_writer(file);
+            let _default = tracing::subscriber::set_default(log.finish());
+            let failures = Arc::new(AtomicUsize::new(0));
+            let job = ships.consume_with(async move |event: RegionEvent| {
+                tokio::task::yield_now().await;
+                if event.feature.id == "tug" && failures.fetch_add(1, Ordering::Relaxed) < 4 {
+                    return Err(Fault::unavailable("the table is away"));
+                }
+                tracing::info!("has stored {}", event.feature.id);
+                Ok(())
+            });
+            let job = if start == "log" {
+                job
+            } else {
+                job.without_group()
+            };
+            job.concurrent_calls(2)
+                .until_end()
+                .await
+                .unwrap()
+                .check()
+                .unwrap();
+            let log = std::fs::read_to_string(path).unwrap();
+            for (words, id) in [
+                ("has stored ferry", "ferry"),
+                ("has stored tug", "tug"),
+                ("the table is away", "tug"),
+            ] {
+                let line = log.lines().find(|it| it.contains(words)).expect(&log);
+                assert!(line.contains(&format!("feature_id={id:?}")), "{line}");
+            }
+        }
+    }
+}

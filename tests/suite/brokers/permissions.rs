@@ -215,6 +215,9 @@ fn run_every_command(topic: &str, before: &str) {
     );
     let user = tenant.be(row("consume --from-start"), "");
     user.passes(0, &format!("{consume} --from-start"), "");
+    let user = tenant.be(row("consume --without-group"), "");
+    let line = "consume -e --aoi=0,0,2,2 --sink stdout: --without-group";
+    assert!(user.passes(0, line, "").stdout.contains("sourced"));
     let user = tenant.be(row("consume --ledger-retention"), "");
     user.passes(0, &format!("{consume} -e --ledger-retention 400d"), "");
 

@@ -1,7 +1,9 @@
 //! A handler that only upserts and deletes by feature id ends equal to the source within its areas.
 
 mod borders;
+mod calls;
 mod failures;
+mod from_state;
 #[cfg(feature = "servers")]
 mod histories;
 mod ordering;
