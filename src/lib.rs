@@ -262,7 +262,7 @@ pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> 
 struct ReadmeExamples;
 
 /// Compiles those examples of the manual of the library that are whole.
-#[cfg(all(doctest, feature = "gpkg"))]
+#[cfg(all(doctest, feature = "kafka"))]
 #[doc = include_str!("../docs/reference/rust.md")]
 struct ManualExamples;
 
