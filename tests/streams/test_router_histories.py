@@ -1,4 +1,6 @@
-"""`tests/long/histories` plays more of these."""
+"""`tests/long/histories` plays more of these, each with all acts of an operator."""
+
+import os
 
 import pytest
 
@@ -9,4 +11,4 @@ from seeds import seeds
 @pytest.mark.kafka
 @pytest.mark.parametrize("seed", seeds(1))
 def test_each_regional_copy_equals_the_source_within_its_area(program, seed):
-    RouterHistory(program, seed).play()
+    RouterHistory(program, seed).play(most_acts=None if "GEOCLAIM_HISTORY_SEEDS" in os.environ else 1)

@@ -2,13 +2,17 @@
 
 import contextlib
 import json
+import re
+import socket
 import time
+from urllib.error import HTTPError
 
 import pytest
 import shapely
 from confluent_kafka import Consumer, TopicPartition
 
 from counting_proxy import CountingProxy
+from places import fetch
 from program import PATIENCE, wait_until
 from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, upsert
 
@@ -128,7 +132,7 @@ def test_a_recreated_topic_a_damaged_file_and_a_new_group_are_followed(world):
     assert_regions_have(world, "third")
 
 
-def test_running_routers_follow_their_files_and_make_up_for_each_other(world):
+def test_running_routers_follow_their_files_and_adopt_the_areas_of_the_last_one(world):
     file = world.program.folder / "regions.geojson"
     file.write_text(world.file_of({"west": AREAS["west"]}).read_text())
     change_all(world, "first")
@@ -142,14 +146,19 @@ def test_running_routers_follow_their_files_and_make_up_for_each_other(world):
         west_only = world.file_of({"west": AREAS["west"]})
         with world.program.start(*world.router(1, areas=west_only), *SHORT_SESSION) as narrower:
             world.wait_until_said(narrower, "gets no further changes")
+            world.wait_until_said(router, "so this one adopts them")
             wait_until(lambda: world.working_members() == 2, 0.2)
             change_all(world, "second")
             world.wait_for(router, narrower)
-            assert set(world.latest("east").values()) == {"first", "second"}
+            assert set(world.latest("east").values()) == {"first"}
             narrower.process.terminate()
             narrower.end()
+        assert world.router_status("east")["is_retired"]
+        # A reload sets the areas again, although the file has the same content.
+        file.touch()
         wait_until(lambda: set(world.latest("east").values()) == {"second"}, 0.2)
         assert_regions_have(world, "second")
+        assert not world.router_status("east")["is_retired"]
 
         router.process.terminate()
         router.end().says(f"the topics {world.topic_of('west')} and {world.topic_of('east')}")
@@ -208,13 +217,28 @@ def test_a_region_follows_the_source_in_what_it_forgets(world, restarts):
     assert {feature["id"] for feature in source} == {"pole", "lower", "same", "unversioned", "moving"}
 
 
-def test_a_router_stops_in_a_transaction_that_reaches_no_broker(world):
-    with CountingProxy(world.brokers) as proxy, world.program.start(*world.router(), proxy.option, *SHORT_SESSION) as router:
+def test_a_router_whose_transaction_reaches_no_broker_shows_that_and_can_be_stopped(world):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    options = [*SHORT_SESSION, "--metrics", address]
+
+    def age():
+        metrics = fetch(f"http://{address}/metrics").decode()
+        return float(re.search(r"^geoclaim_consumer_oldest_event_age_seconds (.+)", metrics, re.MULTILINE)[1])
+
+    with CountingProxy(world.brokers) as proxy, world.program.start(*world.router(), proxy.option, *options) as router:
         change_all(world, "first")
         world.wait_for(router)
+        wait_until(lambda: age() == 0)
+        fetch(f"http://{address}/readyz")
         proxy.outage_from = world.topic_of("west").encode()
         change_all(world, "second")
         wait_until(lambda: proxy.is_down)
+        world.wait_until_said(router, "the router makes no progress")
+        assert age() >= 30
+        with pytest.raises(HTTPError) as probe:
+            fetch(f"http://{address}/readyz")
+        assert b"no progress for" in probe.value.read()
         router.process.terminate()
         router.end().says("stopping without an answer of the brokers")
     world.route()

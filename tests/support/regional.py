@@ -11,8 +11,8 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import shapely
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 from program import PATIENCE, wait_until
 
@@ -56,8 +56,12 @@ class RoutedTopic:
         self.group = f"{self.name}-router"
         self.store = program.folder / "store"
         self.brokers = os.environ["TEST_BROKERS"]
-        self.producer = Producer({"bootstrap.servers": self.brokers, "partitioner": "murmur2_random"})
+        self.renew_producer()
         program.env |= {"GEOCLAIM_BROKERS": self.brokers, "GEOCLAIM_TOPIC": self.name, "GEOCLAIM_STORE": str(self.store)}
+
+    def renew_producer(self):
+        """A producer notices added partitions only after five minutes."""
+        self.producer = Producer({"bootstrap.servers": self.brokers, "partitioner": "murmur2_random"})
 
     def create(self):
         self.store.mkdir(exist_ok=True)
@@ -73,13 +77,42 @@ class RoutedTopic:
 
     def delete_topic(self, topic):
         admin = self.admin()
+        before = self.topic_id(topic)
         admin.delete_topics([topic])[topic].result(PATIENCE)
-        wait_until(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics)
+        wait_until(lambda: self.topic_id(topic) != before)
 
-    def working_members(self):
-        """Returns the number of routers that have partitions."""
-        admin = self.admin()
-        group = admin.describe_consumer_groups([self.group])[self.group].result(PATIENCE)
+    def recreate_topic(self, topic):
+        """Acts as a tool that reconciles topics. A running router can be quicker."""
+        self.delete_topic(topic)
+        try:
+            self.create_plain(topic, {"retention.ms": "-1"})
+        except KafkaException as error:
+            if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+                raise
+
+    def partitions(self, topic):
+        return len(self.admin().list_topics(timeout=PATIENCE).topics[topic].partitions)
+
+    def topic_id(self, topic):
+        """Returns None if the topic does not exist."""
+        with contextlib.suppress(KafkaException):
+            return str(self.admin().describe_topics(TopicCollection([topic]))[topic].result(PATIENCE).topic_id)
+        return None
+
+    def add_partition(self, topic):
+        count = self.partitions(topic) + 1
+        self.admin().create_partitions([NewPartitions(topic, count)])[topic].result(PATIENCE)
+        wait_until(lambda: self.partitions(topic) == count)
+
+    def checkpoints(self):
+        """Returns when each checkpoint of the routers was written. Only they show a resync that sends nothing."""
+        files = [it for it in self.store.glob("topics/state/output=*") if "#" not in it.name]
+        return {it.name: it.stat().st_mtime_ns for it in files if b'"marks"' in it.read_bytes()}
+
+    def working_members(self, name=None):
+        """Returns the number of routers, or of the members of another group, that have partitions."""
+        name = name or self.group
+        group = self.admin().describe_consumer_groups([name])[name].result(PATIENCE)
         return sum(bool(member.assignment.topic_partitions) for member in group.members)
 
     def publish(self, features, *options):
@@ -178,7 +211,8 @@ class RoutedTopic:
             return self.positions_from(client)
 
     def positions_from(self, client):
-        committed = client.committed([TopicPartition(self.name, it) for it in range(PARTITIONS)], PATIENCE)
+        partitions = client.list_topics(self.name, PATIENCE).topics[self.name].partitions
+        committed = client.committed([TopicPartition(self.name, it) for it in sorted(partitions)], PATIENCE)
         bounds = [client.get_watermark_offsets(it, PATIENCE) for it in committed]
         return [(start, max(it.offset, 0), end) for it, (start, end) in zip(committed, bounds, strict=True)]
 
@@ -189,6 +223,16 @@ class RoutedTopic:
 
         with self.client() as client:
             wait_until(is_routed, 0.2)
+
+    def wait_for_refill(self, area, *routers):
+        """Waits until the status of a regional topic shows a router without lag."""
+
+        def has_no_lag():
+            assert not any(it.has_ended() for it in routers), [it.output(1) for it in routers]
+            status = self.program.run("status", "--topic", self.topic_of(area), "--report=json", code=(0, 1, 2))
+            return status.code == 0 and (status.reports[-1].get("router") or {}).get("lag") == 0
+
+        wait_until(has_no_lag, 1)
 
     def wait_until_said(self, router, words):
         wait_until(lambda: router.has_ended() or words in router.output(1))

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 from random import Random
 
 import shapely
+from confluent_kafka import TopicPartition
 
 from counting_proxy import CountingProxy
 from program import wait_until
 from regional import SHORT_SESSION, RoutedTopic, deletion, upsert
+from regional_handlers import RegionalHandlers
 
 # Two share a slanted border, and the third overlaps both.
 AREAS = {
@@ -66,10 +68,14 @@ class RouterHistory:
         self.numbers = itertools.count()
         # The shape and the last features of each removed area.
         self.removed = {}
+        self.handlers = RegionalHandlers(self.world, "east")
 
-    def play(self):
+    def play(self, most_acts=None):
+        """Plays all faults, and all or some acts of an operator, in a random order."""
+        acts = [self.reset_offsets, self.add_source_partition, self.add_regional_partition, self.lose_topic, self.deploy]
+        self.random.shuffle(acts)
         steps = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
-        steps += [self.freeze_routers, self.kill_during_takeover]
+        steps += [self.freeze_routers, self.kill_during_takeover, *acts[:most_acts]]
         self.random.shuffle(steps)
         self.change(150)
         self.route()
@@ -183,6 +189,81 @@ class RouterHistory:
         world.areas["west"] = self.random.choice([world.areas["west"], AREAS["west"]])
         self.change(15)
         self.route()
+
+    @contextlib.contextmanager
+    def deployment(self, loses_topic=False):
+        """Yields as `two_routers` does, once both work. Two handlers read the east meanwhile."""
+        with self.handlers.running((0, 1, 2) if loses_topic else 0), self.two_routers() as (routers, start):
+            self.wait_for_members(2, routers)
+            self.change()
+            self.world.wait_for(*routers)
+            yield routers, start
+        assert self.handlers.table(may_be_incomplete=loses_topic) == self.within(self.world.areas["east"])
+
+    def reset_offsets(self):
+        """Each partition goes to its start, to its end, or between them."""
+        world = self.world
+        self.change()
+        chosen = [self.random.choice([start, (start + end) // 2, end]) for start, _, end in world.positions()]
+        wait_until(lambda: world.working_members() == 0, 0.2)
+        with world.client() as client:
+            client.commit(offsets=[TopicPartition(world.name, *it) for it in enumerate(chosen)], asynchronous=False)
+        with self.deployment():
+            pass
+
+    def add_source_partition(self):
+        """The writer goes on with the old partitions for some seconds, in which a snapshot may be written."""
+        world = self.world
+        with self.deployment():
+            noticed = time.monotonic() + self.random.uniform(2, 8)
+            world.add_partition(world.name)
+            if self.random.random() < 0.5:
+                world.program.run("snapshot")
+            for _ in range(16):
+                if time.monotonic() > noticed:
+                    world.renew_producer()
+                self.change(10)
+                time.sleep(1)
+
+    def add_regional_partition(self):
+        with self.deployment():
+            self.world.add_partition(self.world.topic_of("east"))
+            for _ in range(10):
+                self.change(10)
+                time.sleep(1)
+
+    def lose_topic(self):
+        world = self.world
+        with self.deployment(loses_topic=True) as (routers, _):
+            self.random.choice([world.delete_topic, world.recreate_topic])(world.topic_of("east"))
+            if self.random.random() < 0.7:
+                self.change()
+            world.wait_for_refill("east", *routers)
+
+    def deploy(self):
+        """One router restarts with another border, and the other one pauses. A restart of that one may roll back."""
+        world = self.world
+        old = world.areas["west"]
+        with self.deployment() as (routers, start):
+
+            def restart(member, area):
+                routers[member].process.terminate()
+                routers[member].end()
+                self.change()
+                world.areas["west"] = area
+                routers[member] = start(member)
+                world.wait_until_said(routers[1 - member], "so this one adopts them")
+                self.wait_for_members(2, routers)
+                world.wait_for_refill("west", *routers)
+
+            restart(0, shapely.box(1, -1, self.random.uniform(7, 11), 12))
+            routers[1].process.send_signal(signal.SIGSTOP)
+            self.change()
+            self.wait_for_members(1, routers)
+            routers[1].process.send_signal(signal.SIGCONT)
+            self.wait_for_members(2, routers)
+            if self.random.random() < 0.5:
+                restart(1, old)
 
     def add_area(self):
         self.change()
