@@ -231,7 +231,7 @@ def test_a_router_whose_transaction_reaches_no_broker_shows_that_and_can_be_stop
         world.wait_for(router)
         wait_until(lambda: age() == 0)
         fetch(f"http://{address}/readyz")
-        proxy.outage_from = world.topic_of("west").encode()
+        proxy.outage_from = f"{world.group}-0".encode()
         change_all(world, "second")
         wait_until(lambda: proxy.is_down)
         world.wait_until_said(router, "the router makes no progress")

@@ -34,6 +34,7 @@ class CountingProxy(socketserver.ThreadingTCPServer):
         # The first request with these bytes begins an outage, in which the proxy closes each connection.
         self.outage_from = None
         self.is_down = False
+        self.connections = []
         self.requests, self.answers = [], []
 
     def __enter__(self):
@@ -52,7 +53,8 @@ class CountingProxy(socketserver.ThreadingTCPServer):
     def bytes_out(self):
         return sum(self.answers)
 
-    def finish_request(self, client, _):
+    def finish_request(self, client, address):
+        self.connections.append(address)
         with socket.create_connection(("127.0.0.1", self.broker_port)) as broker:
             asking = threading.Thread(target=self.forward, args=[client, broker, self.requests])
             asking.start()

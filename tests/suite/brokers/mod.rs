@@ -1,5 +1,6 @@
 //! Brokers as they really behave: permissions, refusals, passing faults, and the end of a topic.
 
+mod cluster;
 mod disguises;
 mod ends;
 mod fences;
