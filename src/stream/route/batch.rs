@@ -194,9 +194,21 @@ impl RouterRun {
         };
         let missing = defect.and_then(|it| it.value);
         let letters = &self.router.dead_letters;
-        letters
-            .set_aside(letter, missing, &origin, &fault.clone().into())
-            .await
+        let failed = fault.clone().into();
+        let mut failures = 0;
+        loop {
+            match letters
+                .set_aside(letter.clone(), missing, &origin, &failed)
+                .await
+            {
+                Err(fault) if self.router.outlives(&fault, failures) => {
+                    failures += 1;
+                    telemetry::retried("write a dead letter", &fault, failures);
+                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                }
+                written => return written,
+            }
+        }
     }
 
     async fn commit(self: &Arc<Self>, records: Vec<RoutedRecord>) -> Result<(), Fault> {
