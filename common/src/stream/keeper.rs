@@ -13,6 +13,29 @@ pub trait PositionKeeper: Send + Sync {
     /// 0 to [`Self::advance`] even if no record follows.
     fn start(&self, partition: i32, committed: i64) -> i64;
 
+    /// Does the same for a source whose commits have a label as their metadata. It is empty if the
+    /// group has no offset, and `None` if the broker has not answered.
+    #[doc(hidden)]
+    fn start_labelled(&self, partition: i32, committed: i64, _label: Option<&str>) -> i64 {
+        self.start(partition, committed)
+    }
+
+    /// Returns the label for the commit of an offset.
+    #[doc(hidden)]
+    fn label(&self, _partition: i32, _next: i64) -> Option<String> {
+        None
+    }
+
+    /// Returns an offset that such a source should commit and confirm, even if the group has it.
+    #[doc(hidden)]
+    fn due_commit(&self, _partition: i32) -> Option<i64> {
+        None
+    }
+
+    /// Confirms a due commit, or the last one of an assignment.
+    #[doc(hidden)]
+    fn committed(&self, _partition: i32, _next: i64) {}
+
     /// Reports that all records before `next` are done. Returns the offset that the source may
     /// commit; `None` if there is none yet.
     fn advance(&self, partition: i32, next: i64) -> Option<i64>;

@@ -13,7 +13,7 @@ use rdkafka::{
     ClientContext, Offset, Statistics, TopicPartitionList,
     config::RDKafkaLogLevel,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance},
-    error::KafkaError,
+    error::{KafkaError, KafkaResult},
     types::RDKafkaErrorCode as Code,
 };
 
@@ -86,14 +86,15 @@ impl GroupContext {
         for (partition, last_done) in advanced {
             // Stores the offset after `last_done`. Fails only if the partition was revoked
             // meanwhile.
-            if let Err(error) = consumer.store_offset(&state.topic, partition, last_done) {
+            let list = state.labelled(&[(partition, last_done + 1)]);
+            if let Err(error) = list.and_then(|it| consumer.store_offsets(&it)) {
                 telemetry::minor_failure("store an offset", &error);
             }
         }
     }
 
-    /// Commits the stored offsets and waits for the broker's answer.
-    pub(super) fn commit(&self, consumer: &BaseConsumer<Self>) {
+    /// Commits the stored offsets and waits for the broker's answer, before some partitions end.
+    pub(super) fn commit(&self, consumer: &BaseConsumer<Self>, ending: &[i32]) {
         if self.membership.is_transactional() {
             return self.commit_idle(consumer);
         }
@@ -102,10 +103,26 @@ impl GroupContext {
             keeper.flush();
             self.store_offsets(consumer);
         }
-        match consumer.commit_consumer_state(CommitMode::Sync) {
-            Ok(()) | Err(KafkaError::ConsumerCommit(Code::NoOffset)) => {}
+        let due = self.commit_due(consumer);
+        match due.and_then(|()| consumer.commit_consumer_state(CommitMode::Sync)) {
+            Ok(()) | Err(KafkaError::ConsumerCommit(Code::NoOffset)) => {
+                self.state().confirm(ending.iter().copied());
+            }
             Err(error) => telemetry::offsets_not_committed(&error),
         }
+    }
+
+    /// Commits what the keeper asks for, and waits for the broker's answer. The client itself
+    /// commits an offset only if that has advanced, and not for a new label.
+    pub(super) fn commit_due(&self, consumer: &BaseConsumer<Self>) -> KafkaResult<()> {
+        let due = self.state().due_commits();
+        if !due.is_empty() {
+            let list = self.state().labelled(&due)?;
+            consumer.commit(&list, CommitMode::Sync)?;
+            self.state().committed(&due);
+            self.state().confirm(due.iter().map(|(id, _)| *id));
+        }
+        Ok(())
     }
 
     /// Commits the offsets of partitions without records in flight, and waits for the broker's
@@ -316,7 +333,7 @@ impl ConsumerContext for GroupContext {
                     // After a lost session, the new owner works already.
                     if !consumer.assignment_lost() {
                         self.drain(consumer, &partitions);
-                        self.commit(consumer);
+                        self.commit(consumer, &partitions);
                     }
                     // The client keeps a pause across assignments. Resume the partitions now, or
                     // they would still be paused when they are assigned again.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rdkafka::message::BorrowedMessage;
+use rdkafka::{Offset, TopicPartitionList, error::KafkaResult, message::BorrowedMessage};
 use tokio::sync::mpsc;
 
 use super::partition::{Partition, TicketSender, copy_record, view_of};
@@ -303,6 +303,35 @@ impl PartitionTable {
                 ))
             })
             .collect()
+    }
+
+    /// Returns next offsets as a list, with the labels of the keeper.
+    pub(super) fn labelled(&self, offsets: &[(i32, i64)]) -> KafkaResult<TopicPartitionList> {
+        let mut list = TopicPartitionList::new();
+        for (id, next) in offsets {
+            let mut element = list.add_partition(&self.topic, *id);
+            element.set_offset(Offset::Offset(*next))?;
+            if let Some(label) = self.prefilter.keeper().and_then(|it| it.label(*id, *next)) {
+                element.set_metadata(label);
+            }
+        }
+        Ok(list)
+    }
+
+    /// Returns the offsets that the keeper wants to have committed now.
+    pub(super) fn due_commits(&self) -> Vec<(i32, i64)> {
+        let due = |id: &i32| Some((*id, self.prefilter.keeper()?.due_commit(*id)?));
+        self.partitions.keys().filter_map(due).collect()
+    }
+
+    /// Tells the keeper that the group has the stored offsets of these partitions.
+    pub(super) fn confirm(&self, partitions: impl IntoIterator<Item = i32>) {
+        for id in partitions {
+            let stored = self.partitions.get(&id).and_then(|it| it.stored);
+            if let Some((keeper, next)) = self.prefilter.keeper().zip(stored) {
+                keeper.committed(id, next);
+            }
+        }
     }
 
     /// Marks these offsets as committed.

@@ -25,7 +25,7 @@ use crate::{
 /// Maximum wait of one poll.
 const IDLE: Duration = Duration::from_millis(50);
 
-/// Interval of commits for partitions without a transaction in flight.
+/// Interval of commits for partitions without a transaction in flight, and of due commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which the leader is asked about a partition whose end signal has come early.
@@ -56,8 +56,12 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
         group.rewind(consumer);
         group.wait_for_room(consumer, stop);
         group.balance(consumer);
-        if group.membership.is_transactional() && committed.elapsed() >= COMMIT_INTERVAL {
-            group.commit_idle(consumer);
+        if committed.elapsed() >= COMMIT_INTERVAL {
+            if group.membership.is_transactional() {
+                group.commit_idle(consumer);
+            } else if let Err(error) = group.commit_due(consumer) {
+                telemetry::minor_failure("commit an offset", &error);
+            }
             committed = Stopwatch::start();
         }
         // Stop once the end has lasted for the linger time. A new record restarts that time.
@@ -82,7 +86,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     // As on revocation: drain, commit, then fence the remaining work.
     let all: Vec<i32> = group.state().partitions();
     group.drain(consumer, &all);
-    group.commit(consumer);
+    group.commit(consumer, &all);
     let mut state = group.state();
     state.revoke(&all);
     state.close();

@@ -102,11 +102,12 @@ pub(super) fn choose<C: ConsumerContext>(
         let of_group = group
             .as_ref()
             .and_then(|group| group.find_partition(element.topic(), id));
-        let committed = match of_group.map(|found| found.offset()) {
+        let committed = match of_group.as_ref().map(|found| found.offset()) {
             Some(Offset::Offset(next)) => next,
             _ => 0,
         };
-        let start = keeper.start(id, committed);
+        let label = of_group.as_ref().map(|found| found.metadata());
+        let start = keeper.start_labelled(id, committed, label);
         // Without an offset, the client would begin at the first record, and not report earlier ones
         // as deleted.
         if start != committed || committed == 0 {
