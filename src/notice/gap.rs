@@ -42,6 +42,9 @@ pub enum CopyGap {
     /// The router of a regional topic has a smaller area than the consumer, no longer has that area, or
     /// has not yet sent all of its features.
     UnroutedArea,
+    /// The group has changed between the topics of a router, so its sink can have features that
+    /// this topic never removes.
+    OtherTopic,
 }
 
 /// How an incomplete state becomes complete.
@@ -59,8 +62,9 @@ impl fmt::Display for CopyGap {
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; {REFILLING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
+            Self::OtherTopic => "the group has read another topic of the same router or its source, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; run its router with an area that contains them, or give the consumer smaller areas".to_owned(),
-            Self::SharedGroup => Setting::Group.after("other consumers of the group write a part of the events to another sink; give each copy its own group"),
+            Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; give all members of one copy the same areas, and give each copy its own group"),
             Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })
     }

@@ -236,6 +236,9 @@ impl<'a> EngineRun<'a> {
             self.parts.show_gap_of(order);
         }
         let is_fenced = order.as_ref().is_some_and(|it| it.is_fenced());
+        if order.as_ref().is_some_and(|it| it.must_restart()) {
+            interruption = Some(Step::Restart);
+        }
         match ended {
             Ok(_) if is_fenced || self.start.has_gap() => Ok(Some(Step::Restart)),
             Err(fault) if is_fenced && fault.kind == FaultKind::Fenced => Ok(Some(Step::Restart)),

@@ -1,7 +1,7 @@
 //! Acquires assigned partitions: reads their checkpoints, plans their takeovers, and enters this
 //! member as their owner.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use futures_util::future::try_join_all;
 use geoclaim_common::Fault;
@@ -10,7 +10,7 @@ use geoclaim_producer::identity::new_run;
 use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
     repeats::RepeatedRange,
-    run::{OrderedRun, OwnedPartition},
+    run::{OrderState, OrderedRun, OwnedPartition},
 };
 use crate::{
     Notice,
@@ -34,11 +34,12 @@ impl OrderedRun {
         let mut lacks_checkpoint = false;
         for (id, stored) in taken.iter().zip(stored) {
             let mut state = self.state.lock();
+            let partitions = state.partitions_after_resync(stored.as_ref(), is_moved);
             let partition = state.taking_over(*id);
             // After an outage, an earlier attempt can have acquired it.
             if let Some(partition) = partition.filter(|it| !it.checkpoint.has_owner()) {
                 lacks_checkpoint |= stored.is_none() && partition.committed > 0;
-                let repeated = self.acquire_one(*id, partition, stored, now);
+                let repeated = self.acquire_one(*id, partition, stored, partitions, now);
                 let next = partition.done;
                 state.repeats.watch(*id, next, repeated);
             }
@@ -56,6 +57,7 @@ impl OrderedRun {
         id: i32,
         partition: &mut OwnedPartition,
         mut stored: Option<PartitionCheckpoint>,
+        partitions: Option<usize>,
         now: &CurrentState,
     ) -> RepeatedRange {
         let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
@@ -85,21 +87,84 @@ impl OrderedRun {
         if matches!(checkpoint.delivered.end, Some(end) if end < partition.committed) {
             checkpoint.gaps.tracked_from = partition.committed;
         }
+        checkpoint.select(&self.selection);
+        let assigned = partition.committed;
+        let group = &self.checkpoints.group;
+        let known = AssignmentFacts {
+            is_offset_foreign: partition.check_offset(id, group, log.start, now),
+            has_other_partitions: partitions.is_some()
+                && partitions != partition.checkpoint.partitions,
+            ..AssignmentFacts::default()
+        };
+        let checkpoint = &mut partition.checkpoint;
+        checkpoint.partitions = partitions;
         let owner = new_run();
         let unread = partition.done..log.end;
         let repeated = checkpoint.delivered.acquire(unread.clone(), &owner);
         checkpoint.owner = StoredName::Known(owner);
         checkpoint.topic_id = StoredName::Known(now.span.id.clone());
-        checkpoint.select(&self.selection);
         partition.delivered_to = repeated.end;
-        partition.plan_takeover(unread, now);
+        partition.plan_takeover(unread, known, now);
+        let resync = (partition.plan != TakeoverPlan::Continue).then_some(partition.done);
+        let mut own = partition.checkpoint.offset.take().unwrap_or_default();
+        if let Some(label) = partition.label.clone() {
+            own.adopt(group, assigned, label, resync);
+            partition.checkpoint.offset = Some(own);
+        }
         repeated
     }
 }
 
+impl OrderState {
+    /// Returns the number of partitions for which a checkpoint has resynced after this takeover.
+    fn partitions_after_resync(
+        &self,
+        stored: Option<&PartitionCheckpoint>,
+        is_moved: bool,
+    ) -> Option<usize> {
+        if self.has_mixed_records || self.topic.mixed_before.is_empty() {
+            None
+        } else if is_moved {
+            // The move comes first, because an added partition does not know the earlier selection.
+            stored?.partitions
+        } else {
+            Some(self.topic.partitions)
+        }
+    }
+}
+
 impl OwnedPartition {
+    /// Compares the offset of the group with the checkpoint. After a forward reset, the skipped
+    /// records count as trimmed. Returns whether someone has set the offset in any other way.
+    fn check_offset(&mut self, id: i32, group: &str, log_start: i64, now: &CurrentState) -> bool {
+        let found = self.committed;
+        let checkpoint = &mut self.checkpoint;
+        let (Some(own), Some(label)) = (&checkpoint.offset, &self.label) else {
+            return false;
+        };
+        if own.leads_to(group, found, label) {
+            return false;
+        }
+        tracing::warn!(
+            "a reset, an expiry or another consumer has changed the offset of the group {group} in partition {id}; passing on from the state what the sink can lack"
+        );
+        self.committed = found.min(own.next);
+        checkpoint.delivered.first_snapshot = None;
+        let skipped = BTreeMap::from([(id, own.next..found)]);
+        checkpoint.gaps.has_missed_deletions |= own.next < found && now.has_forgotten(&skipped);
+        // After a kill, the group was further than its checkpoint says. A reset to the earliest
+        // offset refills a table, also if the log begins after the group.
+        let is_forward = checkpoint.delivered.end.is_some()
+            && (1..=found).contains(&own.next)
+            && found > log_start.max(own.resynced_at);
+        if !is_forward && found <= log_start.max(checkpoint.selection.moved_before) {
+            checkpoint.repeat_moves();
+        }
+        !is_forward
+    }
+
     /// Asks for the plan, and enters it in the checkpoint, so that it outlasts a kill.
-    fn plan_takeover(&mut self, unread: Range<i64>, now: &CurrentState) {
+    fn plan_takeover(&mut self, unread: Range<i64>, known: AssignmentFacts, now: &CurrentState) {
         let checkpoint = &mut self.checkpoint;
         // The last owner was killed before it had stored all failures, so any change can be one.
         if let Some(offset) = checkpoint.gaps.failed_from.take() {
@@ -123,13 +188,12 @@ impl OwnedPartition {
         self.plan = plan(&AssignmentFacts {
             committed: self.committed,
             log: unread,
-            is_offset_foreign: false,
-            has_other_partitions: false,
             is_output_unknown: lacks_lists,
             needs_snapshot: self.is_new && now.needs_snapshot(),
             missed_from: checkpoint.gaps.missed_from,
             has_other_selection: checkpoint.is_moving(),
             has_failures: !checkpoint.gaps.failed.is_empty(),
+            ..known
         });
         if let TakeoverPlan::ResyncFrom(point) = self.plan {
             checkpoint.gaps.missed_from = Some(point);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use geoclaim_common::{
+    clock::Stopwatch,
     stream::{Decide, Decision, PositionKeeper, Prefilter, RecordView},
     telemetry,
 };
@@ -15,6 +16,10 @@ use super::run::{OrderHalt, OrderedRun, OwnedPartition};
 
 /// Time for which a partition that is given up waits for the sink and for its checkpoint.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
+
+/// Time after which a checkpoint gets the offset of the group again. After a kill and a reset, an
+/// old one would look as if the group had missed forgotten deletions.
+const RECORDING_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The prefilter of an engine, and the keeper of its positions. The bookmarks of a sink still have the last word.
 struct AssignmentListener {
@@ -102,6 +107,8 @@ impl OrderedRun {
         let state = &mut *self.state.lock();
         let partition = state.partitions.remove(&id)?;
         state.deliveries.release(id);
+        state.unsaved_commits.remove(&id);
+        state.rebalanced = Some(Stopwatch::start());
         state.released.insert(id, partition.gap());
         Some(partition)
     }
@@ -109,6 +116,10 @@ impl OrderedRun {
 
 impl PositionKeeper for AssignmentListener {
     fn start(&self, id: i32, committed: i64) -> i64 {
+        self.start_labelled(id, committed, None)
+    }
+
+    fn start_labelled(&self, id: i32, committed: i64, label: Option<&str>) -> i64 {
         let past = &self.run.past;
         let committed = past.uncommitted.as_ref().map_or(committed, |it| it.get(id));
         let bookmarks = self.prefilter.keeper();
@@ -119,8 +130,11 @@ impl PositionKeeper for AssignmentListener {
             .as_ref()
             .map_or(0, |it| super::offset_of(&it.next, id));
         let start = past.start_of(id, committed).max(next);
+        let label = label.filter(|_| bookmarks.is_none() && past.uncommitted.is_none());
         let partition = OwnedPartition {
             committed,
+            label: label.map(str::to_owned),
+            recorded: Some(Stopwatch::start()),
             done: start,
             ..OwnedPartition::default()
         };
@@ -128,6 +142,7 @@ impl PositionKeeper for AssignmentListener {
         state.partitions.insert(id, partition);
         state.released.remove(&id);
         state.is_stalled = false;
+        state.rebalanced = Some(Stopwatch::start());
         self.run.work.notify_one();
         start
     }
@@ -143,6 +158,7 @@ impl PositionKeeper for AssignmentListener {
             let reached = baseline.reached.entry(id).or_default();
             *reached = next.max(*reached);
         }
+        state.ready(id).filter(|it| !it.holds_offset())?;
         drop(state);
         if let Some(uncommitted) = &self.run.past.uncommitted {
             uncommitted.set([(id, next)]);
@@ -151,6 +167,35 @@ impl PositionKeeper for AssignmentListener {
         self.prefilter
             .keeper()
             .map_or(Some(next), |it| it.advance(id, next))
+    }
+
+    fn label(&self, id: i32, next: i64) -> Option<String> {
+        let mut state = self.run.state.lock();
+        let own = state.ready(id)?.checkpoint.offset.as_ref()?;
+        Some(own.label(&self.run.checkpoints.group, next))
+    }
+
+    fn due_commit(&self, id: i32) -> Option<i64> {
+        let mut state = self.run.state.lock();
+        let is_halted = state.halt.is_some();
+        let partition = state.ready(id)?;
+        let own = partition.checkpoint.offset.as_ref()?;
+        let is_old =
+            own.next < partition.done && partition.recorded?.elapsed() > RECORDING_INTERVAL;
+        let is_due = own.adopted.is_some() || is_old;
+        (is_due && !is_halted && !partition.holds_offset()).then_some(partition.done)
+    }
+
+    fn committed(&self, id: i32, next: i64) {
+        let mut state = self.run.state.lock();
+        if let Some(partition) = state.ready(id)
+            && let Some(own) = &mut partition.checkpoint.offset
+        {
+            own.next = next;
+            own.adopted = None;
+            partition.recorded = Some(Stopwatch::start());
+            state.unsaved_commits.insert(id);
+        }
     }
 
     fn missed(&self) {
@@ -164,7 +209,7 @@ impl PositionKeeper for AssignmentListener {
     }
 
     fn is_busy(&self) -> bool {
-        self.run.is_busy()
+        self.run.is_busy() || self.run.awaits_resync()
     }
 
     fn flush(&self) {

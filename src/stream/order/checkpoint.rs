@@ -7,7 +7,10 @@ use std::{collections::BTreeSet, ops::Range};
 use geoclaim_common::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::repeats::{AppliedOffsets, RepeatedRange};
+use super::{
+    own_offset::OwnOffset,
+    repeats::{AppliedOffsets, RepeatedRange},
+};
 use crate::{base::number::number_of, stream::takeover_plan::LogPoint};
 
 /// Number of failed features up to which each is stored at once. The others are stored when the
@@ -17,6 +20,9 @@ const PROMPT_FAILURES: usize = 256;
 /// Maximum number of applied repeats in a checkpoint. With them, it has up to 4.3 MB, which a
 /// rebalance can wait for.
 const APPLIED_REPEATS: usize = 100_000;
+
+/// Maximum number of former selections in a checkpoint. A resync reads the region of each.
+const FORMER_SELECTIONS: usize = 8;
 
 /// Name of a topic, an owner or a selection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,6 +46,12 @@ pub(super) struct PartitionCheckpoint {
     /// replace. The name of its owner is not enough, because that one can have added failures since.
     #[serde(skip)]
     pub(super) predecessor: Option<Digest>,
+    /// `None` until the group labels its commits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) offset: Option<OwnOffset>,
+    /// Number of partitions for which this one has resynced, after some were added.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) partitions: Option<usize>,
     #[serde(flatten)]
     pub(super) selection: SelectionHistory,
     #[serde(flatten)]
@@ -57,6 +69,9 @@ pub(super) struct SelectionHistory {
     /// Those whose features the sink may still have, until a resync ends. An unknown one can have
     /// had any feature.
     pub(super) earlier: BTreeSet<StoredName>,
+    /// All that the group has had before. A restored table can have their features.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    former: BTreeSet<StoredName>,
     /// Number of moves: the `N` of the event id `ID@move-N`.
     pub(super) moves: u64,
     /// Records before this offset can have reached the sink under an earlier selection.
@@ -73,7 +88,7 @@ pub(super) struct SelectionHistory {
 pub(super) struct DeliveredRecords {
     /// Offset at which the group began. Of earlier records, the sink has had only the results.
     pub(super) began: i64,
-    /// Offset of the snapshot that gave these results, until the selection changes.
+    /// Offset of the snapshot that gave these results, until a move or a reset.
     pub(super) first_snapshot: Option<i64>,
     /// Offset from which on the sink has had no record. Only a release sets it, so it is `None`
     /// while a member has the partition, and after a kill.
@@ -102,6 +117,9 @@ pub(super) struct SinkGaps {
     pub(super) tracked_from: i64,
     /// Whether the sink has had records that the topic has lost. No resync repairs that.
     pub(super) has_lost_log: bool,
+    /// Whether a reset has skipped deletions that the state has forgotten. Nor is that repaired.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_missed_deletions: bool,
     /// Whether the failed and the ambiguous features were too many to be stored.
     pub(super) lacks_lists: bool,
 }
@@ -138,9 +156,23 @@ impl PartitionCheckpoint {
 
     /// Begins a move, unless the checkpoint has this selection.
     pub(super) fn select(&mut self, selection: &StoredName) {
-        let before = std::mem::replace(&mut self.selection.current, selection.clone());
+        let history = &mut self.selection;
+        // Earlier releases have not listed them.
+        let is_unlisted = history.moves > 0 && history.former.is_empty();
+        if is_unlisted || history.former.len() > FORMER_SELECTIONS {
+            history.former = [StoredName::Unknown].into();
+        }
+        let before = std::mem::replace(&mut history.current, selection.clone());
         if before != *selection {
+            history.former.insert(before.clone());
             self.move_from(before);
+        }
+    }
+
+    /// Begins a move from each selection that the group has had.
+    pub(super) fn repeat_moves(&mut self) {
+        for former in self.selection.former.clone() {
+            self.move_from(former);
         }
     }
 
@@ -257,6 +289,23 @@ mod tests {
         }
         assert_eq!(checkpoint.selection.moves, 2);
         assert_eq!(checkpoint.selection.earlier, ["a", "b"].map(name).into());
+    }
+
+    #[test]
+    fn repeated_moves_begin_at_each_former_selection_or_at_an_unknown_one() {
+        let earlier_after = |released_moves: u64, moves: usize| {
+            let mut checkpoint = PartitionCheckpoint::default();
+            checkpoint.selection.current = name("0");
+            checkpoint.selection.moves = released_moves;
+            (0..=moves).for_each(|n| checkpoint.select(&name(&n.to_string())));
+            checkpoint.selection.earlier.clear();
+            checkpoint.repeat_moves();
+            Vec::from_iter(checkpoint.selection.earlier)
+        };
+        assert_eq!(earlier_after(0, 0), []);
+        assert_eq!(earlier_after(0, 2), ["0", "1"].map(name));
+        assert_eq!(earlier_after(1, 1), [StoredName::Unknown, name("0")]);
+        assert_eq!(earlier_after(0, 10), [StoredName::Unknown, name("9")]);
     }
 
     #[test]

@@ -1,6 +1,10 @@
 //! Keeps the checkpoints of the partitions of a group, and its selections, in the store.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use geoclaim_common::{
     Clock as _, Digest, Fault, FaultKind,
@@ -14,6 +18,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     Offsets,
     checkpoint::{PartitionCheckpoint, StoredName},
+    group_topic::GroupTopic,
     offset_of,
     outline::{SelectionOutline, StoredOutline, name_of},
     uncommitted::UncommittedOffsets,
@@ -25,8 +30,11 @@ use crate::{
     release::ReleaseFiles,
     state::CurrentState,
     stream::copy::CopyContext,
-    stream::stored_json::{FILE_BYTES, JsonContent, StoredJson},
+    stream::stored_json::{FILE_BYTES, JsonContent, StoredJson, WritePermission},
 };
+
+/// Name of the file with the [`GroupTopic`].
+const TOPIC_FILE: &str = "topic";
 
 /// What is known about a group that has run without checkpoints of its partitions.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +62,8 @@ pub(crate) struct CheckpointStore {
     unstored: Store,
     /// Receives the first refusal of the store.
     notices: parking_lot::Mutex<Option<NoticeList>>,
+    /// Whether the job has warned of a record in an unexpected partition.
+    pub(super) has_warned: AtomicBool,
 }
 
 impl CheckpointStore {
@@ -70,6 +80,7 @@ impl CheckpointStore {
             folder: state.snapshots.folder.to_string(),
             unstored: Arc::new(InMemory::new()),
             notices: Some(context.notices.clone()).into(),
+            has_warned: AtomicBool::new(false),
         }
     }
 
@@ -88,7 +99,11 @@ impl CheckpointStore {
     }
 
     /// Writes a checkpoint. Returns [`FaultKind::Fenced`] if another member has acquired it.
-    pub(super) async fn write(&self, id: i32, own: &PartitionCheckpoint) -> Result<(), Fault> {
+    pub(super) async fn write(
+        &self,
+        id: i32,
+        own: &PartitionCheckpoint,
+    ) -> Result<WritePermission, Fault> {
         let replace = |stored: Option<PartitionCheckpoint>| {
             if stored.is_none_or(|it| it.owner == own.owner || Some(it.digest()) == own.predecessor)
             {
@@ -100,6 +115,28 @@ impl CheckpointStore {
             Err(Fault::new(FaultKind::Fenced, detail))
         };
         self.update(&id.to_string(), replace).await
+    }
+
+    pub(super) async fn read_topic(&self) -> Result<Option<GroupTopic>, Fault> {
+        self.find(TOPIC_FILE).await
+    }
+
+    /// Stores what the group knows of its topic. Returns that of another member, if it was first.
+    pub(super) async fn agree_on(&self, own: GroupTopic) -> Result<GroupTopic, Fault> {
+        let is_same =
+            |it: GroupTopic| it.topic_id == own.topic_id && it.partitions == own.partitions;
+        let replace = |stored: Option<_>| Ok((!stored.is_some_and(is_same)).then(|| own.clone()));
+        self.update(TOPIC_FILE, replace).await.map(drop)?;
+        Ok(self.read_topic().await?.unwrap_or(own))
+    }
+
+    /// Returns whether the group has acquired the first partition of a Kafka topic.
+    #[cfg(feature = "kafka")]
+    pub(super) async fn has_read(&self, topic: &str) -> Result<bool, Fault> {
+        let folder = crate::parts::Snapshots::of(&self.store, topic, None).folder;
+        let key = self.key_in(folder.as_ref(), "0");
+        let file = StoredJson::<PartitionCheckpoint>::new(&self.store, key);
+        Ok(matches!(file.read().await?, JsonContent::Found(it) if it.has_owner()))
     }
 
     /// Saves the offsets of trimmed records for the next takeover, before a position that is not
@@ -120,14 +157,16 @@ impl CheckpointStore {
                 checkpoint.gaps.miss_from(range.start);
                 Ok(Some(checkpoint.within(FILE_BYTES)))
             };
-            self.update(&id.to_string(), add).await?;
+            self.update(&id.to_string(), add).await.map(drop)?;
         }
         Ok(())
     }
 
     pub(super) async fn write_outline(&self, selection: &Selection) -> Result<(), Fault> {
         let outline = |_| Ok(Some(StoredOutline::of(selection)));
-        self.update(&name_of(selection.shape()), outline).await
+        self.update(&name_of(selection.shape()), outline)
+            .await
+            .map(drop)
     }
 
     pub(super) async fn read_outline(
@@ -138,23 +177,35 @@ impl CheckpointStore {
         let StoredName::Known(name) = name else {
             return Ok(SelectionOutline::unknown());
         };
+        let Some(mut stored) = self.find::<StoredOutline>(name).await? else {
+            return Ok(SelectionOutline::unknown());
+        };
+        // In a dataset, a filter depends on the types that the columns had at its time.
+        let files = ReleaseFiles::of(&context.store, context.connection.topic_name());
+        if stored.filter.is_some() && files.is_dataset().await? {
+            stored.filter = None;
+            stored.exact = false;
+        }
+        Ok(stored.into_outline())
+    }
+
+    /// Returns the latest intact content of a file.
+    async fn find<T: Serialize + DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Fault> {
         for store in [&self.unstored, &self.store] {
-            let file = StoredJson::<StoredOutline>::new(store, self.key(name));
-            if let JsonContent::Found(mut stored) = file.read().await? {
-                // In a dataset, a filter depends on the types that the columns had at its time.
-                let files = ReleaseFiles::of(&context.store, context.connection.topic_name());
-                if stored.filter.is_some() && files.is_dataset().await? {
-                    stored.filter = None;
-                    stored.exact = false;
-                }
-                return Ok(stored.into_outline());
+            let file = StoredJson::new(store, self.key(name));
+            if let JsonContent::Found(content) = file.read().await? {
+                return Ok(Some(content));
             }
         }
-        Ok(SelectionOutline::unknown())
+        Ok(None)
     }
 
     fn key(&self, name: &str) -> Path {
-        let names = format!("{}\n{}\n\n{name}", self.folder, self.group);
+        self.key_in(&self.folder, name)
+    }
+
+    fn key_in(&self, folder: &str, name: &str) -> Path {
+        let names = format!("{folder}\n{}\n\n{name}", self.group);
         without_colon(&output_status(Digest::of(names.as_bytes())))
     }
 
@@ -163,10 +214,11 @@ impl CheckpointStore {
         &self,
         name: &str,
         change: impl Fn(Option<T>) -> Result<Option<T>, Fault>,
-    ) -> Result<(), Fault> {
+    ) -> Result<WritePermission, Fault> {
         let file = |store| StoredJson::new(store, self.key(name));
         let Err(refusal) = file(&self.store).update(&change).await? else {
-            return Ok(self.unstored.delete(&self.key(name)).await?);
+            self.unstored.delete(&self.key(name)).await?;
+            return Ok(Ok(()));
         };
         let is_same = |it: &Notice| matches!(it, Notice::UnnotedGroup { .. });
         if let Some(notices) = self.notices.lock().take()
@@ -175,7 +227,8 @@ impl CheckpointStore {
             let cause = refusal.one_line();
             notices.give(Notice::UnnotedGroup { cause });
         }
-        file(&self.unstored).update(|_| change(None)).await?
+        file(&self.unstored).update(|_| change(None)).await??;
+        Ok(Err(refusal))
     }
 }
 

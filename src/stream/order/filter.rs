@@ -1,5 +1,7 @@
 //! The ordering filter: decides which records the engine passes on, before their bodies are fetched.
 
+use std::sync::atomic::Ordering;
+
 use async_trait::async_trait;
 use geoclaim_common::{
     Fault, Timestamp,
@@ -12,6 +14,7 @@ use geoclaim_consumer::{Admission, OrderingFilter, Outcome, SubmittedRecord, sin
 
 use super::{
     deliveries::AwaitedChange,
+    group_topic::GroupTopic,
     histories::Judgement,
     journal::JournalEntry,
     run::{OrderedRun, OwnedPartition},
@@ -53,6 +56,13 @@ impl OwnedPartition {
     }
 }
 
+impl OrderedRun {
+    /// Returns whether a record must wait until a takeover has counted the partitions.
+    fn is_unexpected(&self, topic: &GroupTopic, id: &str, at: LogPosition) -> bool {
+        topic.is_unexpected(id, at) && !self.checkpoints.has_warned.load(Ordering::Relaxed)
+    }
+}
+
 #[async_trait]
 impl OrderingFilter for OrderedRun {
     fn skips(&self, record: &SubmittedRecord<'_>) -> bool {
@@ -79,6 +89,7 @@ impl OrderingFilter for OrderedRun {
         partition.is_ready()
             && partition.done >= partition.skips_from
             && partition.is_distant(id, record)
+            && !self.is_unexpected(&state.topic, id, record.position)
             && journal
                 .add_distant(id, &entry_of(record, snapshot_time))
                 .unwrap_or(false)
@@ -98,6 +109,11 @@ impl OrderingFilter for OrderedRun {
         let Some((partition, baseline)) = partition.zip(state.baseline.as_mut()) else {
             return Ok(Admission::Undecided);
         };
+        if self.is_unexpected(&state.topic, id, at) {
+            state.unexpected = Some((id.to_owned(), at));
+            self.work.notify_one();
+            return Ok(Admission::Undecided);
+        }
         let histories = &mut baseline.histories;
         let entry = entry_of(record, histories.snapshot.latest());
         // The sink has never had the feature. The record only counts for the day on which it enters.

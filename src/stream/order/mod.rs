@@ -9,7 +9,7 @@
 //!    the checkpoint of that partition names. The checkpoint lists the exceptions.
 //! 3. Only the member that has a partition passes on its features. It first *takes the partition
 //!    over*: it acquires the checkpoint, which fences the last owner, and *resyncs* what trimmed
-//!    records, dead letters or a moved border have left out.
+//!    records, dead letters, a moved border, a reset or added partitions have left out.
 //!
 //! `docs/internals/takeovers.md` follows one partition through these files:
 //!
@@ -17,10 +17,13 @@
 //! - `baseline.rs`: fills them from a snapshot and the log.
 //! - `checkpoint.rs`, `checkpoint_store.rs`, `outline.rs`: what the store keeps of a partition and
 //!   of a selection.
+//! - `own_offset.rs`, `group_topic.rs`, `other_topics.rs`: whether the offsets are those of the
+//!   group, for these partitions and this topic.
 //! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had.
 //! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the
 //!   engine through `filter.rs` and `sink.rs`.
-//! - `takeover.rs`, `acquire.rs`, `resync.rs`: the work beside the engine.
+//! - `takeover.rs`, `topic_check.rs`, `acquire.rs`, `resync.rs`, `upkeep.rs`: the work beside the
+//!   engine.
 //! - `from_state.rs`, `uncommitted.rs`: the offsets of a start from the state, and of a job without a group.
 
 mod acquire;
@@ -31,15 +34,21 @@ mod checkpoint_store;
 mod deliveries;
 mod filter;
 mod from_state;
+mod group_topic;
 mod histories;
 mod journal;
+#[cfg(feature = "kafka")]
+mod other_topics;
 mod outline;
+mod own_offset;
 mod repeats;
 mod resync;
 mod run;
 mod sink;
 mod takeover;
+mod topic_check;
 mod uncommitted;
+mod upkeep;
 
 pub(crate) use assignment::Resumption;
 pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};

@@ -14,6 +14,7 @@ use geoclaim_producer::identity::new_run;
 use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
     deliveries::AwaitedChange,
+    group_topic::GroupTopic,
     offset_of,
     outline::{Presence, SelectionOutline},
     run::{OrderedRun, OwnedPartition},
@@ -23,13 +24,17 @@ use crate::{
     parts::{FeatureRow, StateEntry},
     read::{RowSender, apply_rows},
     state::{CurrentState, Region, StateReader},
-    stream::takeover_plan::{LogPoint, TakeoverPlan},
+    stream::{
+        partitioning::partition_of_key,
+        takeover_plan::{LogPoint, TakeoverPlan},
+    },
 };
 
 /// One resync of a sink.
 pub(super) struct HandlerResync {
     run: Arc<OrderedRun>,
     now: CurrentState,
+    topic: GroupTopic,
     /// The partitions as their takeover has found them.
     partitions: BTreeMap<i32, OwnedPartition>,
     pub(super) outline: SelectionOutline,
@@ -59,9 +64,11 @@ impl HandlerResync {
                 }
             }
         }
+        let topic = run.state.lock().topic.clone();
         Ok(Self {
             run: Arc::clone(run),
             now,
+            topic,
             partitions,
             outline: SelectionOutline::of(&run.context.selection),
             earlier,
@@ -144,7 +151,10 @@ impl HandlerResync {
             let forgotten = || StateEntry::deleted(id, new_run());
             let known = lookup.entry(id)?;
             if let Some(entry) = known.or_else(|| reader.is_complete().then(forgotten)) {
-                send(Some(removal(*partition, &entry)), entry.into())?;
+                send(
+                    Some(removal(*partition, self.place_of(&entry).1, &entry)),
+                    entry.into(),
+                )?;
             }
         }
         let mark = |row| {
@@ -160,7 +170,7 @@ impl HandlerResync {
     /// `is_near`, `send` passes on the row, and otherwise a removal.
     pub(super) fn change_for(&mut self, row: &FeatureRow) -> Option<AwaitedChange> {
         let feature = &row.entry.feature_id;
-        let (id, offset) = place_of(&row.entry);
+        let (id, offset) = self.place_of(&row.entry);
         let digest = number_of(feature.as_bytes());
         let is_first = self.settled.insert(digest);
         let partition = self.partitions.get(&id)?;
@@ -190,7 +200,7 @@ impl HandlerResync {
             is_near,
             is_move,
             was_held: was_held || may_have_other,
-            ..removal(id, &row.entry)
+            ..removal(id, offset, &row.entry)
         })
     }
 
@@ -200,11 +210,11 @@ impl HandlerResync {
         last: &StateEntry,
         is_complete: bool,
     ) -> Option<AwaitedChange> {
-        let (partition, offset) = place_of(last);
+        let (partition, offset) = self.place_of(last);
         // A feature whose only change is elsewhere has never been in the sink.
         let has_past = last.has_past() || last.content.is_none() || !is_complete;
         let is_missed = has_past && self.missed(partition).contains(&offset);
-        (is_missed && self.is_unseen(&last.feature_id)).then(|| removal(partition, last))
+        (is_missed && self.is_unseen(&last.feature_id)).then(|| removal(partition, offset, last))
     }
 
     /// Returns whether `change_for` has not seen the feature.
@@ -227,7 +237,7 @@ impl HandlerResync {
         let saved = &self.run.past.committed;
         let of = |partition: &OwnedPartition| {
             let from = match partition.checkpoint.gaps.missed_from? {
-                LogPoint::Origin => 0,
+                LogPoint::Origin => return Some(LogPoint::Origin.into()..partition.done),
                 // Kafka has deleted the offsets of an idle group.
                 LogPoint::At(0) if partition.committed == 0 => offset_of(saved, id),
                 LogPoint::At(from) => from,
@@ -284,21 +294,33 @@ impl HandlerResync {
             partition.checkpoint.selection.ambiguous.insert(digest);
         }
     }
-}
 
-/// Returns the partition and the offset at which a change counts. One from before a recreation of
-/// the topic precedes all records of the first partition.
-fn place_of(entry: &StateEntry) -> (i32, i64) {
-    match entry.position.partition {
-        ..0 => (0, LogPoint::Origin.into()),
-        partition => (partition, entry.position.offset),
+    /// Returns the partition and the offset at which a change counts. One from another partition,
+    /// or from before a recreation of the topic, precedes all records.
+    fn place_of(&self, entry: &StateEntry) -> (i32, i64) {
+        let at = entry.position;
+        let of_key = partition_of_key(entry.feature_id.as_bytes(), self.topic.partitions);
+        let both = [at.partition, of_key].map(|id| self.partitions.get(&id));
+        let mut owned = both.into_iter().flatten();
+        let is_waiting = owned.any(|it| self.topic.awaits_resync(&it.checkpoint));
+        let partition = match self.retried.get(&entry.feature_id) {
+            Some(failed_in) => *failed_in,
+            // Otherwise this resync could overwrite the next change, which another member gets.
+            None if self.topic.is_mixed(at.partition, at.offset) && !is_waiting => of_key,
+            None => at.partition.max(0),
+        };
+        if partition == at.partition {
+            (partition, at.offset)
+        } else {
+            (partition, LogPoint::Origin.into())
+        }
     }
 }
 
-fn removal(partition: i32, entry: &StateEntry) -> AwaitedChange {
+fn removal(partition: i32, offset: i64, entry: &StateEntry) -> AwaitedChange {
     AwaitedChange {
         partition,
-        offset: place_of(entry).1,
+        offset,
         event: event_hash(&entry.event_id),
         is_near: false,
         is_move: false,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use geoclaim_common::{Fault, FaultKind, Timestamp};
+use geoclaim_common::{Fault, FaultKind, Timestamp, clock::Stopwatch, stream::LogPosition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -16,6 +16,7 @@ use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
     checkpoint_store::{CheckpointStore, GroupPast},
     deliveries::{AwaitedChange, Deliveries},
+    group_topic::GroupTopic,
     outline::name_of,
     repeats::RepeatedRanges,
 };
@@ -50,8 +51,14 @@ pub(super) struct OwnedPartition {
     pub(super) phase: TakeoverPhase,
     /// What the takeover has yet to pass on from the state.
     pub(super) plan: TakeoverPlan,
-    /// Offset of the group at the assignment.
+    /// Offset of the group at the assignment. After a forward reset, the one before that.
     pub(super) committed: i64,
+    /// Label of the assigned offset. `None` unless a Kafka group has the position of the sink.
+    pub(super) label: Option<String>,
+    /// Time since the checkpoint has got the offset of the group.
+    pub(super) recorded: Option<Stopwatch>,
+    /// Why the store has not taken the last checkpoint.
+    pub(super) refusal: Option<Fault>,
     /// Offset of the first unfinished record.
     pub(super) done: i64,
     /// Offset after the last record that was polled.
@@ -87,6 +94,17 @@ pub(super) struct OrderState {
     /// Whether the engine of a resync has failed, which no retry repairs.
     pub(super) has_engine_failed: bool,
     pub(super) is_incomplete: bool,
+    pub(super) topic: GroupTopic,
+    /// Whether the last takeover has found mixed records ahead of the group.
+    pub(super) has_mixed_records: bool,
+    /// A record that waits until a takeover has counted the partitions, with its feature.
+    pub(super) unexpected: Option<(String, LogPosition)>,
+    /// Whether the run stops so that the next one resyncs.
+    pub(super) must_restart: bool,
+    /// Partitions whose stored checkpoints lack their last confirmed commit.
+    pub(super) unsaved_commits: BTreeSet<i32>,
+    /// Time since the last rebalance, until the selections of the members are compared.
+    pub(super) rebalanced: Option<Stopwatch>,
 }
 
 /// The ordering rule for one run of an engine, which has one selection.
@@ -102,7 +120,7 @@ pub(crate) struct OrderedRun {
     pub(super) state: Mutex<OrderState>,
     /// Signals a new partition, or a record that waits for more of the state.
     pub(super) work: Notify,
-    /// Signals that this work has failed for good, or that the run is fenced.
+    /// Signals that this work has failed for good, or that the run is fenced or must restart.
     pub(super) failed: Notify,
     /// Held while the sink applies a batch.
     pub(super) applying: tokio::sync::Mutex<()>,
@@ -137,7 +155,8 @@ impl OrderedRun {
         let owned = state.partitions.values().filter_map(OwnedPartition::gap);
         let incomplete = state.is_incomplete.then_some(CopyGap::IncompleteState);
         let released = state.released.values().flatten().copied();
-        let gap = incomplete.or(owned.chain(released).next());
+        let other_topic = state.topic.follows_other.then_some(CopyGap::OtherTopic);
+        let gap = other_topic.or(incomplete).or(owned.chain(released).next());
         gap.filter(|_| self.has_state)
     }
 
@@ -172,6 +191,14 @@ impl OrderedRun {
         state.partitions.values().any(|it| !it.is_ready())
     }
 
+    /// Returns whether a partition resyncs once the group has committed the mixed records.
+    pub(super) fn awaits_resync(&self) -> bool {
+        let state = self.state.lock();
+        let mut owned = state.partitions.values();
+        !owned.clone().any(OwnedPartition::holds_offset)
+            && owned.any(|it| state.topic.awaits_resync(&it.checkpoint))
+    }
+
     /// Returns whether [`Self::gap`] rests on the state of the topic.
     pub(crate) fn has_taken_over(&self) -> bool {
         self.state.lock().baseline.is_some()
@@ -181,13 +208,18 @@ impl OrderedRun {
     pub(crate) fn reached(&self) -> Offsets {
         let state = self.state.lock();
         let ready = state.partitions.iter().filter(|(_, it)| it.is_ready());
+        let ready = ready.filter(|(_, it)| !state.topic.awaits_resync(&it.checkpoint));
         ready.map(|(id, it)| (*id, it.done)).collect()
     }
 
     /// Returns whether some member has brought a partition to the selection of this run.
     pub(crate) async fn has_selection(&self, partition: i32) -> Result<bool, Fault> {
         let checkpoint = self.checkpoints.read(partition).await?;
-        Ok(checkpoint.is_none_or(|it| it.selection.current == self.selection && !it.is_moving()))
+        let topic = &self.state.lock().topic;
+        Ok(checkpoint.is_none_or(|it| {
+            let is_resyncing = it.is_moving() || topic.awaits_resync(&it);
+            it.selection.current == self.selection && !is_resyncing
+        }))
     }
 
     /// Stores the checkpoints of those of some partitions that this member still has.
@@ -198,10 +230,13 @@ impl OrderedRun {
         let _saving = self.saving.lock().await;
         let write = |id: i32| async move {
             let partition = self.state.lock().partitions.get(&id).cloned();
-            match partition.filter(|it| it.checkpoint.has_owner()) {
-                Some(partition) => self.checkpoints.write(id, &partition.checkpoint).await,
-                None => Ok(()),
+            if let Some(partition) = partition.filter(|it| it.checkpoint.has_owner()) {
+                let permission = self.checkpoints.write(id, &partition.checkpoint).await?;
+                if let Some(partition) = self.state.lock().partitions.get_mut(&id) {
+                    partition.refusal = permission.err();
+                }
             }
+            Ok::<_, Fault>(())
         };
         let saved = try_join_all(partitions.iter().copied().map(write)).await;
         if let Err(fault) = &saved
@@ -212,6 +247,10 @@ impl OrderedRun {
             self.failed.notify_one();
         }
         saved.map(drop)
+    }
+
+    pub(crate) fn must_restart(&self) -> bool {
+        self.state.lock().must_restart
     }
 
     pub(crate) fn is_fenced(&self) -> bool {
@@ -233,7 +272,16 @@ impl OwnedPartition {
         self.checkpoint.gaps.failed_from = None;
     }
 
+    /// Returns whether only the committed offset can tell the next owner what the sink lacks.
+    pub(super) fn holds_offset(&self) -> bool {
+        let has_gap = self.gap().is_some() || self.checkpoint.gaps.missed_from.is_some();
+        has_gap && self.refusal.is_some()
+    }
+
     pub(super) fn gap(&self) -> Option<CopyGap> {
+        if self.checkpoint.gaps.has_missed_deletions {
+            return Some(CopyGap::ForgottenDeletions);
+        }
         if self.checkpoint.gaps.has_lost_log {
             return Some(CopyGap::LostRecords);
         }
@@ -242,10 +290,11 @@ impl OwnedPartition {
 }
 
 impl OrderState {
-    /// Returns whether records wait for the histories, or for a new list of the snapshots.
+    /// Returns whether records wait for the histories, or for a new look at the topic.
     pub(super) fn lacks_histories(&self) -> bool {
         let baseline = self.baseline.as_ref();
-        baseline.is_none_or(|it| it.histories.forgotten.waiting.is_some())
+        self.unexpected.is_some()
+            || baseline.is_none_or(|it| it.histories.forgotten.waiting.is_some())
     }
 
     /// Announces a change of a resync. Returns `false` if this member has lost the partition.

@@ -15,11 +15,7 @@ use super::{
     resync::HandlerResync,
     run::{OrderedRun, TakeoverPhase},
 };
-use crate::{
-    base::worker::Worker,
-    state::{CurrentState, positions},
-    stream::takeover_plan::TakeoverPlan,
-};
+use crate::{base::worker::Worker, state::CurrentState, stream::takeover_plan::TakeoverPlan};
 
 /// Time in which the source reports all partitions of one assignment.
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
@@ -47,6 +43,7 @@ impl OrderedRun {
         let fault = tokio::select! {
             ended = &mut running => return ended,
             fault = self.serve() => fault,
+            never = Box::pin(self.keep_up()) => match never {},
         };
         self.failed.notify_one();
         running.await.and(Err(fault))
@@ -151,12 +148,7 @@ impl OrderedRun {
         tokio::time::sleep(ASSIGNMENT_TIME).await;
         let (earlier, taken) = self.begin_takeover();
         let context = &self.context;
-        let group = positions(&context.connection, &self.checkpoints.group).await?;
-        let mut starts = Offsets::new();
-        for (id, at) in group {
-            starts.insert(id, self.past.start_of(id, at.next - at.missed));
-        }
-        let mut now = CurrentState::find(&context.connection, &context.store).await?;
+        let (mut starts, mut now) = self.check_topic().await?;
         now.list.numbers.retain(|it| !damaged.contains_key(it));
         self.acquire(&taken, &now).await?;
 
@@ -166,6 +158,10 @@ impl OrderedRun {
         // The histories must have the records that were skipped beyond an unfinished one.
         let running = owned.iter().filter(|(_, it)| it.is_ready());
         ends.extend(running.map(|(id, it)| (*id, it.polled.max(it.done))));
+        // Any of the mixed records can belong to a feature of this member.
+        for (id, mixed) in self.state.lock().topic.mixed_before.clone() {
+            ends.insert(id, mixed.max(offset_of(&ends, id)));
+        }
         for (id, next) in starts.iter_mut().chain(&mut ends) {
             let log = now.span.offsets.get(id).cloned().unwrap_or_default();
             *next = log.start.max(log.end.min(*next));
@@ -188,6 +184,7 @@ impl OrderedRun {
         let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
         // From here on, the last owners are fenced. The sink has had nothing of this one yet.
         self.save(&taken).await?;
+        self.check_moves()?;
         let catch_up = move |worker: &Worker| {
             baseline.add_records(&covered, worker)?;
             baseline.catch_up(&ends, worker).map(|()| baseline)
@@ -206,6 +203,22 @@ impl OrderedRun {
         }
         self.end_takeover(baseline);
         Ok(())
+    }
+
+    /// Refuses a move that the store does not record, because no later run could undo it.
+    fn check_moves(&self) -> Result<(), Fault> {
+        let state = self.state.lock();
+        let mut moving = state
+            .partitions
+            .values()
+            .filter(|it| it.checkpoint.is_moving());
+        match moving.find_map(|it| it.refusal.as_ref()) {
+            Some(refusal) => Err(Fault::configuration(format!(
+                "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
+                refusal.one_line()
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Takes the histories, so that all records wait. Also returns the partitions to take over.

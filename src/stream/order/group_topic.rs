@@ -1,0 +1,51 @@
+//! What all members of a group must agree on about their topic. The store has one such file.
+//!
+//! After partitions were added, a feature can have records in two of them, and so two members can
+//! pass it on. When the group has read these *mixed* records, each partition resyncs once.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::stream::{GroupPosition, LogPosition};
+use serde::{Deserialize, Serialize};
+
+use super::{Offsets, checkpoint::PartitionCheckpoint, offset_of};
+use crate::stream::partitioning::partition_of_key;
+
+pub(super) type GroupPositions = BTreeMap<i32, GroupPosition>;
+
+/// The default is that of a local topic, which has one partition for good.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct GroupTopic {
+    pub(super) topic_id: String,
+    /// Number of partitions.
+    pub(super) partitions: usize,
+    /// The ends of the log when all writers had noticed that number. Empty if it has not changed.
+    pub(super) mixed_before: Offsets,
+    /// Whether the group has come from another topic with the same features. No resync repairs that.
+    pub(super) follows_other: bool,
+}
+
+impl GroupTopic {
+    /// Returns whether a partition still needs its resync for the added partitions.
+    pub(super) fn awaits_resync(&self, checkpoint: &PartitionCheckpoint) -> bool {
+        !self.mixed_before.is_empty() && checkpoint.partitions != Some(self.partitions)
+    }
+
+    /// Returns whether the group has read all mixed records.
+    pub(super) fn is_passed(&self, group: &GroupPositions) -> bool {
+        let mut positions = group.iter();
+        positions.all(|(id, at)| at.next >= at.end || !self.is_mixed(*id, at.next))
+    }
+
+    pub(super) fn is_mixed(&self, partition: i32, offset: i64) -> bool {
+        !self.mixed_before.is_empty() && offset < offset_of(&self.mixed_before, partition)
+    }
+
+    /// Returns whether a record shows further partitions, or another partitioner.
+    pub(super) fn is_unexpected(&self, feature: &str, at: LogPosition) -> bool {
+        self.partitions > 0
+            && partition_of_key(feature.as_bytes(), self.partitions) != at.partition
+            && !self.is_mixed(at.partition, at.offset)
+    }
+}

@@ -1,0 +1,66 @@
+//! The work between two takeovers. No record waits for it, and it makes requests only when due.
+
+use std::{convert::Infallible, time::Duration};
+
+use geoclaim_common::{Fault, telemetry};
+
+use super::run::OrderedRun;
+use crate::Notice;
+
+const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time after a rebalance in which the members of a group should have got the same selection.
+const DEPLOY_TIME: Duration = Duration::from_secs(20);
+
+impl OrderedRun {
+    pub(super) async fn keep_up(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            if let Err(fault) = self.do_due_work().await {
+                telemetry::minor_failure("look at the group", &fault);
+            }
+        }
+    }
+
+    async fn do_due_work(&self) -> Result<(), Fault> {
+        let unsaved = Vec::from_iter(self.state.lock().unsaved_commits.clone());
+        for id in unsaved {
+            self.save(&[id]).await?;
+            self.state.lock().unsaved_commits.remove(&id);
+        }
+        if self.awaits_resync() && !self.is_busy() {
+            let group = self.group_positions().await?;
+            let mut state = self.state.lock();
+            if state.topic.is_passed(&group) {
+                state.must_restart = true;
+                self.failed.notify_one();
+            }
+        }
+        let rebalanced = self.state.lock().rebalanced;
+        if rebalanced.is_some_and(|since| since.elapsed() > DEPLOY_TIME) {
+            self.state.lock().rebalanced = None;
+            self.compare_selections().await?;
+        }
+        Ok(())
+    }
+
+    /// Warns if another member has another selection. Each new selection comes with a rebalance.
+    async fn compare_selections(&self) -> Result<(), Fault> {
+        let partitions = self.state.lock().topic.partitions;
+        for id in (0..).take(partitions) {
+            let is_own = self.state.lock().partitions.contains_key(&id);
+            if !is_own
+                && let Some(other) = self.checkpoints.read(id).await?
+                && other.selection.current != self.selection
+            {
+                let cause = format!(
+                    "another member of the group {} has other areas, another filter or other clipping; give all members the same, or give each table its own group",
+                    self.checkpoints.group
+                );
+                self.context.notices.give(Notice::WeakOrdering { cause });
+                break;
+            }
+        }
+        Ok(())
+    }
+}
