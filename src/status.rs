@@ -369,8 +369,11 @@ impl Connection {
         let kafka = self.place().kafka()?;
         let record = crate::state::route::RouteRecord::read(store, self.topic_name()).await;
         let record = record.ok()??;
+        let span = crate::state::span(self).await;
+        // A recreated topic lacks features, however far the router is.
+        let is_fed = span.is_ok_and(|it| it.has_id(&record.topic_id));
         Some(RouterStatus {
-            lag: record.lag(kafka).await,
+            lag: record.lag(kafka).await.filter(|_| is_fed),
             source: record.source,
             group: record.group,
             area: record.area,
