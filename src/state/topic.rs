@@ -203,6 +203,8 @@ impl CurrentState {
             };
             has_oldest_forgotten = !manifest.forgotten.is_empty();
             let state = Self {
+                // The comparison fetches a whole batch of each partition.
+                is_tied: self.is_tied.filter(|_| manifest == self.manifest),
                 manifest,
                 ..earlier.clone()
             };

@@ -247,7 +247,12 @@ def test_a_snapshot_of_a_smaller_area_is_refused(world):
     export = ["export", "west.geojson", topic, "--aoi=0,0,8,5"]
     route_west(world, NARROW)
     program.run("snapshot", topic)
+    folder = world.store / "state" / world.topic_of("west")
+    earlier = set(folder.glob("*.json"))
     route_west(world, WIDE)
+    # As before a running router writes its next snapshot.
+    for manifest in set(folder.glob("*.json")) - earlier:
+        manifest.unlink()
     del program.env["GEOCLAIM_BROKERS"]
     program.run(*export, code=1).says("has enlarged the area", "geoclaim snapshot")
     program.run("snapshot", topic, "--brokers", world.brokers)

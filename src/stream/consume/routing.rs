@@ -249,6 +249,10 @@ impl OpenRouter {
                 }
             };
             if run.run_until(stop).await? {
+                tokio::select! {
+                    () = run.keep_snapshots().boxed() => {}
+                    () = shutdown.clone() => {}
+                }
                 return open_transaction.map_or(Ok(true), Err);
             }
             run = tokio::select! {

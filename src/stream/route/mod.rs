@@ -19,6 +19,7 @@
 //! - `share.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `watch.rs`: changes that end a run.
+//! - `upkeep.rs`: the snapshots of the regional topics.
 //! - `pulse.rs`: progress, for probes and alerts.
 //! - `router.rs`: what a job has, and what one of its runs has.
 //! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
@@ -39,6 +40,7 @@ mod run;
 mod share;
 mod slots;
 mod takeover;
+mod upkeep;
 mod watch;
 
 pub(crate) use names::{PLACEHOLDER, topics_of};

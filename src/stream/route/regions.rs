@@ -15,6 +15,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::areas::{Area, AreaSet};
 use object_store::{ObjectStoreExt as _, path::Path};
+use parking_lot::Mutex;
 
 use super::{areas::RoutedAreas, names::topics_of};
 use crate::{
@@ -59,6 +60,8 @@ pub(super) struct RegionalTopic {
     pub(super) is_empty: bool,
     /// What it had when it was opened.
     pub(super) span: LogSpan,
+    /// Has the last snapshot that this member knows of.
+    pub(super) last_state: Mutex<CurrentState>,
     pub(super) record: RouteRecord,
 }
 
@@ -216,6 +219,7 @@ impl RouteSource {
             state = self.state_of(&name).await?;
         }
         Ok(RegionalTopic {
+            last_state: Mutex::new(state.clone()),
             mark: format!("{digest:016x} {}", state.resync_basis()),
             name,
             is_empty,

@@ -46,6 +46,7 @@ impl RouterRun {
             ended = self.follow_and_check(&mut source).boxed() => ended,
             () = stop => Ok(RouteEnd::Stopped),
             () = self.outdated().boxed() => Ok(RouteEnd::Outdated),
+            never = self.keep_snapshots_regularly().boxed() => match never {},
             refusal = self.group_shared() => Err(refusal),
         };
         self.has_ended.store(true, Ordering::Release);
