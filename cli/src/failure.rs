@@ -55,6 +55,7 @@ pub(crate) fn option(setting: Setting) -> &'static str {
         Setting::Replay => "--from-start",
         Setting::LedgerRetention => "--ledger-retention",
         Setting::OnLeft => "--on-left",
+        Setting::RegionalPartitions => "--regional-partitions",
         Setting::TransactionalId => "--transactional-id",
         Setting::Simplify => "--simplify",
         Setting::Generation => "--generation",

@@ -172,6 +172,8 @@ settings! {
     Parent = "parent",
     /// Number of features that a release must have.
     ExpectFeatures = "expect_features",
+    /// Number of partitions of the topics that a router creates.
+    RegionalPartitions = "regional_partitions",
 }
 
 /// Text before the first name.

@@ -32,6 +32,9 @@ pub struct OutputOptions {
     /// Whether a missing topic is created, with the partitions and the retention of the input.
     /// Default: `false`.
     pub create_topic: bool,
+    /// Number of partitions of each topic that a router creates. Default: as many as the input has,
+    /// or one if there are more than ten areas.
+    pub regional_partitions: Option<std::num::NonZeroU16>,
 }
 
 impl OutputOptions {
@@ -41,6 +44,11 @@ impl OutputOptions {
         name: &str,
         context: SinkContext<'_>,
     ) -> Result<TopicSink, Fault> {
+        if self.regional_partitions.is_some() {
+            return Err(wrong(format!(
+                "cannot set the regional partitions of topic {name}: only a router has regional topics; put {{area}} into the name, or leave the number out"
+            )).about(Setting::RegionalPartitions));
+        }
         let (input, group) = context.input.ok_or_else(|| {
             wrong(format!(
                 "cannot write to topic {name}: this sink needs a consumer that reads Kafka; use another sink, or connect to brokers"

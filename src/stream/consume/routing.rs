@@ -149,6 +149,7 @@ impl ConsumeJob {
                 store,
                 pattern,
                 group,
+                partitions: self.options.output.regional_partitions,
                 notices,
             },
             input,

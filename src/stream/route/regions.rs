@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU16,
     sync::Arc,
 };
 
@@ -33,6 +34,10 @@ const TOPICS_AT_ONCE: usize = 16;
 /// Additional record size of a new topic, for the longer ids of a resync.
 const ADDED_BYTES: usize = 4 << 10;
 
+/// Number of areas up to which a new topic gets the partitions of the source. Each partition costs
+/// a request and a marker in each transaction.
+const FEW_AREAS: usize = 10;
+
 /// Number of an area, and of its topic.
 pub(super) type RegionNumber = u16;
 
@@ -49,6 +54,8 @@ pub(crate) struct RouteSource {
     /// Name of the regional topics, with the placeholder.
     pub(crate) pattern: String,
     pub(crate) group: String,
+    /// Number of partitions of a new regional topic, if the caller has chosen it.
+    pub(crate) partitions: Option<NonZeroU16>,
     pub(crate) notices: NoticeList,
 }
 
@@ -58,6 +65,7 @@ pub(super) struct RegionalTopic {
     /// Changes with the area, and whenever the topic can have lost records.
     pub(super) mark: String,
     pub(super) is_empty: bool,
+    is_created: bool,
     /// What it had when it was opened.
     pub(super) span: LogSpan,
     /// Has the last snapshot that this member knows of.
@@ -79,9 +87,19 @@ impl RegionalTopics {
     pub(super) async fn open(source: &RouteSource, routed: &RoutedAreas) -> Result<Self, Fault> {
         let areas = routed.to_set();
         let names = topics_of(&source.connection, &source.pattern, &areas)?;
+        let has_many = names.len() > FEW_AREAS;
+        let partitions = match source.partitions {
+            Some(chosen) => chosen.get().into(),
+            None if has_many => 1,
+            None => source.facts.partitions,
+        };
         let each = names.iter().cloned().zip(areas.all().areas());
-        let opening = Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area)));
+        let opening =
+            Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area, partitions)));
         let mut topics = for_topics(opening).await?;
+        if has_many && source.partitions.is_none() && topics.iter().any(|it| it.is_created) {
+            source.warn(Setting::RegionalPartitions.after(format!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
+        }
         if routed.has_margin {
             topics.iter_mut().for_each(|it| it.mark += " with a margin");
         }
@@ -151,9 +169,14 @@ impl RouteSource {
         CurrentState::find(&connection, &self.store).await
     }
 
-    async fn open_topic(&self, name: String, area: Area) -> Result<RegionalTopic, Fault> {
+    async fn open_topic(
+        &self,
+        name: String,
+        area: Area,
+        partitions: usize,
+    ) -> Result<RegionalTopic, Fault> {
         let source = self.connection.topic_name();
-        let facts = self.ensure_topic(&name).await?;
+        let (facts, is_created) = self.ensure_topic(&name, partitions).await?;
         // In this order, because another member writes the record before its first envelope.
         let mut state = self.state_of(&name).await?;
         let is_empty = state.span.ends().values().all(|end| *end == 0);
@@ -223,12 +246,18 @@ impl RouteSource {
             mark: format!("{digest:016x} {}", state.resync_basis()),
             name,
             is_empty,
+            is_created,
             span: state.span,
             record,
         })
     }
 
-    async fn ensure_topic(&self, name: &str) -> Result<TopicFacts, Fault> {
+    /// Also returns whether the topic was missing.
+    async fn ensure_topic(
+        &self,
+        name: &str,
+        partitions: usize,
+    ) -> Result<(TopicFacts, bool), Fault> {
         let of_input = self.facts.max_message_bytes;
         let record_bytes = of_input.map_or(DEFAULT_MESSAGE_BYTES, |it| {
             it.clamp(
@@ -236,23 +265,25 @@ impl RouteSource {
                 self.kafka.receive_bytes().max(DEFAULT_MESSAGE_BYTES),
             )
         });
-        let partitions = self.facts.partitions;
         let source = self.clone();
         let topic = name.to_owned();
-        let facts = blocking(move || {
+        let (facts, is_created) = blocking(move || {
             let wanted = WantedTopic {
                 name: &topic,
                 source: Some(&source.facts),
                 record_bytes: Some(record_bytes + ADDED_BYTES),
                 retention: TopicRetention::Forever,
             };
-            wanted.ensure(&source.kafka, || {
+            let mut is_created = false;
+            let facts = wanted.ensure(&source.kafka, || {
+                is_created = true;
                 source.notices.give(Notice::CreatingTopic {
                     topic: topic.clone(),
                     partitions,
                 });
                 Ok(partitions)
-            })
+            })?;
+            Ok((facts, is_created))
         })
         .await?;
         match facts.max_message_bytes {
@@ -263,7 +294,7 @@ impl RouteSource {
                 );
                 Err(refusal(name, &cause))
             }
-            _ => Ok(facts),
+            _ => Ok((facts, is_created)),
         }
     }
 

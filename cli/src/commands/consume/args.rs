@@ -152,7 +152,7 @@ impl ConsumeArgs {
         }
         if self.output.is_given() && !matches!(self.sink, SinkUrl::Topic(_)) {
             return Err(Failure::misuse(
-                "cannot use these options: --emit, --transactional-id and --create-topic need a topic; give --sink kafka:TOPIC",
+                "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; give --sink kafka:TOPIC",
             ));
         }
         self.replay.check(&self.sink)

@@ -1,5 +1,7 @@
 //! Options for a sink that is another Kafka topic.
 
+use std::num::NonZeroU16;
+
 use clap::{Args, builder::NonEmptyStringValueParser};
 use geoclaim::sink::Emit;
 
@@ -18,6 +20,10 @@ pub(crate) struct TopicArgs {
     /// creates its topics
     #[arg(long)]
     create_topic: bool,
+    /// Number of partitions of each topic that a router creates. Existing topics keep theirs
+    /// [default: as many as the input, or 1 with more than 10 areas]
+    #[arg(long, value_name = "N")]
+    regional_partitions: Option<NonZeroU16>,
 }
 
 impl TopicArgs {
@@ -27,6 +33,7 @@ impl TopicArgs {
         options.emit = self.emit.unwrap_or_default();
         options.transactional_id.clone_from(&self.transactional_id);
         options.create_topic = self.create_topic;
+        options.regional_partitions = self.regional_partitions;
         options
     }
 
@@ -35,7 +42,11 @@ impl TopicArgs {
             emit,
             transactional_id,
             create_topic,
+            regional_partitions,
         } = self;
-        emit.is_some() || transactional_id.is_some() || *create_topic
+        emit.is_some()
+            || transactional_id.is_some()
+            || *create_topic
+            || regional_partitions.is_some()
     }
 }
