@@ -52,8 +52,8 @@ pub(super) struct ResyncedTopic {
     suffix: String,
     /// Whether its consumers can know an event that its state has forgotten.
     has_forgotten: bool,
-    /// Whether each feature has the same partition in it as in the source.
-    has_same_partitions: bool,
+    /// Number of partitions of the source. The topic can have another.
+    source_partitions: usize,
     sent: u64,
     removed: u64,
 }
@@ -198,12 +198,12 @@ impl RouterResync {
 
     /// Returns whether the feature of an entry in a regional topic belongs to this resync.
     fn owns(&self, topic: &ResyncedTopic, held: &StateEntry, last: Option<LogPosition>) -> bool {
-        match last {
-            Some(last) => self.covers(held, last, topic.number),
-            // The source has forgotten its deletion.
-            None if topic.has_same_partitions => self.covers(held, held.position, topic.number),
-            None => true,
-        }
+        // If the source has forgotten its deletion, it belongs to the member that would route its return.
+        let last = last.unwrap_or_else(|| LogPosition {
+            partition: partition_of_key(held.feature_id.as_bytes(), topic.source_partitions),
+            ..held.position
+        });
+        self.covers(held, last, topic.number)
     }
 
     fn add(&mut self, record: RegionalRecord) -> Result<(), Fault> {
@@ -243,7 +243,7 @@ impl ResyncedTopic {
             number,
             suffix: format!("route-{}", state.span.ends().values().sum::<i64>()),
             has_forgotten: !state.manifest.forgotten.is_empty(),
-            has_same_partitions: state.span.offsets.len() == partitions,
+            source_partitions: partitions,
             sent: 0,
             removed: 0,
         }
