@@ -21,6 +21,7 @@ jobs:
           - tests/long/fuzz-run
           - tests/long/histories 120
           - tests/long/input-tables
+          - tests/long/many-regions
           - tests/long/minio
           - tests/long/slow-line
           - tests/long/soak

@@ -116,3 +116,26 @@ fn the_regions_of_a_checked_fleet_can_share_a_database() {
         0
     );
 }
+
+#[test]
+fn the_check_of_a_fleet_lets_no_neighbour_stand_in_for_a_region() {
+    let site = Site::local();
+    let point = r#"{"type":"Feature","id":"a","geometry":{"type":"Point","coordinates":[50,50]}}"#;
+    site.run(0, "publish -", point);
+    // The regions are so flat that each feature also meets the one above or below.
+    site.run(0, "consume --aoi=5,0,10,0.00001 --sink c-2.gpkg -e", "");
+    let file = rusqlite::Connection::open(site.path("c-2.gpkg")).unwrap();
+    file.execute_batch(
+        "CREATE TRIGGER no_row AFTER INSERT ON features BEGIN DELETE FROM features; END;
+         CREATE TRIGGER no_event AFTER INSERT ON geoclaim_ledger BEGIN DELETE FROM geoclaim_ledger; END",
+    )
+    .unwrap();
+    let fleet =
+        "load --regions 4 --aoi=0,0,10,0.00002 --duration 1s --rate 20 --large 0 --sink c.gpkg";
+    let report = site
+        .run(1, &format!("{fleet} --check --report json"), "")
+        .report();
+    for name in ["lost", "wrong"] {
+        assert!(report[name].as_u64().unwrap() > 0, "{report}");
+    }
+}
