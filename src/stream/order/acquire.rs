@@ -35,11 +35,16 @@ impl OrderedRun {
         for (id, stored) in taken.iter().zip(stored) {
             let mut state = self.state.lock();
             let partitions = state.partitions_after_resync(stored.as_ref(), is_moved);
+            let was_outdated = stored
+                .as_ref()
+                .map_or(!state.topic.began_later, |it| it.partitions != partitions);
+            let has_other_partitions = was_outdated && partitions.is_some();
             let partition = state.taking_over(*id);
             // After an outage, an earlier attempt can have acquired it.
             if let Some(partition) = partition.filter(|it| !it.checkpoint.has_owner()) {
                 lacks_checkpoint |= stored.is_none() && partition.committed > 0;
-                let repeated = self.acquire_one(*id, partition, stored, partitions, now);
+                let repeated = self.acquire_one(*id, partition, stored, has_other_partitions, now);
+                partition.checkpoint.partitions = partitions;
                 let next = partition.done;
                 state.repeats.watch(*id, next, repeated);
             }
@@ -57,7 +62,7 @@ impl OrderedRun {
         id: i32,
         partition: &mut OwnedPartition,
         mut stored: Option<PartitionCheckpoint>,
-        partitions: Option<usize>,
+        has_other_partitions: bool,
         now: &CurrentState,
     ) -> RepeatedRange {
         let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
@@ -92,12 +97,10 @@ impl OrderedRun {
         let group = &self.checkpoints.group;
         let known = AssignmentFacts {
             is_offset_foreign: partition.check_offset(id, group, log.start, now),
-            has_other_partitions: partitions.is_some()
-                && partitions != partition.checkpoint.partitions,
+            has_other_partitions,
             ..AssignmentFacts::default()
         };
         let checkpoint = &mut partition.checkpoint;
-        checkpoint.partitions = partitions;
         let owner = new_run();
         let unread = partition.done..log.end;
         let repeated = checkpoint.delivered.acquire(unread.clone(), &owner);

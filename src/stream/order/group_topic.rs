@@ -22,6 +22,8 @@ pub(super) struct GroupTopic {
     pub(super) partitions: usize,
     /// The ends of the log when all writers had noticed that number. Empty if it has not changed.
     pub(super) mixed_before: Offsets,
+    /// Whether the group has begun after them, so that its first delivery is its resync.
+    pub(super) began_later: bool,
     /// Whether the group has come from another topic with the same features. No resync repairs that.
     pub(super) follows_other: bool,
 }

@@ -36,6 +36,7 @@ impl OrderedRun {
             tokio::time::sleep(PARTITION_NOTICE_TIME).await;
             now = now.again().await?;
             topic.mixed_before = now.span.ends();
+            topic.began_later = false;
         }
         if stored.as_ref() != Some(&topic) {
             topic = self.checkpoints.agree_on(topic).await?;
@@ -78,13 +79,20 @@ impl OrderedRun {
         let earlier = now.before(&starts_of(group)).await?;
         let states = earlier.iter().chain([now]).filter(|it| it.is_complete());
         let partitions = states.map(|it| it.manifest.offsets.len()).min();
-        Ok(GroupTopic {
+        let mut topic = GroupTopic {
             topic_id: now.span.id.clone(),
             partitions: partitions.unwrap_or(now.span.offsets.len()),
             #[cfg(feature = "kafka")]
             follows_other: super::other_topics::follows_other(self).await?,
             ..GroupTopic::default()
-        })
+        };
+        // Partitions were added before that snapshot. A group that has run since needs no resync.
+        let snapshot = &earlier.as_ref().unwrap_or(now).manifest;
+        if snapshot.epoch_before_partitions.is_some() && self.past.committed.is_empty() {
+            topic.mixed_before.clone_from(&snapshot.offsets);
+            topic.began_later = topic.is_passed(group);
+        }
+        Ok(topic)
     }
 }
 
