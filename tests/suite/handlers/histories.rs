@@ -1,6 +1,6 @@
 //! Seeded histories of a group with two members. `tests/long/histories` runs more of them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use geoclaim_tests::binary::RunningProcess;
 use serde_json::Value;
@@ -39,6 +39,16 @@ enum Incident {
     Sweep,
     /// While both are away, the topic deletes some or all of their unread records.
     Trim,
+    /// After a stop or a kill, a tool skips some or all of the unread records.
+    ResetForward,
+    /// The table is emptied, and the offsets are deleted, or reset to the start of a trimmed topic.
+    Refill,
+    /// The table and its offsets come back from a backup. The border may have moved since.
+    Restore,
+    /// The topic gets a partition under a running feed. The group may be away meanwhile.
+    AddPartition,
+    /// The group goes on with the topic of a router, and then follows the remedy.
+    ChangeTopic,
 }
 
 struct GroupHistory {
@@ -130,6 +140,95 @@ impl GroupHistory {
         self.check();
     }
 
+    /// Stops or kills two working members.
+    fn interrupt(&mut self) {
+        self.service.wait_for_members(2);
+        let signal = ["TERM", "TERM", "KILL"][self.source.random.below(3) as usize];
+        self.stop_both(signal);
+    }
+
+    fn reset_to(&mut self, offset_in: fn(&Range<i64>) -> i64) {
+        let mut offsets = self.service.offsets();
+        let extent = self.service.site.extent();
+        for (id, offset) in &mut offsets {
+            offset.next = offset_in(&extent[id]);
+        }
+        self.service
+            .set_offsets(&offsets, self.source.random.one_in(2));
+    }
+
+    async fn refill(&mut self) {
+        self.interrupt();
+        self.publish();
+        let ends = self.service.site.ends();
+        self.service.sweep_snapshots().await;
+        self.service.site.trim(&ends);
+        self.service.restore(b"");
+        if self.source.random.one_in(3) {
+            self.service.site.delete_group(&self.service.group);
+        } else {
+            self.reset_to(|log| log.start);
+        }
+        self.start_both();
+    }
+
+    fn restore(&mut self) {
+        self.check();
+        let offsets = self.service.offsets();
+        let table = std::fs::read(self.service.site.path("table")).unwrap();
+        if !self.source.random.one_in(3) {
+            self.choose_other_strip();
+            self.service.select(0, self.strip);
+            self.service.select(1, self.strip);
+        }
+        self.publish();
+        self.check();
+        self.interrupt();
+        self.service.restore(&table);
+        self.service
+            .set_offsets(&offsets, self.source.random.one_in(2));
+        self.start_both();
+    }
+
+    fn add_partition(&mut self) {
+        self.service.wait_for_members(2);
+        let before = self.service.resyncs();
+        let is_away = self.source.random.one_in(2);
+        if is_away {
+            self.interrupt();
+        }
+        let mut feed = self.service.source(&[self.source.change()]);
+        feed.wait_until("the feed runs", || !feed.stdout().is_empty());
+        self.service.site.add_partitions(1);
+        for event in self.source.change_all() {
+            feed.write(format!("{event}\n").as_bytes());
+        }
+        feed.close_input();
+        assert_eq!(feed.wait().code(), 0);
+        self.service.publish(&self.source.change_all());
+        if is_away {
+            self.start_both();
+        }
+        // The next incident may freeze a member, which must be idle then.
+        wait_until("each partition has resynced", || {
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            let now = self.service.resyncs();
+            now.iter().all(|(id, it)| it > before.get(id).unwrap_or(&0))
+        });
+        self.check();
+    }
+
+    fn change_topic(&mut self) {
+        self.stop_both("TERM");
+        let regional = self.service.route();
+        let run = self.service.run_on(regional);
+        assert_eq!(run.code(), 1, "{}", run.stderr);
+        let remedy = "begin anew, with a new group and without the features that you have";
+        assert!(run.stderr.contains(remedy), "{}", run.stderr);
+        self.service.begin_anew();
+        self.start_both();
+    }
+
     async fn suffer(&mut self, incident: Incident) {
         let member = self.source.random.below(2) as usize;
         self.publish();
@@ -177,6 +276,19 @@ impl GroupHistory {
                 self.service.site.run(0, "redrive --send", "");
             }
             Incident::Sweep => self.service.sweep_snapshots().await,
+            Incident::ResetForward => {
+                self.interrupt();
+                self.publish();
+                self.reset_to(|log| log.end);
+                if self.source.random.one_in(2) {
+                    self.publish();
+                }
+                self.start_both();
+            }
+            Incident::Refill => self.refill().await,
+            Incident::Restore => self.restore(),
+            Incident::AddPartition => self.add_partition(),
+            Incident::ChangeTopic => self.change_topic(),
             Incident::Trim => {
                 self.stop_both("TERM");
                 self.publish();
@@ -223,6 +335,7 @@ impl Drop for GroupHistory {
 }
 
 /// Runs histories with each incident once, in a random order. The two with a frozen member take turns.
+/// With the default seed, the handlers share the acts of an operator among them.
 async fn assert_ends_right(handler: &'static str, variant: usize) {
     use Incident::*;
     let Some(real) = Components::get() else {
@@ -239,7 +352,7 @@ async fn assert_ends_right(handler: &'static str, variant: usize) {
         history.start_both();
         history.check();
         let freeze = [Freeze, MoveWhileFrozen][(seed + variant) % 2];
-        let mut incidents = [
+        let mut incidents = vec![
             Restart,
             Kill,
             Move,
@@ -250,6 +363,12 @@ async fn assert_ends_right(handler: &'static str, variant: usize) {
             Sweep,
             Trim,
         ];
+        let acts = [ResetForward, Refill, Restore, AddPartition, ChangeTopic];
+        if seed == 0 {
+            incidents.extend(acts.into_iter().skip(variant % 4).step_by(4));
+        } else {
+            incidents.extend(acts);
+        }
         incidents.sort_by_cached_key(|_| history.source.random.number());
         for incident in incidents {
             println!("{handler}, seed {seed}: {incident:?}");

@@ -1,14 +1,18 @@
 //! The processes of an ingest service on Kafka and S3, and the table that its members share.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use futures_util::TryStreamExt as _;
 use geoclaim::{
-    kafka::GroupReader,
+    kafka::{CommitReader, CommittedOffset, GroupReader},
     object_store::{ObjectStore as _, ObjectStoreExt as _},
     store::Store,
 };
-use geoclaim_tests::binary::{self, RunningProcess};
+use geoclaim_tests::binary::{self, FinishedRun, RunningProcess};
+use rdkafka::{
+    ClientConfig, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, CommitMode, Consumer as _},
+};
 use serde_json::Value;
 
 use crate::support::{
@@ -18,11 +22,14 @@ use crate::support::{
     site::{Site, wait_until},
 };
 
+type GroupOffsets = BTreeMap<i32, CommittedOffset>;
+
 pub struct IngestService {
     pub site: Site,
     store: Store,
     /// A kind of `tests/examples/ingest.rs`. For `lines`, the program runs with `--sink stdout:`.
     handler: &'static str,
+    pub group: String,
 }
 
 impl IngestService {
@@ -35,6 +42,7 @@ impl IngestService {
             site,
             store,
             handler,
+            group: topic.to_owned(),
         }
     }
 
@@ -101,7 +109,7 @@ impl IngestService {
         wait_until(&format!("the group has {count} members"), || {
             // Each look opens a connection.
             std::thread::sleep(std::time::Duration::from_millis(200));
-            let state = geoclaim::kafka::group_state(kafka, data.topic_name());
+            let state = geoclaim::kafka::group_state(kafka, &self.group);
             state
                 .ok()
                 .flatten()
@@ -112,11 +120,87 @@ impl IngestService {
     pub fn wait_for_commits(&self) {
         let data = &self.site.data;
         let kafka = data.place().kafka().unwrap();
-        let group = GroupReader::open(kafka, data.topic_name(), data.topic_name()).unwrap();
+        let group = GroupReader::open(kafka, data.topic_name(), &self.group).unwrap();
         wait_until("the group has committed all events", || {
             let positions = group.positions();
             positions.is_ok_and(|all| all.values().all(|it| it.next == it.end && it.missed == 0))
         });
+    }
+
+    /// Returns a client in the name of the group, as a tool for its offsets has it.
+    fn tool(&self) -> BaseConsumer {
+        let brokers = &self.site.data.place().kafka().unwrap().brokers;
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", brokers);
+        config.set("group.id", &self.group).create().unwrap()
+    }
+
+    pub fn offsets(&self) -> GroupOffsets {
+        let data = &self.site.data;
+        let kafka = data.place().kafka().unwrap();
+        let reader = CommitReader::new(kafka, data.topic_name(), &self.group);
+        reader.unwrap().offsets().unwrap()
+    }
+
+    /// Returns the number of resyncs of each partition, with which the label of its offset ends.
+    pub fn resyncs(&self) -> BTreeMap<i32, u64> {
+        let count = |label: &str| label.rsplit(' ').next().unwrap().parse().unwrap_or(0);
+        let offsets = self.offsets().into_iter();
+        offsets.map(|(id, it)| (id, count(&it.label))).collect()
+    }
+
+    /// Sets the offsets when the group has no member any more. Some tools copy their metadata.
+    pub fn set_offsets(&self, offsets: &GroupOffsets, copies_labels: bool) {
+        let mut list = TopicPartitionList::new();
+        for (id, offset) in offsets {
+            let mut element = list.add_partition(self.site.data.topic_name(), *id);
+            element.set_offset(Offset::Offset(offset.next)).unwrap();
+            if copies_labels && !offset.label.is_empty() {
+                element.set_metadata(&offset.label);
+            }
+        }
+        self.wait_for_members(0);
+        self.tool().commit(&list, CommitMode::Sync).unwrap();
+    }
+
+    /// Replaces the table. A side effect then asks the table which events it has had.
+    pub fn restore(&self, table: &[u8]) {
+        fs::write(self.site.path("table"), table).unwrap();
+        for end in ["", "-wal", "-shm"] {
+            let _ = fs::remove_file(self.site.path(&format!("intents.db{end}")));
+        }
+    }
+
+    /// Follows the remedy of an incomplete job: a new group, and an empty table.
+    pub fn begin_anew(&mut self) {
+        self.restore(b"");
+        self.group.push_str("-anew");
+        let variable = ("GEOCLAIM_GROUP".to_owned(), self.group.clone());
+        self.site.env.retain(|(name, _)| *name != variable.0);
+        self.site.env.push(variable);
+    }
+
+    /// Runs a router to its end, with one area for all features. Returns its topic.
+    pub fn route(&self) -> String {
+        let ring = "[[-1,-9],[50,-9],[50,9],[-1,9],[-1,-9]]";
+        let geometry = format!(r#"{{"type":"Polygon","coordinates":[{ring}]}}"#);
+        let feature =
+            format!(r#"{{"type":"Feature","id":"all","properties":{{}},"geometry":{geometry}}}"#);
+        fs::write(self.site.path("routed.geojson"), feature).unwrap();
+        let topic = self.site.data.topic_name();
+        let line = format!(
+            "consume -e --aoi routed.geojson --sink kafka:{topic}.{{area}} --group {topic}-router"
+        );
+        self.site.run(0, &line, "");
+        format!("{topic}.all")
+    }
+
+    /// Runs a member on another topic, to its end.
+    pub fn run_on(&mut self, topic: String) -> FinishedRun {
+        self.site.env.push(("GEOCLAIM_TOPIC".to_owned(), topic));
+        let run = self.member(0, "--until-end").wait();
+        self.site.env.pop();
+        run
     }
 
     /// Writes a snapshot and deletes all others, as the sweep does a day later.
