@@ -159,7 +159,7 @@ impl GroupHistory {
 
     async fn refill(&mut self) {
         self.interrupt();
-        self.publish();
+        self.service.publish(&self.source.change_all());
         let ends = self.service.site.ends();
         self.service.sweep_snapshots().await;
         self.service.site.trim(&ends);

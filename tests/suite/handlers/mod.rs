@@ -10,6 +10,8 @@ mod ordering;
 mod own_sinks;
 mod patches;
 #[cfg(feature = "servers")]
+mod resets;
+#[cfg(feature = "servers")]
 mod service;
 #[cfg(feature = "servers")]
 mod source;
