@@ -5,19 +5,24 @@
 //! ingest source                                                              publishes the events of standard input
 //! ```
 //!
+//! The kind `concurrent` is a closure that starts from the state, with 16 slow calls at once. Some of them fail.
+//!
 //! With `--hang-after=N`, a handler appends N changes. At the next one, it prints `hangs` and never returns.
 
 use std::{
     env, fs,
     io::{self, Write},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
     time::Duration,
 };
 
 use geoclaim::{
-    Connection, ConsumeSettings, EventMetadata, Fault, NewFeature, PublishSettings, RegionFeature,
-    Spool, async_trait,
+    Connection, ConsumeSettings, EventMetadata, Fault, NewFeature, PublishSettings, RegionEvent,
+    RegionFeature, Spool, async_trait,
     kafka::KafkaSettings,
     lease::SqliteLeases,
     sink::{
@@ -102,6 +107,18 @@ impl SideEffect for SharedTable {
     }
 }
 
+/// Takes different times, so that later calls overtake earlier ones.
+async fn append_slowly(event: RegionEvent) -> Result<(), Fault> {
+    static CALLS: AtomicU64 = AtomicU64::new(1);
+    let number = CALLS.fetch_add(1, Ordering::Relaxed);
+    tokio::time::sleep(Duration::from_millis(number * 7 % 20)).await;
+    if number.is_multiple_of(11) {
+        return Err(Fault::unavailable("the table is busy"));
+    }
+    SharedTable::append(&event.feature, &event.event_id);
+    Ok(())
+}
+
 /// Sends each line, and prints the id of each event that is durable.
 async fn send_events(topic: &Connection) -> Result<(), Fault> {
     let (job, feed) = topic.feed();
@@ -148,6 +165,10 @@ async fn main() -> Result<(), Fault> {
             SharedTable::append(&event.feature, &event.event_id);
             Ok(())
         }),
+        "concurrent" => topic
+            .consume_with(append_slowly)
+            .concurrent_calls(16)
+            .from_state(),
         "sink" => topic.consume_into(SharedTable).ordered(true),
         "effect" => {
             let intents = SqliteLeases::open("intents.db", "ingest", Duration::from_secs(5))?;

@@ -119,6 +119,29 @@ impl GroupHistory {
         self.check();
     }
 
+    /// Kills a new group that has a part of the state. Then all features change, and their snapshot goes.
+    async fn kill_in_first_delivery(&mut self) {
+        while self.source.table.west().len() < 10 {
+            self.service.publish(&self.source.change_all());
+        }
+        self.service.sweep_snapshots().await;
+        self.service.select(0, self.strip);
+        self.members.push(self.service.hanging_member(0, 9));
+        self.stop(0, "KILL");
+        self.members.clear();
+        let table = BTreeSet::from_iter(self.service.rows());
+        let state = BTreeSet::from_iter(self.source.table.west());
+        assert!(table.len() == 9 && table.is_subset(&state), "{table:?}");
+        self.service.publish(&self.source.change_all());
+        self.service.sweep_snapshots().await;
+        if self.source.random.one_in(2) {
+            self.service.site.expire();
+        }
+        if self.source.random.one_in(2) {
+            self.choose_other_strip();
+        }
+    }
+
     /// Returns the number of features that enter or leave with another strip.
     fn features_moved(&self, other: Strip) -> u64 {
         let ids = |strip| BTreeSet::from_iter(self.source.table.rows(strip, false).into_keys());
@@ -349,6 +372,9 @@ async fn assert_ends_right(handler: &'static str, variant: usize) {
             strip: WEST,
         };
         history.publish();
+        if handler == "concurrent" {
+            history.kill_in_first_delivery().await;
+        }
         history.start_both();
         history.check();
         let freeze = [Freeze, MoveWhileFrozen][(seed + variant) % 2];
@@ -387,6 +413,11 @@ async fn assert_ends_right(handler: &'static str, variant: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closure_ends_equal_to_the_source() {
     assert_ends_right("closure", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_calls_from_the_state_end_equal_to_the_source() {
+    assert_ends_right("concurrent", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
