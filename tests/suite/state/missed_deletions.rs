@@ -121,6 +121,23 @@ async fn a_sink_whose_offsets_have_expired_gets_its_deletions_or_learns_that_the
     }
 }
 
+#[cfg(feature = "servers")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_past_forgotten_deletions_leaves_each_run_incomplete() {
+    let Some(site) = Site::kafka("reset-past-deletions") else {
+        return;
+    };
+    let lines = IdSet::default();
+    site.publish(&Release::of(20)).await;
+    lines.read_lines(&site, 0);
+    delete_long_ago(&site, 64).await;
+    let kafka = site.data.place().kafka().unwrap();
+    let group = group(&site, "lines");
+    geoclaim::kafka::commit_offsets(kafka, site.data.topic_name(), &group, &site.ends()).unwrap();
+    lines.read_lines(&site, 1);
+    lines.read_lines(&site, 1);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lines_show_the_deletion_of_a_feature_of_an_earlier_run() {
     for site in Site::local_and_kafka("earlier-lines") {
