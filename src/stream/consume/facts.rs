@@ -125,7 +125,10 @@ impl RunStart {
         // Even a short log can have many versions of a large body.
         let is_superseded =
             self.cause == Some(Shortfall::NewSink) && records >= 2 * snapshot.features();
-        covered > WORTH_A_LOAD || (covered > 0 && (is_superseded || parts.job.starts_from_state))
+        // The empty first snapshot of a topic says nothing about the number of its features.
+        covered > WORTH_A_LOAD
+            || (covered > 0 && is_superseded)
+            || (records > 0 && parts.job.starts_from_state)
     }
 
     /// Returns the facts beside the engine, or after it. `others` has those of the look before.

@@ -242,7 +242,7 @@ impl ConsumeJob {
     /// two for one feature, but different features lose their order. Other jobs refuse it. Default: 1.
     ///
     /// The calls share one task, so they overlap only while they await. A call that fails neither repeats nor
-    /// rejects the others.
+    /// rejects the others. For large features, raise [`ConsumeSettings::batch_bytes`] to the size of that many bodies.
     pub fn concurrent_calls(mut self, calls: usize) -> Self {
         self.concurrent_calls = calls;
         self

@@ -95,7 +95,9 @@ impl SinkJob {
         };
         status.copy.gauges.withdraw();
         ended?;
-        if let Some((feature_id, fault)) = status.counters.retried() {
+        if let Some((feature_id, fault)) =
+            status.counters.retried().filter(|_| control.is_stopped())
+        {
             let cause = fault.one_line();
             status
                 .notices

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim::{Fault, Notice, SelectionHandle, stream::ReplayFrom};
+use geoclaim::{Fault, NewFeature, Notice, SelectionHandle, geo_types::Point, stream::ReplayFrom};
 use tokio::sync::Notify;
 
 use super::table::{HandlerTable, send};
@@ -66,6 +66,23 @@ async fn a_job_without_a_group_fills_each_table_and_keeps_its_place_when_the_bor
         stop.notify_one();
         running.await.unwrap().unwrap().check().unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_loads_the_state_of_a_feed_that_has_only_its_first_snapshot() {
+    let site = Site::local();
+    let (job, feed) = site.data.feed();
+    let job = tokio::spawn(job.into_future());
+    for x in [1.0, 2.0, 3.0] {
+        let tram = NewFeature::new("tram", &Point::new(x, 1.0), ()).unwrap();
+        feed.send(tram).await.unwrap().durable().await.unwrap();
+    }
+    assert_eq!(site.covered()[&0], 0);
+    let consumed = site.job("c.gpkg").from_state().until_end().await.unwrap();
+    consumed.check().unwrap();
+    assert_eq!(consumed.report.applied, 1);
+    drop(feed);
+    job.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
