@@ -84,7 +84,7 @@ def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
     program.run("sweep")
     program.run("audit", code=1).answers(REFILLING)
     program.run(*publish, "--delete-missing", code=2).says("a router feeds it")
-    world.route()
+    world.route().says(f"the broker may delete records of topic {topic}")
     assert world.copy_of("east") == east
 
     # That retention deletes a record that no snapshot has.
@@ -101,6 +101,15 @@ def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
     del world.areas["east"]
     world.route()
     program.run(*publish)
+
+
+def test_a_router_that_is_refused_leaves_the_route_as_it_is(world):
+    west = move(world, "first", WEST)
+    world.route()
+    world.create_plain(world.topic_of("north"))
+    world.areas = {"west": shapely.box(0, 0, 5, 2), "north": shapely.box(0, 2, 5, 5)}
+    world.route(code=2).says("retention.ms")
+    assert world.copy_of("west", shape=AREAS["west"]) == west
 
 
 def test_a_dead_letter_of_a_regional_topic_can_be_redriven(world):

@@ -59,13 +59,21 @@ pub(crate) struct RouteSource {
     pub(crate) notices: NoticeList,
 }
 
+/// A topic that exists, and that the router may fill.
+struct CheckedTopic {
+    name: String,
+    is_created: bool,
+    is_empty: bool,
+    state: CurrentState,
+    earlier: Option<RouteRecord>,
+}
+
 #[derive(Debug)]
 pub(super) struct RegionalTopic {
     pub(super) name: String,
     /// Changes with the area, and whenever the topic can have lost records.
     pub(super) mark: String,
     pub(super) is_empty: bool,
-    is_created: bool,
     /// What it had when it was opened.
     pub(super) span: LogSpan,
     /// Has the last snapshot that this member knows of.
@@ -93,13 +101,19 @@ impl RegionalTopics {
             None if has_many => 1,
             None => source.facts.partitions,
         };
-        let each = names.iter().cloned().zip(areas.all().areas());
-        let opening =
-            Vec::from_iter(each.map(|(name, area)| source.open_topic(name, area, partitions)));
-        let mut topics = for_topics(opening).await?;
-        if has_many && source.partitions.is_none() && topics.iter().any(|it| it.is_created) {
+        // All before the first record is written, so that a refusal changes nothing for the running members.
+        let checking = Vec::from_iter(
+            names
+                .iter()
+                .map(|it| source.check_topic(it.clone(), partitions)),
+        );
+        let checked = for_topics(checking).await?;
+        if has_many && source.partitions.is_none() && checked.iter().any(|it| it.is_created) {
             source.warn(Setting::RegionalPartitions.after(format!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
         }
+        let each = checked.into_iter().zip(areas.all().areas());
+        let opening = Vec::from_iter(each.map(|(topic, area)| source.open_topic(topic, area)));
+        let mut topics = for_topics(opening).await?;
         if routed.has_margin {
             topics.iter_mut().for_each(|it| it.mark += " with a margin");
         }
@@ -169,16 +183,11 @@ impl RouteSource {
         CurrentState::find(&connection, &self.store).await
     }
 
-    async fn open_topic(
-        &self,
-        name: String,
-        area: Area,
-        partitions: usize,
-    ) -> Result<RegionalTopic, Fault> {
+    async fn check_topic(&self, name: String, partitions: usize) -> Result<CheckedTopic, Fault> {
         let source = self.connection.topic_name();
-        let (facts, is_created) = self.ensure_topic(&name, partitions).await?;
+        let is_created = self.ensure_topic(&name, partitions).await?;
         // In this order, because another member writes the record before its first envelope.
-        let mut state = self.state_of(&name).await?;
+        let state = self.state_of(&name).await?;
         let is_empty = state.span.ends().values().all(|end| *end == 0);
         let has_fed = |it: &RouteRecord| {
             state.span.has_id(&it.topic_id) || (it.source == source && !it.is_retired)
@@ -199,11 +208,12 @@ impl RouteSource {
             );
             return Err(refusal(&name, &cause));
         }
-        add_topic(&self.store, &listed_name(&name, facts.cluster.as_deref())).await?;
-        state = state.begin().await?;
-        // Its snapshots are those of the old topic. A whole log replaces them, and a resync adds the rest.
-        let is_recreated = state.is_kept() && !state.is_complete() && !state.span.is_trimmed();
-        if !(is_recreated || state.is_kept() && state.is_complete()) || state.span.is_compacted {
+        let can_keep_state = if state.is_kept() {
+            state.is_complete() || !state.span.is_trimmed()
+        } else {
+            is_empty && state.span.is_kept_forever
+        };
+        if !can_keep_state || state.span.is_compacted {
             let kafka = self.kafka.clone();
             let topic = name.clone();
             let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
@@ -213,8 +223,32 @@ impl RouteSource {
             };
             return Err(refusal(&name, &cause));
         }
+        if !state.span.is_kept_forever {
+            self.warn(format!("the broker may delete records of topic {name} that no snapshot has; check that its retention.ms and retention.bytes are -1"));
+        }
+        Ok(CheckedTopic {
+            name,
+            is_created,
+            is_empty,
+            state,
+            earlier,
+        })
+    }
+
+    async fn open_topic(&self, topic: CheckedTopic, area: Area) -> Result<RegionalTopic, Fault> {
+        let name = topic.name;
+        let earlier = topic.earlier;
+        let is_empty = topic.is_empty;
+        add_topic(
+            &self.store,
+            &listed_name(&name, self.facts.cluster.as_deref()),
+        )
+        .await?;
+        let mut state = topic.state.begin().await?;
+        // Its snapshots are those of the old topic. Its whole log replaces them, and a resync adds the rest.
+        let is_recreated = !state.is_complete();
         let record = RouteRecord {
-            source: source.to_owned(),
+            source: self.connection.topic_name().to_owned(),
             pattern: self.pattern.clone(),
             group: self.group.clone(),
             area: area.id.to_string(),
@@ -246,18 +280,13 @@ impl RouteSource {
             mark: format!("{digest:016x} {}", state.resync_basis()),
             name,
             is_empty,
-            is_created,
             span: state.span,
             record,
         })
     }
 
-    /// Also returns whether the topic was missing.
-    async fn ensure_topic(
-        &self,
-        name: &str,
-        partitions: usize,
-    ) -> Result<(TopicFacts, bool), Fault> {
+    /// Returns whether the topic was missing.
+    async fn ensure_topic(&self, name: &str, partitions: usize) -> Result<bool, Fault> {
         let of_input = self.facts.max_message_bytes;
         let record_bytes = of_input.map_or(DEFAULT_MESSAGE_BYTES, |it| {
             it.clamp(
@@ -294,7 +323,7 @@ impl RouteSource {
                 );
                 Err(refusal(name, &cause))
             }
-            _ => Ok((facts, is_created)),
+            _ => Ok(is_created),
         }
     }
 
