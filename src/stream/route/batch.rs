@@ -59,7 +59,9 @@ impl RouterRun {
             && self.has_more_partitions().await == Ok(false)
         {
             self.router.has_seen_stray.store(true, Ordering::Relaxed);
-            self.router.source.warn(warning);
+            self.router.source.warn(format!(
+                "{warning}; do that too if the topic has ever been given more partitions"
+            ));
         }
         let mut transaction = Vec::new();
         let mut bytes = 0;
