@@ -121,6 +121,8 @@ pub(super) struct Ledger {
     /// First offset of each partition, as of the last read.
     starts: BTreeMap<i32, i64>,
     features: LedgerFeatures,
+    /// Partition and time of each feature's latest record in the read that is going on.
+    latest: HashMap<LedgerHash, (i32, Option<Timestamp>), ByHash>,
 }
 
 /// Last change of each feature.
@@ -166,9 +168,14 @@ impl Ledger {
             return;
         };
         let feature = id(&entry.feature);
-        // All records of a feature are in one partition, so they arrive in order.
-        let last_change = entry.last_change(self.features.get(feature));
-        self.features.set(feature, &entry.feature, last_change);
+        // After partitions were added, the records of a feature can arrive out of order.
+        let latest = self.latest.get(&feature);
+        if latest.is_none_or(|(id, time)| *id == record.partition || *time <= record.timestamp) {
+            self.latest
+                .insert(feature, (record.partition, record.timestamp));
+            let last_change = entry.last_change(self.features.get(feature));
+            self.features.set(feature, &entry.feature, last_change);
+        }
         self.events.insert(
             event_id(&entry.event, feature),
             Some((record.partition, record.offset)),
@@ -186,8 +193,9 @@ impl Ledger {
         )
     }
 
-    /// Removes the events whose records the topic has deleted.
+    /// Ends a read. Removes the events whose records the topic has deleted.
     pub(super) fn forget(&mut self, starts: BTreeMap<i32, i64>) {
+        self.latest = HashMap::default();
         if self.starts != starts {
             let is_gone = |(partition, offset): (i32, i64)| {
                 starts.get(&partition).is_some_and(|start| offset < *start)
@@ -311,6 +319,27 @@ mod tests {
 
     fn add(draft: &mut LedgerDraft<'_>, (feature, offset): (&str, i64)) -> Effect {
         draft.add(&deletion(feature, offset), |_| Ok(())).0
+    }
+
+    #[test]
+    fn the_later_record_of_a_feature_counts_in_whichever_order_its_partitions_arrive() {
+        for partitions in [[0, 1], [1, 0]] {
+            let mut ledger = Ledger::default();
+            for partition in partitions {
+                let change = deletion("a", i64::from(partition));
+                let header = serde_json::to_vec(&LedgerHeader::of(&change, "c")).unwrap();
+                let record = StoredRecord {
+                    partition,
+                    offset: 0,
+                    timestamp: Some(Timestamp::from_millis(i64::from(partition))),
+                    key: None,
+                    value: None,
+                    headers: vec![(HEADER.to_owned(), Some(header.into()))],
+                };
+                ledger.read(&record, "c");
+            }
+            assert_eq!(ledger.features.get(id("a")).unwrap().position.offset, 1);
+        }
     }
 
     #[test]

@@ -9,8 +9,7 @@
 //! - The ledger needs about 100 bytes of memory for each event that the topic still contains, and
 //!   for each feature that it ever contained.
 //! - An event whose record is too large for the topic counts as rejected and is not recorded.
-//! - Create the topic with its final number of partitions. A feature that moves to another
-//!   partition loses its order.
+//! - After partitions are added to the topic, only the timestamps order the records of a feature.
 //!
 //! The record format is a setting:
 //!
