@@ -255,7 +255,7 @@ pub(crate) async fn run(
     if let Some(id) = &report.repeated_id {
         let count = report.repeated_ids;
         tracing::warn!(
-            "{count} features had the id of an earlier one, such as {id:?}; the last one counts"
+            "{count} features had the id of an earlier one, such as {id:?}; the last one counts, unless versions or event ids decide"
         );
     }
     let is_of_input = ended

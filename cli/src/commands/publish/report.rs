@@ -305,8 +305,8 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
     }
     if let Some(id) = &report.repeated_id {
         output::warning(&format!(
-            "{} the id of an earlier one, such as {id:?}, and replaced it; if these are different features, use \
-             another --id-property, or --id index if the topic gets only this file",
+            "{} the id of an earlier one, such as {id:?}, and replaced it unless versions decide; if these are different \
+             features, use another --id-property, or --id index if the topic gets only this file",
             output::counted(report.repeated_ids, "feature had", "features had")
         ));
     }
