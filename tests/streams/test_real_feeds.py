@@ -60,17 +60,32 @@ def test_a_valid_empty_input_deletes_what_the_limit_allows(program):
     assert copied(program, "version") == []
 
 
-@pytest.mark.parametrize("options", [[], ["--version-property=sent"]], ids=str)
-def test_a_row_that_was_missing_from_one_poll_comes_back_with_its_event_id(program, options):
-    # The events of the storm in each poll, and how many of them are sent.
-    polls = [([1], 1), ([], 0), ([1], 1), ([1], 0), ([2], 1), ([], 0), ([1, 2], 2), ([2], 0), ([3], 1)]
-    if not options:
-        # A cache answers with an old row first, and an id leaves no room for more.
-        polls += [([], 0), ([2], 1), ([3], 1), (["x" * 256], 1), ([], 0), (["x" * 256], 1)]
-    for events, sent in polls:
+LONG = "x" * 256
+
+
+# For each poll: the events of the storm, how many of them are sent, and the event that a copy then has.
+@pytest.mark.parametrize(
+    ("polls", "options"),
+    [
+        ([([1], 1, 1), ([], 0, None), ([1], 1, 1), ([1], 0, 1), ([], 0, None), ([1], 1, 1)], ["--version-property=sent"]),
+        ([([1, 2], 2, 2), ([], 0, None), ([2], 1, 2), ([1], 0, 2), ([], 0, None), ([1, 2], 2, 2), ([3], 1, 3)], []),
+        ([([LONG], 1, LONG), ([], 0, None), ([LONG], 1, LONG), ([LONG], 0, LONG)], []),
+    ],
+    ids=["twice", "stale", "long"],
+)
+def test_a_row_that_was_missing_from_one_poll_comes_back_with_its_event_id(program, polls, options):
+    for events, sent, current in polls:
         run = poll(program, [alert("storm", it) for it in events], "--event-id-property=sent", "--max-delete=1", *options)
         assert run.reports[-1]["published"] == sent
-        assert [json.loads(it)["sent"] for _, it in copied(program, "properties")] == events[-1:]
+        assert dict(copied(program, "json_extract(properties, '$.sent')")).get("storm") == current
+
+
+@pytest.mark.kafka
+def test_a_plain_topic_warns_that_such_a_row_stays_deleted(program):
+    topic = RoutedTopic(program, {})
+    topic.create_plain(topic.name)
+    topic.store.mkdir()
+    topic.publish([alert("storm", 1)], "--delete-missing", "--event-id-property=sent").says("returns with its old event id")
 
 
 @pytest.mark.kafka

@@ -86,6 +86,11 @@ impl PublishJob {
                 resends: self.resends,
                 is_dry_run: self.is_dry_run,
             };
+            if mode.is_whole && mode.keeps_ids && !uses_state {
+                tracing::warn!(
+                    "the topic keeps no state, so copies ignore a deleted row that returns with its old event id; publish without event ids, or give the topic a state"
+                );
+            }
             let progress = StateProgress::default().in_spool(&settings.spool);
             let gate = (uses_state && has_sources)
                 .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));

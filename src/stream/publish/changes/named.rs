@@ -10,7 +10,7 @@ use bytes::Bytes;
 use geoclaim_common::{
     Digest, Envelope, Fault,
     limits::EVENT_ID_BYTES,
-    order::{Arrival, Ruling},
+    order::{Arrival, Ruling, event_hash},
 };
 
 use super::{ChangeGate, GateState};
@@ -75,13 +75,22 @@ impl ChangeGate {
 /// Returns the id for a known event of a feature that is deleted, or has had no new event since its return.
 fn returning_id(event_id: &str, before: &StateEntry) -> Option<String> {
     let digest = |id: &str| Digest::of(id.as_bytes()).to_string();
-    let deletion = match before.content {
-        None => digest(&before.event_id),
-        Some(_) => before.event_id.rsplit_once(BACK)?.1.to_owned(),
+    let earlier = before.history().earlier;
+    let place_of = |id: &str| {
+        let hash = event_hash(id);
+        earlier.chunks(hash.len()).position(|it| it == hash)
     };
-    if before.history().judge(Arrival::new(event_id, None)) != Ruling::Repeats {
-        return None;
-    }
+    let place = place_of(event_id)?;
+    let deletion = if before.content.is_none() {
+        digest(&before.event_id)
+    } else {
+        let (returned, deletion) = before.event_id.rsplit_once(BACK)?;
+        // An event before the one that has returned stays a duplicate.
+        if Some(place) < place_of(returned) {
+            return None;
+        }
+        deletion.to_owned()
+    };
     let suffix = format!("{BACK}{deletion:.12}");
     if event_id.len() + suffix.len() > EVENT_ID_BYTES {
         return Some(digest(event_id) + &suffix);
