@@ -125,6 +125,12 @@ impl LoadTest {
         self.checked.push(sink);
     }
 
+    /// Says whether a router is in front of the consumers. It passes no late event on.
+    #[doc(hidden)]
+    pub fn set_router(&self, has_router: bool) {
+        self.events.tables().has_router = has_router;
+    }
+
     /// Lets the check judge each copy by its own area, whose id is the name of its consumer.
     #[doc(hidden)]
     pub fn check_regions(&mut self, regions: AreaSet) {

@@ -49,7 +49,7 @@ pub(crate) struct SentEvent {
     pub(crate) version: u32,
     pub(crate) planned: PlannedEvent,
     pub(crate) is_acknowledged: bool,
-    /// Whether a higher version was sent before it. A deletion can overtake an upload.
+    /// Whether a router has had this version or a higher one. A deletion can overtake an upload.
     is_late: bool,
     /// When the ledger of the sink recorded the event.
     pub(crate) recorded: Option<Timestamp>,
@@ -77,6 +77,7 @@ pub(crate) struct EventTables {
     /// Events that are planned and not sent yet, by feature and version. A repeat has the version
     /// of another event.
     planned: HashMap<(u32, u32), VecDeque<PlannedEvent>>,
+    pub(crate) has_router: bool,
     /// Highest version that was sent of each feature.
     highest: HashMap<u32, u32>,
     /// Sent events by event id.
@@ -114,13 +115,14 @@ impl SentEvents {
             waiting.remove();
         }
         let highest = tables.highest.entry(feature).or_default();
+        let is_late = version <= *highest;
         *highest = version.max(*highest);
         let event = SentEvent {
             feature,
             version,
             planned,
             is_acknowledged: false,
-            is_late: version < *highest,
+            is_late: is_late && tables.has_router,
             recorded: None,
         };
         tables.sent.entry(event_id.to_owned()).or_insert(event);

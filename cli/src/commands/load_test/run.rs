@@ -129,6 +129,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         check: None,
     };
     let mut test = LoadTest::new(settings, target)?.order(args.order);
+    test.set_router(args.router);
     if args.check {
         for sink in copies::checked(&copies, &run).await? {
             test.check_sink(sink);
