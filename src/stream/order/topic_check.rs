@@ -26,6 +26,10 @@ impl OrderedRun {
             return Ok((starts_of(&group), now));
         }
         let stored = self.checkpoints.read_topic().await?;
+        // Both `first_topic` and the baseline would fetch a batch of each partition for this.
+        if stored.is_none() && !self.past.first.is_empty() {
+            now = now.tied().await?;
+        }
         let mut topic = match &stored {
             Some(stored) if now.span.has_id(&stored.topic_id) => stored.clone(),
             _ => self.first_topic(&now, &group).await?,
