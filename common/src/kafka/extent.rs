@@ -77,7 +77,10 @@ pub fn topic_extent(settings: &KafkaSettings, topic: &str) -> Result<TopicExtent
 pub(super) type TopicLayout = (Option<u128>, usize);
 
 /// Returns the layout that a topic has now. Blocks.
-pub(super) fn layout_of(settings: &KafkaSettings, topic: &str) -> Result<TopicLayout, Fault> {
+///
+/// # Errors
+/// Returns an error if no broker answers.
+pub fn layout_of(settings: &KafkaSettings, topic: &str) -> Result<TopicLayout, Fault> {
     contact(settings, topic, |client, metadata| {
         let partitions = described(metadata, topic)?.map_or(0, |found| found.partitions().len());
         Ok((id_of(client, metadata, topic)?, partitions))

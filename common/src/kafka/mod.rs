@@ -51,6 +51,8 @@ mod writer;
 
 pub use bounds::{PartitionBounds, bounds};
 pub use embedded::EmbeddedBroker;
+#[doc(hidden)]
+pub use extent::layout_of;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_names, group_state};

@@ -4,14 +4,17 @@
 
 use std::{future::pending, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, telemetry};
+use geoclaim_common::{Fault, FaultKind, kafka::layout_of, telemetry};
 use object_store::ObjectStoreExt as _;
 
 use super::{
     regions::{RegionalTopic, for_topics},
     router::RouterRun,
 };
-use crate::state::{CurrentState, StateWatch, span};
+use crate::{
+    state::{CurrentState, StateWatch, span},
+    topics::blocking,
+};
 
 /// Time between two looks at the brokers. All members must stop routing within the time that the
 /// first one waits for the writers after partitions were added.
@@ -137,6 +140,15 @@ impl RouterRun {
     async fn has_changed(&self, topic: &RegionalTopic) -> Result<bool, Fault> {
         let source = &self.router.source;
         let name = &topic.name;
+        // The answer for a span has all settings of the topic, and is ten times as long.
+        let kafka = source.kafka.clone();
+        let asked = name.clone();
+        if let Ok((Some(id), partitions)) = blocking(move || layout_of(&kafka, &asked)).await
+            && topic.span.id.ends_with(&format!("/{id:032x}"))
+            && partitions == topic.span.offsets.len()
+        {
+            return Ok(false);
+        }
         let change = match span(&source.connection.clone().topic(name)).await {
             Ok(now) if !now.has_id(&topic.span.id) => "was recreated",
             Ok(now) if now.offsets.len() > topic.span.offsets.len() => "has more partitions",
