@@ -131,6 +131,9 @@ async fn features_can_share_an_event_id_in_each_ledger() {
     let source = only(&["a", "c", "d"]);
     for copy in SiteCopy::local() {
         send_transactions_twice(&copy.site).await;
+        // A load would leave the superseded events out of the ledger.
+        copy.site
+            .run(0, &format!("{} --from-start", copy.command()), "");
         _ = copy.assert_copies(&source).await;
         assert_eq!(copy.count("geoclaim_ledger WHERE event_id = 'second'"), 2);
         assert_eq!(copy.count("features WHERE event_id = 'first'"), 2);

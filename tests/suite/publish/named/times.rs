@@ -48,6 +48,8 @@ async fn no_local_topic_snapshot_or_ledger_forgets_an_event_by_its_time() {
         let start = SystemClock.now();
         publish_old_and_future(site).await;
         assert_recorded_since(site, start, 4);
+        // A load would leave the superseded events out of the ledger.
+        site.run(0, &format!("{} --from-start", copy.command()), "");
         site.run(
             0,
             &format!("{} -e --ledger-retention 90d", copy.command()),
