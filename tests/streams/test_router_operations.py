@@ -156,6 +156,17 @@ def test_an_added_partition_causes_one_resync_and_restarts_and_stray_records_cau
     assert sum(it["event_id"].startswith("restart") for it in world.envelopes("west")) == 10 * len(NAMES)
 
 
+def test_a_takeover_remembers_the_events_of_a_feature_in_its_old_partition(world):
+    move(world, "first", WEST)
+    world.add_partition(world.name)
+    world.renew_producer()
+    east = move(world, "second", EAST)
+    world.route()
+    move(world, "first", WEST)
+    world.route()
+    assert (world.latest("west"), world.latest("east")) == ({}, east)
+
+
 def test_areas_without_ids_keep_their_numbers_and_a_new_group_stops_the_old_one(world, start):
     file = world.program.folder / "unnamed.geojson"
     file.write_text(json.dumps([it.bounds for it in AREAS.values()]))

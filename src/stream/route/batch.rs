@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     parts::RecordedChange,
+    state::ForgottenDeletions,
     stream::partitioning::{partition_of_key, unexpected_partition},
     topics::blocking,
 };
@@ -134,10 +135,15 @@ impl RouterRun {
         change: &RecordedChange,
     ) -> Result<Result<Destinations, Ruling>, Fault> {
         let areas = self.regions.touched_by(&change.envelope);
-        features.judge(&change.envelope, change.position, &areas, |forgotten| {
-            let read = async { forgotten.refresh(&self.router.source_state().await?).await };
-            tokio::runtime::Handle::current().block_on(read)
+        features.judge(&change.envelope, change.position, &areas, |it| {
+            self.refresh(it)
         })
+    }
+
+    /// Lists the snapshots of the source again. Blocks.
+    pub(super) fn refresh(&self, forgotten: &mut ForgottenDeletions) -> Result<(), Fault> {
+        let read = async { forgotten.refresh(&self.router.source_state().await?).await };
+        tokio::runtime::Handle::current().block_on(read)
     }
 
     fn route_one(

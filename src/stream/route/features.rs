@@ -72,7 +72,31 @@ impl FeatureRoutes {
             is_fresh: false,
             folded_to: None,
         };
-        let id = &envelope.feature_id;
+        self.judge_record(&envelope.feature_id, record, arrival, areas, refresh)
+    }
+
+    /// Does the same for the entry of a record that needs no routing.
+    pub(super) fn add_record(
+        &mut self,
+        entry: &StateEntry,
+        areas: &[RegionNumber],
+        refresh: impl FnOnce(&mut ForgottenDeletions) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let record = JournalEntry::of_state(entry, !areas.is_empty());
+        let arrival = Arrival::new(&entry.event_id, entry.version);
+        self.judge_record(&entry.feature_id, record, arrival, areas, refresh)
+            .map(drop)
+    }
+
+    fn judge_record(
+        &mut self,
+        id: &str,
+        record: JournalEntry,
+        arrival: Arrival,
+        areas: &[RegionNumber],
+        refresh: impl FnOnce(&mut ForgottenDeletions) -> Result<(), Fault>,
+    ) -> Result<Result<Destinations, Ruling>, Fault> {
+        let position = record.position;
         let (mut before, had) = self.get(id)?.unzip();
         let had = had.unwrap_or_default();
         let mut dropped = before.take_if(|it| it.is_forgotten(&mut self.forgotten, position));
@@ -98,14 +122,14 @@ impl FeatureRoutes {
             left: without(&had, areas),
             reopened: Vec::new(),
             // A region that remembers version 5 would ignore version 3, but no change without one.
-            needs_no_version: past.hides(envelope.version),
+            needs_no_version: past.hides(arrival.version),
             // The same for an event that it has had before the forgotten deletion.
             needs_new_id: past.has(arrival.event),
         };
         // Version 6 leaves the west, is deleted in the east, and returns to the west. The source accepts
         // it, because the deletion had no version. The west has only seen a removal with version 6, so
         // it first needs such a deletion too.
-        if highest.is_some() && envelope.version == highest && !destinations.needs_no_version {
+        if highest.is_some() && arrival.version == highest && !destinations.needs_no_version {
             destinations.reopened = without(areas, &had);
         }
         if let Some(last) = record.onto(before) {

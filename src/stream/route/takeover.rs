@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     base::worker::Worker,
-    parts::{RecordedChange, near_rows},
+    parts::{FeatureRow, RecordedChange, RowSorter, SortedRows, in_order_of_time, near_rows},
     state::{CurrentState, StateReader},
     stream::takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
     topics::{blocking, wait_for_transactions},
@@ -243,14 +243,52 @@ impl RouterRun {
         worker.begin("records read");
         let connection = &self.router.source.connection;
         let topic = connection.topic_name();
+        // Partitions are read side by side, so the records of a feature that has changed its partition need sorting.
+        let mut unordered = RowSorter::new(worker);
+        let is_ordered = state.is_log_enough();
         connection.place().read_ranges(topic, tail, &mut |record| {
             worker.count()?;
+            if !is_ordered {
+                let row = FeatureRow::of_record(topic, record, |_| true);
+                return row.map_or(Ok(()), |row| unordered.push(&row));
+            }
             if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
                 return self.judge(&mut features, &change).map(drop);
             }
             Ok(())
         })?;
+        self.add_in_order(&unordered.finish()?, &mut features, worker)?;
         Ok(features)
+    }
+
+    /// Adds the records of each feature in the order in which the state folds them.
+    fn add_in_order(
+        &self,
+        rows: &SortedRows,
+        features: &mut FeatureRoutes,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        let mut rows = rows.from("")?;
+        let mut records = Vec::new();
+        while let Some(row) = rows.take()? {
+            worker.count()?;
+            let areas = match row.entry.content {
+                Some(_) => self
+                    .regions
+                    .touched_by(&Envelope::decode_shared(&row.envelope)?),
+                None => Vec::new(),
+            };
+            let is_last = rows.key() != Some(row.entry.feature_id.as_bytes());
+            records.push((row.entry, areas));
+            if is_last {
+                for (entry, areas) in
+                    in_order_of_time(std::mem::take(&mut records), |it| it.0.position)
+                {
+                    features.add_record(&entry, &areas, |it| self.refresh(it))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Records what some regional topics remember beyond the source. A resync does that for the others.
