@@ -24,6 +24,7 @@ def test_a_frame_that_comes_again_changes_nothing(place: dict[str, Any], parcels
         topic.publish(frame, id="parcel_id", event_id_property="event", version_property="revision", time_property="seen")
 
     publish()
+    topic.consume("copy.gpkg", group=place["topic"], until_end=True)
     assert topic.delete(1, event_id=19, version=6, occurred_at=THEN).deleted == 1
     publish()
     topic.consume("copy.gpkg", group=place["topic"], until_end=True)
