@@ -19,13 +19,13 @@ pub(super) async fn prepare(
     // The test creates a plain topic, but a router needs a state.
     connection.snapshot().await?;
     // With this prefix, a sweep finds them as it finds the topic of the test.
-    let prefix = format!("{}.region-", connection.topic_name());
+    let prefix = format!("{}.", connection.topic_name());
     let mut areas = Vec::new();
     for (number, copy) in (1_u32..).zip(copies) {
-        copy.topic = Some(format!("{prefix}{number}"));
+        copy.topic = Some(format!("{prefix}region-{number}"));
         areas.push(json!({
             "type": "Feature",
-            "id": number.to_string(),
+            "id": format!("region-{number}"),
             "properties": {},
             "geometry": polygon_of(&copy.aoi),
         }));
@@ -37,7 +37,7 @@ pub(super) async fn prepare(
     Ok(TestedCopy {
         aoi: file.display().to_string(),
         sink: format!("kafka:{prefix}{{area}}"),
-        group: format!("router.{prefix}AREA"),
+        group: format!("router.{prefix}region-AREA"),
         topic: None,
     })
 }
