@@ -82,7 +82,6 @@ fn synced_regions(client: &BaseConsumer) -> Option<usize> {
 }
 
 #[test]
-#[ignore = "takes minutes; tests/long/brokers runs it"]
 fn a_router_starts_at_once_and_outlives_a_rolling_restart() {
     let Some(mut cluster) = require("kafka", Kafka::start_cluster_with(&[&BROKER[..]; 3])) else {
         return;

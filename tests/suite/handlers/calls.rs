@@ -188,7 +188,6 @@ async fn a_constructed_event_has_the_feature_that_a_job_delivers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement, which prints ratios"]
 async fn measure_16_concurrent_calls_against_one() {
     const EVENTS: usize = 2_048;
     for features in [50, 1_000] {
