@@ -123,6 +123,25 @@ impl TestedCopy {
     }
 }
 
+/// Waits until a router has resynced the topics of all copies, which makes its lag known. A resync
+/// sends only the last event of each feature, so earlier events of the test would look lost.
+#[cfg(feature = "kafka")]
+pub(super) async fn resynced(connection: &Connection, copies: &[TestedCopy]) -> Result<(), Fault> {
+    for topic in copies.iter().filter_map(|it| it.topic.as_ref()) {
+        let region = connection.clone().topic(topic);
+        while region
+            .status()
+            .await?
+            .router
+            .and_then(|it| it.lag)
+            .is_none()
+        {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
 /// Creates the tables of all copies, and returns their ledger.
 pub(super) async fn ledger(copies: &[TestedCopy]) -> Result<Box<dyn LedgerReader>, Failure> {
     let mut ledgers = Vec::new();

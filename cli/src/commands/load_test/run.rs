@@ -95,6 +95,11 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         // It joins its group when it has created the topics of all regions.
         let longest = LONGEST_START * (1 + u32::from(args.regions.unwrap_or(0)) / 50);
         consumers.join(kafka, &router.group, 1, longest).await?;
+        tokio::select! {
+            resynced = copies::resynced(&connection, &copies) => resynced?,
+            fault = consumers.failed() => return Err(fault.into()),
+            () = stop.requested() => {}
+        }
     }
     for copy in &copies {
         consumers.start(&args, copy)?;
