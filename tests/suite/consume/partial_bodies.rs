@@ -152,11 +152,13 @@ async fn parts_are_clipped_to_the_same_bytes_as_whole_bodies() {
         .map(|(id, area)| boxed(id, area))
         .collect();
     consumers.push(("eleven real areas", collection(&all)));
-    for _ in 0..40 {
+    // `.ci/run --release` asks for ten.
+    let rounds = std::env::var("GEOCLAIM_CLIP_ROUNDS").map_or(2, |it| it.parse().unwrap());
+    for _ in 0..4 * rounds {
         let boxes: Vec<_> = (0..5).map(|id| random_box(&mut random, id)).collect();
         consumers.push(("five random boxes", collection(&boxes)));
     }
-    for _ in 0..10 {
+    for _ in 0..rounds {
         let polygons: Vec<_> = (0..5).map(|id| random_polygon(&mut random, id)).collect();
         consumers.push(("five random polygons", collection(&polygons)));
     }

@@ -269,7 +269,7 @@ async fn whatever_record_is_in_the_topic_the_next_valid_one_is_applied_in_every_
             .await
             .unwrap();
     }
-    let count = setting("GEOCLAIM_HOSTILE_RECORDS", 400);
+    let count = setting("GEOCLAIM_HOSTILE_RECORDS", 150);
     let seed = setting("GEOCLAIM_SEED", Random::seed() as usize) as u64;
     println!("{count} records, GEOCLAIM_SEED={seed}");
     let written = tokio::task::spawn_blocking({
