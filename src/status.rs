@@ -347,7 +347,13 @@ impl Connection {
                         ..DatasetStatus::default()
                     }
                 }
-                None => return Err(no_dataset(self.store_url(), Some(&name))),
+                None => {
+                    #[cfg(feature = "kafka")]
+                    if let Some(fault) = crate::state::route::deleted_topic(self, &store).await {
+                        return Err(fault);
+                    }
+                    return Err(no_dataset(self.store_url(), Some(&name)));
+                }
             };
             if has_topic {
                 let groups = blocking(move || place.lags(&name)).await?;

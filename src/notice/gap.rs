@@ -63,7 +63,7 @@ impl fmt::Display for CopyGap {
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
             Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
             Self::OtherTopic => "the group has read another topic of the same router or its source, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
-            Self::UnroutedArea => "the regional topic may not get all features of the areas; run its router with an area that contains them, or give the consumer smaller areas".to_owned(),
+            Self::UnroutedArea => "the regional topic may not get all features of the areas; run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; give all members of one copy the same areas, and give each copy its own group"),
             Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })

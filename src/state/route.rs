@@ -236,7 +236,7 @@ impl TopicRoute {
         }
         let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
         Ok(Some(format!(
-            "the router of {source} has not yet sent all features of the new or enlarged area {area:?} to topic {topic}"
+            "the router of {source} has not yet sent all features of the new, enlarged or refilled area {area:?} to topic {topic}"
         )))
     }
 
@@ -304,4 +304,22 @@ pub(crate) async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// Returns the error for a regional topic that was deleted; `None` for any other topic, or if that is unknown.
+pub(crate) async fn deleted_topic(connection: &Connection, store: &Store) -> Option<Fault> {
+    let place = connection.place();
+    let topic = connection.topic_name();
+    if place.is_nowhere() || place.is_local() {
+        return None;
+    }
+    let record = RouteRecord::read(store, topic).await.ok()??;
+    if record.is_retired || place.has_topic(topic).await.ok()? {
+        return None;
+    }
+    let detail = format!(
+        "cannot use topic {topic}: it does not exist, or was deleted; run the router of {}, which creates and fills it within a minute, and then try again",
+        record.source
+    );
+    Some(Fault::new(FaultKind::Missing, detail))
 }

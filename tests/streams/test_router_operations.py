@@ -94,6 +94,7 @@ def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
     program.run("sweep", code=(1, 2)).says(REFILLING)
     world.route(code=2).says(topic, "retention.ms", "delete it")
     world.delete_topic(topic)
+    program.run("status", f"--topic={topic}", code=1).says(f"run the router of {world.name}")
     world.route()
     assert world.copy_of("east") == east
     program.run("sweep")
@@ -101,6 +102,16 @@ def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
     del world.areas["east"]
     world.route()
     program.run(*publish)
+
+
+def test_a_handler_whose_regional_topic_is_deleted_names_the_router(world):
+    topic = world.topic_of("east")
+    move(world, "first", EAST, ["one"])
+    world.route()
+    with world.program.start("consume", f"--topic={topic}", f"--group={topic}", "--aoi=5,0,10,5", "--sink=stdout:") as handler:
+        wait_until(lambda: "first" in handler.output(0))
+        world.delete_topic(topic)
+        assert "allow this client to write" not in handler.end(2).says(f"run the router of {world.name}").said
 
 
 def test_a_router_that_is_refused_leaves_the_route_as_it_is(world):

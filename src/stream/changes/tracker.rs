@@ -159,7 +159,11 @@ impl GroupTracker {
         let (Some(topic), Some(own)) = (&self.expiring, &self.checkpoint) else {
             return Ok(());
         };
-        let group = positions(topic, &self.group).await?.into_iter();
+        // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
+        let group = positions(topic, &self.group).await;
+        let group = group
+            .map_err(|it| Fault::unavailable(it.detail))?
+            .into_iter();
         let offsets = GroupOffsets::from_iter(group.map(|(id, at)| (id, at.next - at.missed)));
         if offsets == own.committed || !offsets.values().any(|next| *next > 0) {
             return Ok(());

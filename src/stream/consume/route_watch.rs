@@ -13,7 +13,10 @@ use tokio::sync::Mutex;
 use super::{live::LiveSelection, status::ConsumeStatus};
 use crate::{
     Notice,
-    state::{CurrentState, StateWatch, route::TopicRoute},
+    state::{
+        CurrentState, StateWatch,
+        route::{TopicRoute, deleted_topic},
+    },
 };
 
 /// Time between two looks of a job that lists the folder only for this.
@@ -187,6 +190,19 @@ impl RouteWatch {
             self.status.notices.give(notice);
         }
         Ok(())
+    }
+
+    /// Gives the failure of a job the advice for a regional topic, if that was deleted.
+    pub(super) async fn explain(&self, mut fault: Fault) -> Fault {
+        let last = self.last.lock().await;
+        let store = &last.state.snapshots.store;
+        if fault.kind == FaultKind::Configuration
+            && last.is_regional()
+            && let Some(deleted) = deleted_topic(&self.status.connection, store).await
+        {
+            fault.detail = deleted.detail;
+        }
+        fault
     }
 
     /// Looks at the store alone, until that answers.

@@ -91,7 +91,7 @@ impl SinkJob {
                 let is_at_end = has_end && !control.is_stopped();
                 Box::pin(route.close(&control.selection, is_at_end)).await
             }
-            failed => failed,
+            Err(fault) => Err(route.explain(fault).boxed().await),
         };
         status.copy.gauges.withdraw();
         ended?;

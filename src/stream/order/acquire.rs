@@ -149,7 +149,7 @@ impl OwnedPartition {
             return false;
         }
         tracing::warn!(
-            "a reset, an expiry or another consumer has changed the offset of the group {group} in partition {id}; passing on from the state what the sink can lack"
+            "a reset, an expiry or another consumer has changed the offset of the group {group} in partition {id}; resyncing from the state, so that the sink misses no change"
         );
         self.committed = found.min(own.next);
         checkpoint.delivered.first_snapshot = None;

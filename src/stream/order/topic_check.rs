@@ -36,7 +36,10 @@ impl OrderedRun {
         };
         while topic.partitions < now.span.offsets.len() {
             topic.partitions = now.span.offsets.len();
-            tracing::info!("waiting until all writers use the added partitions");
+            tracing::warn!(
+                "the topic now has {} partitions, so the group waits until all writers use them, and then gets its features again",
+                topic.partitions
+            );
             tokio::time::sleep(PARTITION_NOTICE_TIME).await;
             now = now.again().await?;
             topic.mixed_before = now.span.ends();
