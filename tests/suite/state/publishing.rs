@@ -168,7 +168,9 @@ async fn a_feed_sends_every_event_also_with_an_equal_body() {
         let published = site.data.publish(sources).create_topic(1).await.unwrap();
         assert_eq!(published.changes, None);
     }
-    assert_eq!(site.copy().await.report.applied, 3);
+    assert_eq!(site.records(), 3);
+    // A new copy loads the state, because the log is so much longer.
+    assert_eq!(site.copy().await.report.applied, 1);
     let again = site.data.publish([event()]).run("nightly").await.unwrap();
     assert_eq!((counts(&again), site.records()), ([0, 0, 1, 0], 3));
 }

@@ -109,7 +109,13 @@ async fn verify_is_right_beside_a_running_consumer_while_changes_are_published()
     }
     let remove = "DELETE FROM features WHERE feature_id = 'f00020'";
     assert_eq!(site.database().execute(remove, []), Ok(1));
-    assert!(verify().await.unwrap().examples.contains_key("f00020"));
+    // The consumer compares its copy after a snapshot, and can restore the row first.
+    let verified = verify().await.unwrap();
+    let is_restored = site.rows().contains_key("f00020");
+    assert!(
+        verified.examples.contains_key("f00020") || is_restored,
+        "{verified:?}"
+    );
     let repaired = verify().repair().await.unwrap();
     assert!(!repaired.examples.contains_key("f00020"), "{repaired:?}");
 
