@@ -143,6 +143,9 @@ impl KafkaSettings {
 
     /// Returns the configuration of a client that neither produces nor joins a group.
     pub(super) fn client(&self) -> ClientConfig {
+        // If librdkafka initialises OpenSSL, that frees its state at the exit of the process, while
+        // the threads of a lasting client can still use it. This call registers no such handler.
+        openssl::init();
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", &self.brokers)
