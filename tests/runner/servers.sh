@@ -4,6 +4,11 @@
 kept_servers=$PWD/target/test-servers
 own_servers=
 
+# A broker loads its libraries for compression from its folder.
+if [ "$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print ($4 >= 16 * 2 ^ 20) }')" = 1 ] && ! grep -qs ' /dev/shm .*noexec' /proc/mounts; then
+  export TEST_MEMORY_FOLDER=/dev/shm
+fi
+
 # Runs tests/services with a state folder. The servers must not inherit the lock.
 services() { GEOCLAIM_SERVICES_DIR=$1 tests/services "${@:2}" 8>&-; }
 

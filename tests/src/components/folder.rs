@@ -12,8 +12,19 @@ pub(super) struct Folder(PathBuf);
 
 impl Folder {
     pub(super) fn create(component: &str) -> io::Result<Self> {
+        Self::create_in(&env::temp_dir(), component)
+    }
+
+    /// Creates the folder in memory, if `tests/run` has found room there. For a server that cannot
+    /// be told to skip `fsync`, which takes most of a second while other tests write to the disk.
+    pub(super) fn create_in_memory(component: &str) -> io::Result<Self> {
+        let parent = env::var_os("TEST_MEMORY_FOLDER").map_or_else(env::temp_dir, PathBuf::from);
+        Self::create_in(&parent, component)
+    }
+
+    fn create_in(parent: &Path, component: &str) -> io::Result<Self> {
         let random = RandomState::new().hash_one(component);
-        let path = env::temp_dir().join(format!("geoclaim-{component}-{random:x}"));
+        let path = parent.join(format!("geoclaim-{component}-{random:x}"));
         fs::create_dir(&path)?;
         Ok(Self(path))
     }

@@ -129,7 +129,7 @@ impl Kafka {
     fn start_at(place: &BrokerPlace, settings: &[(&str, &str)]) -> Result<Self, Unavailable> {
         let java = cache::java()?;
         let jars = cache::kafka_jars()?;
-        let folder = Folder::create("kafka");
+        let folder = Folder::create_in_memory("kafka");
         let folder = folder.map_err(|error| Unavailable::because("kafka: no folder", &error))?;
         let path = folder.path();
         let bootstrap = place.address();
@@ -250,11 +250,11 @@ impl Kafka {
     ) -> io::Result<()> {
         let count = i32::try_from(partitions).map_err(io::Error::other)?;
         wire::create_topic(&self.bootstrap, name, count, replicas, configs)?;
-        let deadline = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + Duration::from_secs(120);
         while wire::partitions_with_leader(&self.bootstrap, name)? < partitions {
             if Instant::now() > deadline {
                 return Err(io::Error::other(format!(
-                    "topic {name}: some partitions have no leader after 10 s"
+                    "topic {name}: some partitions have no leader after 120 s"
                 )));
             }
             thread::sleep(Duration::from_millis(10));

@@ -199,7 +199,7 @@ impl SeaweedFs {
         server: Option<&CertificateFiles>,
     ) -> Result<Self, Unavailable> {
         let weed = cache::weed()?;
-        let folder = Folder::create("seaweedfs");
+        let folder = Folder::create_in_memory("seaweedfs");
         let folder =
             folder.map_err(|error| Unavailable::because("seaweedfs: no folder", &error))?;
         let ports = ports::free(2 * PARTS.len() + 1)

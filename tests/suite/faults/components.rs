@@ -314,16 +314,18 @@ async fn when_every_record_is_discarded_the_offset_still_advances_and_the_store_
     assert_eq!(report.bytes_not_fetched, large("a").len() as u64);
 }
 
-/// Receives records until none arrives for `quiet`. Returns them unsettled.
+/// Waits for a first record, and receives until none arrives for `quiet`. Returns them unsettled.
 async fn take_all(
     source: &mut PolledSource,
     quiet: Duration,
 ) -> Vec<geoclaim_common::stream::IncomingRecord> {
     let mut records = Vec::new();
+    let mut patience = Duration::from_secs(120);
     while let Ok(Some(SourceItem::Record(record))) =
-        tokio::time::timeout(quiet, source.next()).await
+        tokio::time::timeout(patience, source.next()).await
     {
         records.push(record);
+        patience = quiet;
     }
     records
 }
