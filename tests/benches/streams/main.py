@@ -1,0 +1,74 @@
+"""Measures what streams cost with default settings, on Kafka and S3. Prints a table, and each sample on standard error."""
+
+import argparse
+import signal
+import sys
+from pathlib import Path
+
+import failover
+import live_router
+import small_events
+from figures import BASELINE, Figures
+from fleet import Fleet
+from jobs import Variant, new_site
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="tests/long/stream-costs", description=__doc__)
+    commands = parser.add_subparsers(dest="command", required=True)
+
+    def command(name: str, subject: str) -> argparse.ArgumentParser:
+        it = commands.add_parser(name, help=subject, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+        it.add_argument("program", type=Path, help="a release build of geoclaim")
+        it.add_argument("--baseline", type=Path, help="another one, for the ratios")
+        it.add_argument("--prefix", default="", help="command that starts each measured job; {} stands for VARIANT-JOB")
+        return it
+
+    events = command("events", "publish, a handler and a GeoPackage, with small events")
+    events.add_argument("--count", type=int, default=60_000, help="number of buildings")
+    events.add_argument("--rounds", type=int, default=3, help="runs of each job")
+    readers = small_events.READERS
+    events.add_argument("--readers", nargs="*", choices=readers, default=readers, help="jobs after publish")
+
+    router = command("router", "a router with live positions, and its restart")
+    router.add_argument("--rounds", type=int, default=3, help="rounds of each router")
+    router.add_argument("--seconds", type=int, default=10, help="duration of a round")
+    router.add_argument("--codecs", nargs="+", default=[], help="compressions to try beside the default, such as lz4 none")
+    router.add_argument("--restart", action="store_true", help="also measure a restart, with the default compression")
+
+    stops = command("failover", "the pauses of the regions when one of two routers stops")
+    stops.add_argument("--signals", nargs="+", choices=["TERM", "KILL"], default=["TERM", "TERM", "KILL"], help="one a round")
+
+    for it, vehicles in [(router, 10_000), (stops, 2_000)]:
+        it.add_argument("--vehicles", type=int, default=vehicles, help="each sends one position a second")
+        it.add_argument("--areas", type=int, default=200, help="number of regions")
+    return parser.parse_args()
+
+
+def main() -> None:
+    args = arguments()
+    # The jobs have their own process groups, so only an orderly exit stops them.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    program = args.program.resolve(strict=True)
+    variants = [Variant("program", program, args.prefix)]
+    if args.command == "router":
+        variants += [Variant(it, program, args.prefix, (f"-Xcompression.codec={it}",)) for it in args.codecs]
+    if args.baseline:
+        variants.append(Variant(BASELINE, args.baseline.resolve(strict=True), args.prefix))
+
+    figures = Figures()
+    if args.command == "events":
+        small_events.measure(variants, args.count, args.rounds, args.readers, figures)
+    else:
+        for variant in variants:
+            with new_site(variant) as site:
+                fleet = Fleet(site, args.vehicles, args.areas)
+                if args.command == "router":
+                    live_router.measure(fleet, args.rounds, args.seconds, args.restart and not variant.router_options, figures)
+                else:
+                    failover.measure(fleet, [signal.Signals[f"SIG{it}"] for it in args.signals], figures)
+    figures.print()
+
+
+if __name__ == "__main__":
+    main()

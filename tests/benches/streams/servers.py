@@ -1,0 +1,45 @@
+"""Asks the broker and the store of `tests/services` what they hold."""
+
+import io
+import os
+import re
+from collections.abc import Collection
+
+import boto3
+
+from group_offsets import ask
+
+DESCRIBE_LOG_DIRS = 35
+
+
+def broker() -> str:
+    return os.environ["GEOCLAIM_BROKERS"]
+
+
+def log_bytes(topics: Collection[str]) -> int:
+    """Returns the size of their logs on the broker's disk. confluent-kafka lacks this request."""
+    all_topics = (-1).to_bytes(4, signed=True)
+    answer = io.BytesIO(ask(broker(), DESCRIBE_LOG_DIRS, 1, all_topics))
+
+    def number(length: int) -> int:
+        return int.from_bytes(answer.read(length))
+
+    total = 0
+    _throttle = number(4)
+    for _ in range(number(4)):
+        _error = number(2)
+        _folder = answer.read(number(2))
+        for _ in range(number(4)):
+            topic = answer.read(number(2)).decode()
+            for _ in range(number(4)):
+                _partition, size, _lag, _is_future = map(number, (4, 8, 8, 1))
+                if topic in topics:
+                    total += size
+    return total
+
+
+def snapshots(store: str) -> set[str]:
+    """Returns the keys of the manifests of all topics."""
+    bucket, _, prefix = store.removeprefix("s3://").partition("/")
+    objects = boto3.resource("s3", endpoint_url=os.environ["AWS_ENDPOINT"]).Bucket(bucket).objects
+    return {it.key for it in objects.filter(Prefix=f"{prefix}/state/") if re.search(r"/state/[^/]+/\d+\.json$", it.key)}
