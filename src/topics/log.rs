@@ -24,6 +24,8 @@ pub(crate) struct LogSpan {
     pub(crate) is_kept_forever: bool,
     /// Whether the broker compacts the topic. `false` without the right `DescribeConfigs`.
     pub(crate) is_compacted: bool,
+    /// Maximum size of a record batch, in bytes. `None` without the right `DescribeConfigs`.
+    pub(crate) max_message_bytes: Option<usize>,
 }
 
 /// Digest of the record before an offset, for each partition. It tells a log from one that was
@@ -31,6 +33,27 @@ pub(crate) struct LogSpan {
 pub(crate) type LastRecords = BTreeMap<i32, i64>;
 
 impl LogSpan {
+    #[cfg(feature = "kafka")]
+    pub(crate) fn of_extent(extent: kafka::TopicExtent) -> Self {
+        Self {
+            id: Self::kafka_id(extent.cluster, extent.topic_id),
+            offsets: extent.offsets,
+            is_kept_forever: extent.is_kept_forever,
+            is_compacted: extent.is_compacted,
+            max_message_bytes: extent.max_message_bytes,
+        }
+    }
+
+    /// Returns the [id](Self::id) of a Kafka topic.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn kafka_id(cluster: Option<String>, topic_id: Option<u128>) -> String {
+        let cluster = cluster.unwrap_or_default();
+        match topic_id {
+            Some(id) => format!("{cluster}/{id:032x}"),
+            None => cluster,
+        }
+    }
+
     /// Returns whether a stored id is that of this topic. An upgrade of the brokers can give an id to
     /// a topic that had only that of its cluster.
     pub(crate) fn has_id(&self, id: &str) -> bool {
@@ -77,19 +100,7 @@ impl TopicPlace {
         match self {
             Self::Nowhere => Err(no_topic()),
             #[cfg(feature = "kafka")]
-            Self::Kafka(kafka) => {
-                let extent = kafka::topic_extent(kafka, topic)?;
-                let cluster = extent.cluster.unwrap_or_default();
-                Ok(LogSpan {
-                    id: match extent.topic_id {
-                        Some(id) => format!("{cluster}/{id:032x}"),
-                        None => cluster,
-                    },
-                    offsets: extent.offsets,
-                    is_kept_forever: extent.is_kept_forever,
-                    is_compacted: extent.is_compacted,
-                })
-            }
+            Self::Kafka(kafka) => kafka::topic_extent(kafka, topic).map(LogSpan::of_extent),
             #[cfg(feature = "gpkg")]
             Self::Local(directory) => {
                 let (id, offsets) = directory.open(topic)?.extent()?;
@@ -98,6 +109,7 @@ impl TopicPlace {
                     offsets: [(LOCAL_PARTITION, offsets)].into(),
                     is_kept_forever: true,
                     is_compacted: false,
+                    max_message_bytes: None,
                 })
             }
         }

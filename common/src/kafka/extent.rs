@@ -32,6 +32,9 @@ pub struct TopicExtent {
     pub is_kept_forever: bool,
     /// Whether the broker compacts the topic. `false` if the broker does not tell this client.
     pub is_compacted: bool,
+    /// Maximum size of a record batch, in bytes. `None` if the broker does not tell this client.
+    #[doc(hidden)]
+    pub max_message_bytes: Option<usize>,
 }
 
 /// Returns the extent of a topic. Needs the right `Describe`, and `DescribeConfigs` for the
@@ -40,6 +43,26 @@ pub struct TopicExtent {
 /// # Errors
 /// Returns an error if the topic does not exist, no broker answers, or a partition has no leader.
 pub fn topic_extent(settings: &KafkaSettings, topic: &str) -> Result<TopicExtent, Fault> {
+    read_extent(settings, topic, true)
+}
+
+/// Returns the extent as if the broker did not tell the settings of the topic, which are most of
+/// the bytes of [`topic_extent`]. Blocks.
+///
+/// # Errors
+/// As [`topic_extent`].
+pub fn extent_without_settings(
+    settings: &KafkaSettings,
+    topic: &str,
+) -> Result<TopicExtent, Fault> {
+    read_extent(settings, topic, false)
+}
+
+fn read_extent(
+    settings: &KafkaSettings,
+    topic: &str,
+    with_settings: bool,
+) -> Result<TopicExtent, Fault> {
     settings.validate()?;
     let waiting = Stopwatch::start();
     while waiting.elapsed() < REQUEST_TIMEOUT {
@@ -47,7 +70,8 @@ pub fn topic_extent(settings: &KafkaSettings, topic: &str) -> Result<TopicExtent
             let found = described(metadata, topic)?.ok_or_else(|| missing(settings, topic))?;
             let topic_id = id_of(client, metadata, topic)?;
             let offsets = offset_ranges(client, topic, partition_ids(found.partitions().len()))?;
-            let settings = topic_settings(client, metadata, topic)?;
+            let settings = with_settings.then(|| topic_settings(client, metadata, topic));
+            let settings = settings.transpose()?.unwrap_or_default();
             // The offsets must not be those of a topic that has replaced this one meanwhile.
             if id_of(client, metadata, topic)? != topic_id {
                 return Ok(None);
@@ -62,6 +86,7 @@ pub fn topic_extent(settings: &KafkaSettings, topic: &str) -> Result<TopicExtent
                     && setting("retention.bytes").is_none_or(is_unlimited),
                 is_compacted: setting("cleanup.policy")
                     .is_some_and(|policy| policy.contains("compact")),
+                max_message_bytes: setting("max.message.bytes").and_then(|it| it.parse().ok()),
             }))
         })?;
         if let Some(extent) = extent {

@@ -51,9 +51,9 @@ mod writer;
 
 pub use bounds::{PartitionBounds, bounds};
 pub use embedded::EmbeddedBroker;
-#[doc(hidden)]
-pub use extent::layout_of;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
+#[doc(hidden)]
+pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_names, group_state};
 pub use offsets::OpenTransactions;

@@ -31,6 +31,7 @@ impl ListedLog {
             offsets: (0..partitions).map(|id| (id, 0..0)).collect(),
             is_kept_forever: true,
             is_compacted: false,
+            max_message_bytes: None,
         };
         let now = CurrentState {
             connection: Connection::dataset("memory://", "log"),

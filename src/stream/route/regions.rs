@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Digest, Envelope, Fault, FaultKind, Setting,
     envelope::Content,
-    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts},
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts, extent_without_settings},
     retention::{add_topic, listed_name, output_status, without_colon},
     store::{Store, found},
 };
@@ -178,16 +178,48 @@ impl RouteSource {
     }
 
     /// Returns the state of a regional topic.
-    pub(super) async fn state_of(&self, topic: &str) -> Result<CurrentState, Fault> {
+    async fn state_of(&self, topic: &str) -> Result<CurrentState, Fault> {
         let connection = self.connection.clone().topic(topic);
         CurrentState::find(&connection, &self.store).await
     }
 
+    /// Returns the state of an open topic, whose span can lack the settings.
+    pub(super) async fn state_again(&self, topic: &RegionalTopic) -> Result<CurrentState, Fault> {
+        let mut known = topic.last_state.lock().clone();
+        let list = known.snapshots.list().await;
+        if !list.is_ok_and(|it| it.numbers == known.list.numbers) {
+            return self.state_of(&topic.name).await;
+        }
+        known.span = self.span_without_settings(&topic.name).await?;
+        Ok(known)
+    }
+
+    /// Returns the id and the offsets of a topic. Its settings would be most of the answer.
+    pub(super) async fn span_without_settings(&self, topic: &str) -> Result<LogSpan, Fault> {
+        let kafka = self.kafka.clone();
+        let topic = topic.to_owned();
+        blocking(move || extent_without_settings(&kafka, &topic).map(LogSpan::of_extent)).await
+    }
+
     async fn check_topic(&self, name: String, partitions: usize) -> Result<CheckedTopic, Fault> {
         let source = self.connection.topic_name();
-        let is_created = self.ensure_topic(&name, partitions).await?;
-        // In this order, because another member writes the record before its first envelope.
-        let state = self.state_of(&name).await?;
+        let mut is_created = false;
+        // Before the record, because another member writes that before its first envelope.
+        let mut state = self.state_of(&name).await;
+        if state.is_err() {
+            // Any other cause than a missing topic shows again.
+            is_created = self.ensure_topic(&name, partitions).await?;
+            state = self.state_of(&name).await;
+        }
+        let state = state?;
+        let needed = self.record_bytes();
+        if let Some(bytes) = state.span.max_message_bytes.filter(|it| *it < needed) {
+            let cause = format!(
+                "it takes records of only {bytes} bytes; set its max.message.bytes to {}",
+                needed + ADDED_BYTES
+            );
+            return Err(refusal(&name, &cause));
+        }
         let is_empty = state.span.ends().values().all(|end| *end == 0);
         let has_fed = |it: &RouteRecord| {
             state.span.has_id(&it.topic_id) || (it.source == source && !it.is_retired)
@@ -285,26 +317,26 @@ impl RouteSource {
         })
     }
 
+    /// Returns the size of the largest record of the source.
+    fn record_bytes(&self) -> usize {
+        let of_input = self.facts.max_message_bytes.unwrap_or(0);
+        let readable = of_input.min(self.kafka.receive_bytes());
+        readable.max(DEFAULT_MESSAGE_BYTES)
+    }
+
     /// Returns whether the topic was missing.
     async fn ensure_topic(&self, name: &str, partitions: usize) -> Result<bool, Fault> {
-        let of_input = self.facts.max_message_bytes;
-        let record_bytes = of_input.map_or(DEFAULT_MESSAGE_BYTES, |it| {
-            it.clamp(
-                DEFAULT_MESSAGE_BYTES,
-                self.kafka.receive_bytes().max(DEFAULT_MESSAGE_BYTES),
-            )
-        });
         let source = self.clone();
         let topic = name.to_owned();
-        let (facts, is_created) = blocking(move || {
+        blocking(move || {
             let wanted = WantedTopic {
                 name: &topic,
                 source: Some(&source.facts),
-                record_bytes: Some(record_bytes + ADDED_BYTES),
+                record_bytes: Some(source.record_bytes() + ADDED_BYTES),
                 retention: TopicRetention::Forever,
             };
             let mut is_created = false;
-            let facts = wanted.ensure(&source.kafka, || {
+            wanted.ensure(&source.kafka, || {
                 is_created = true;
                 source.notices.give(Notice::CreatingTopic {
                     topic: topic.clone(),
@@ -312,19 +344,9 @@ impl RouteSource {
                 });
                 Ok(partitions)
             })?;
-            Ok((facts, is_created))
+            Ok(is_created)
         })
-        .await?;
-        match facts.max_message_bytes {
-            Some(bytes) if bytes < record_bytes => {
-                let cause = format!(
-                    "it takes records of only {bytes} bytes; set its max.message.bytes to {}",
-                    record_bytes + ADDED_BYTES
-                );
-                Err(refusal(name, &cause))
-            }
-            _ => Ok(is_created),
-        }
+        .await
     }
 
     /// Returns the key of the [checkpoint](super::checkpoint) of a partition.

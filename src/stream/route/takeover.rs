@@ -174,11 +174,11 @@ impl RouterRun {
     /// Returns the states of some topics, with all that the last owners of the partitions have written.
     async fn states_of(&self, numbers: BTreeSet<RegionNumber>) -> Result<RegionStates, Fault> {
         let source = &self.router.source;
-        let read = |number| async move {
-            let topic = self.regions.name(number);
-            match wait_for_transactions(&source.kafka, topic, &source.notices).await? {
+        let read = |number: RegionNumber| async move {
+            let topic = &self.regions.topics[usize::from(number)];
+            match wait_for_transactions(&source.kafka, &topic.name, &source.notices).await? {
                 Some(fault) => Err(fault),
-                None => Ok((number, source.state_of(topic).await?)),
+                None => Ok((number, source.state_again(topic).await?)),
             }
         };
         let reading = Vec::from_iter(numbers.into_iter().map(read));

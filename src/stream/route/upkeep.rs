@@ -54,7 +54,11 @@ impl RouterRun {
         drop(tokio::time::timeout(MARKER_TIME, visible).await);
         // The brokers alone tell that none is due, so a silent region costs no request to the store.
         let mut known = topic.last_state.lock().clone();
-        known.span = span(&connection).await?;
+        known.span = source.span_without_settings(&topic.name).await?;
+        // An unknown retention makes a snapshot due sooner, and never later.
+        if known.is_due() {
+            known.span = span(&connection).await?;
+        }
         // A recreated topic gets its first snapshot when the next run opens it.
         if !known.is_due() || !known.span.has_id(&topic.span.id) {
             return Ok(());

@@ -12,8 +12,8 @@ use super::{
     router::RouterRun,
 };
 use crate::{
-    state::{CurrentState, StateWatch, span},
-    topics::blocking,
+    state::{CurrentState, StateWatch},
+    topics::{LogSpan, blocking},
 };
 
 /// Time between two looks at the brokers. All members must stop routing within the time that the
@@ -73,7 +73,9 @@ impl RouterRun {
     }
 
     pub(super) async fn has_more_partitions(&self) -> Result<bool, Fault> {
-        let now = span(&self.router.source.connection).await?;
+        let source = &self.router.source;
+        let topic = source.connection.topic_name();
+        let now = source.span_without_settings(topic).await?;
         self.router.pulse.note_answer();
         Ok(now.offsets.len() > self.first.span.offsets.len())
     }
@@ -140,16 +142,17 @@ impl RouterRun {
     async fn has_changed(&self, topic: &RegionalTopic) -> Result<bool, Fault> {
         let source = &self.router.source;
         let name = &topic.name;
-        // The answer for a span has all settings of the topic, and is ten times as long.
+        // A span takes more requests, and needs a leader for each partition.
         let kafka = source.kafka.clone();
         let asked = name.clone();
-        if let Ok((Some(id), partitions)) = blocking(move || layout_of(&kafka, &asked)).await
-            && topic.span.id.ends_with(&format!("/{id:032x}"))
+        let cluster = source.facts.cluster.clone();
+        if let Ok((id, partitions)) = blocking(move || layout_of(&kafka, &asked)).await
+            && topic.span.has_id(&LogSpan::kafka_id(cluster, id))
             && partitions == topic.span.offsets.len()
         {
             return Ok(false);
         }
-        let change = match span(&source.connection.clone().topic(name)).await {
+        let change = match source.span_without_settings(name).await {
             Ok(now) if !now.has_id(&topic.span.id) => "was recreated",
             Ok(now) if now.offsets.len() > topic.span.offsets.len() => "has more partitions",
             Ok(_) => return Ok(false),
