@@ -168,6 +168,14 @@ impl CurrentState {
         Ok(self)
     }
 
+    /// Takes the result of that comparison from a state with the same snapshot and offsets.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn tied_like(mut self, earlier: Option<&Self>) -> Self {
+        let same = earlier.filter(|it| it.span == self.span && it.manifest == self.manifest);
+        self.is_tied = same.and_then(|it| it.is_tied);
+        self
+    }
+
     /// Returns the snapshot of a topic without records.
     fn origin(span: &LogSpan) -> Manifest {
         Manifest {

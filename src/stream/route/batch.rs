@@ -142,7 +142,8 @@ impl RouterRun {
 
     /// Lists the snapshots of the source again. Blocks.
     pub(super) fn refresh(&self, forgotten: &mut ForgottenDeletions) -> Result<(), Fault> {
-        let read = async { forgotten.refresh(&self.router.source_state().await?).await };
+        let state = self.router.source_state(Some(&self.first));
+        let read = async { forgotten.refresh(&state.await?).await };
         tokio::runtime::Handle::current().block_on(read)
     }
 

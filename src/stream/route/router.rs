@@ -109,7 +109,7 @@ impl Router {
 
     async fn prepare(self: &Arc<Self>, areas: RoutedAreas) -> Result<Arc<RouterRun>, Fault> {
         let source = &self.source;
-        let first = self.source_state().await?;
+        let first = self.source_state(None).await?;
         check_areas(&first, &areas.to_set()).await?;
         let regions = RegionalTopics::open(source, &areas).await?;
         // Empty topics have all that precedes the first record, so the regions get the whole log.
@@ -139,11 +139,15 @@ impl Router {
     }
 
     /// Returns the state of the source. Only a complete one tells which areas have a feature.
-    pub(super) async fn source_state(&self) -> Result<CurrentState, Fault> {
+    /// If nothing has changed since an `earlier` state, no record is fetched.
+    pub(super) async fn source_state(
+        &self,
+        earlier: Option<&CurrentState>,
+    ) -> Result<CurrentState, Fault> {
         let source = &self.source;
         let topic = source.connection.topic_name();
         let state = CurrentState::find(&source.connection, &source.store).await?;
-        let state = state.begin().await?.tied().await?;
+        let state = state.begin().await?.tied_like(earlier).tied().await?;
         if let Some(damage) = state.damage {
             return Err(damage);
         }

@@ -52,7 +52,7 @@ impl RouterRun {
 
     /// Returns the state of the source, or ends the run if that has outdated it.
     pub(super) async fn unchanged_source(&self) -> Result<CurrentState, Fault> {
-        let state = self.router.source_state().await?;
+        let state = self.router.source_state(Some(&self.first)).await?;
         if !self.is_of(&state) {
             self.start_over().await;
         }
