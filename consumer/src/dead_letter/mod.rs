@@ -132,7 +132,7 @@ impl DeadLetters {
             Fault::new(
                 error.kind,
                 format!(
-                    "{what}: {}; the consumer stops, because the record would be lost",
+                    "{what}: {}; the offset stays before the record, so that it is not lost",
                     error.detail
                 ),
             )
