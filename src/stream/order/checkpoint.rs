@@ -136,7 +136,8 @@ impl PartitionCheckpoint {
     /// Returns what is stored. That lacks the lists of features if they exceed `most_bytes`.
     pub(super) fn within(&self, most_bytes: u64) -> Self {
         let mut stored = self.clone();
-        if serde_json::to_vec(self).is_ok_and(|text| text.len() as u64 > most_bytes) {
+        let has_lists = !(self.selection.ambiguous.is_empty() && self.gaps.failed.is_empty());
+        if has_lists && serde_json::to_vec(self).is_ok_and(|text| text.len() as u64 > most_bytes) {
             stored.selection.ambiguous.clear();
             stored.gaps.failed.clear();
             stored.gaps.lacks_lists = true;
