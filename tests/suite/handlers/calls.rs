@@ -36,7 +36,8 @@ async fn as_many_calls_are_in_flight_as_allowed_and_never_two_for_one_feature() 
         let table = HandlerTable::default();
         let running = Arc::new(Mutex::new(HashSet::new()));
         let counts = Arc::new(Mutex::new(Vec::new()));
-        let (written, seen) = (table.clone(), Arc::clone(&counts));
+        let written = table.clone();
+        let seen = Arc::clone(&counts);
         let mut job = site.data.consume_with(async move |event: RegionEvent| {
             assert!(running.lock().insert(event.feature.id.clone()));
             seen.lock().push(running.lock().len());
@@ -129,7 +130,8 @@ async fn no_call_begins_after_its_partition_is_given_up() {
     site.data.snapshot().await.unwrap();
     let begun = Arc::new(Notify::new());
     let calls = Arc::new(Mutex::new(0));
-    let (signal, count) = (Arc::clone(&begun), Arc::clone(&calls));
+    let signal = Arc::clone(&begun);
+    let count = Arc::clone(&calls);
     let job = site.data.consume_with(async move |_: RegionEvent| {
         *count.lock() += 1;
         signal.notify_one();
