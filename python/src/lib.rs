@@ -15,6 +15,7 @@ mod partition;
 mod publish;
 mod reading;
 mod release;
+mod selection;
 mod table;
 mod topic;
 

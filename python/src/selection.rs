@@ -1,0 +1,136 @@
+//! Arguments that say what a job selects, and where a consumer puts it.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use geoclaim::{
+    AreaSet, BodyCache, Connection, ConsumeJob, Fault, PullJob, ReadJob, consumer::areas::AreaForms,
+};
+use pyo3::prelude::*;
+
+use crate::{error::exception, job::JobControl};
+
+/// Areas as a box, WKT or GeoJSON, or in a file; and what else a job selects.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct AreaArguments {
+    text: Option<String>,
+    /// The same areas in their own reference system.
+    written: Option<String>,
+    path: Option<PathBuf>,
+    pub(crate) clip: bool,
+    aoi_where: Option<String>,
+    #[pyo3(item("where"))]
+    filter: Option<String>,
+    table_filters: BTreeMap<String, String>,
+    tables: Option<Vec<String>>,
+    columns: Option<Vec<String>>,
+    to_crs: Option<String>,
+}
+
+/// Options of `consume` and `verify`.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct SinkArguments {
+    pub(crate) sink: String,
+    pub(crate) group: Option<String>,
+    pub(crate) layer: Option<String>,
+    cache: CacheArguments,
+}
+
+/// Directory and maximum size of a cache of bodies.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct CacheArguments {
+    directory: Option<PathBuf>,
+    max_bytes: u64,
+}
+
+impl CacheArguments {
+    pub(crate) fn applied_to(&self, job: ConsumeJob) -> PyResult<ConsumeJob> {
+        let Some(directory) = &self.directory else {
+            return Ok(job);
+        };
+        let cache = BodyCache::open(directory, self.max_bytes).map_err(exception)?;
+        Ok(job.cache(cache))
+    }
+}
+
+fn parsed<T: std::str::FromStr<Err = Fault>>(text: Option<&String>) -> PyResult<Option<T>> {
+    text.map(|it| it.parse()).transpose().map_err(exception)
+}
+
+impl AreaArguments {
+    pub(crate) fn of_pull(&self, mut job: PullJob) -> PyResult<PullJob> {
+        job = self.read()?.into_iter().fold(job, PullJob::areas);
+        job = parsed(self.filter.as_ref())?
+            .into_iter()
+            .fold(job, PullJob::filter);
+        job = parsed(self.to_crs.as_ref())?
+            .into_iter()
+            .fold(job, PullJob::to_crs);
+        for (table, filter) in &self.table_filters {
+            job = job.table_filter(table, filter.parse().map_err(exception)?);
+        }
+        job = self.tables.iter().fold(job, PullJob::tables);
+        Ok(self.columns.iter().fold(job, PullJob::columns))
+    }
+
+    pub(crate) fn read(&self) -> PyResult<Option<AreaSet>> {
+        let areas = match (&self.text, &self.path, parsed(self.aoi_where.as_ref())?) {
+            (Some(text), _, None) => {
+                let mut forms = AreaForms::of_typed(text);
+                if let Some(written) = &self.written {
+                    forms.written = AreaForms::of_text(written.as_bytes(), None, None).written;
+                }
+                forms
+                    .checked(false)
+                    .map(AreaForms::into_set)
+                    .map_err(Fault::from)
+            }
+            (None, Some(path), filter) => geoclaim::read_area_set(path, filter.as_ref()),
+            (_, _, Some(_)) => Err(Fault::configuration(
+                "cannot use aoi_where=: aoi= is no file; give a path, or select the rows of your frame",
+            )),
+            (None, None, None) => return Ok(None),
+        };
+        areas.map(Some).map_err(exception)
+    }
+
+    pub(crate) fn of_read(&self, job: ReadJob, control: &JobControl) -> PyResult<ReadJob> {
+        let progress = job.progress();
+        control.show(move || progress.to_string());
+        let mut job = self.read()?.into_iter().fold(job, ReadJob::areas);
+        job = parsed(self.filter.as_ref())?
+            .into_iter()
+            .fold(job, ReadJob::filter);
+        job = parsed(self.to_crs.as_ref())?
+            .into_iter()
+            .fold(job, ReadJob::to_crs);
+        for (table, filter) in &self.table_filters {
+            job = job.table_filter(table, filter.parse().map_err(exception)?);
+        }
+        job = self.tables.iter().fold(job, ReadJob::tables);
+        job = self.columns.iter().fold(job, ReadJob::columns);
+        Ok(if self.clip { job.clip() } else { job })
+    }
+
+    pub(crate) fn of_sink(
+        &self,
+        connection: &Connection,
+        sink: SinkArguments,
+    ) -> PyResult<ConsumeJob> {
+        if !self.table_filters.is_empty() {
+            let detail = "cannot use where=: a stream has no tables; give one filter as text";
+            return Err(exception(Fault::configuration(detail)));
+        }
+        let mut job = connection.consume(sink.sink.as_str());
+        job = self.read()?.into_iter().fold(job, ConsumeJob::areas);
+        job = parsed(self.filter.as_ref())?
+            .into_iter()
+            .fold(job, ConsumeJob::filter);
+        job = sink.group.into_iter().fold(job, ConsumeJob::group);
+        job = sink.layer.into_iter().fold(job, ConsumeJob::layer);
+        job = sink.cache.applied_to(job)?;
+        Ok(if self.clip { job.clip() } else { job })
+    }
+}
