@@ -17,8 +17,9 @@ from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, feature, 
 pytestmark = pytest.mark.kafka
 
 REGIONS = max(11, int(os.environ.get("GEOCLAIM_TEST_REGIONS", "0")))
-# With events of 4 kB, an area gets as many bytes as from 50 vehicles with bare positions.
-VEHICLES = 6
+# The short form sends as many bytes in fewer events, of 1 kB each, which takes a third of the time.
+HAS_BARE_POINTS = "GEOCLAIM_TEST_REGIONS" in os.environ
+VEHICLES = 50 if HAS_BARE_POINTS else 10
 PRODUCE, END_TRANSACTION = 0, 26
 
 
@@ -67,7 +68,8 @@ def test_a_transaction_has_one_request_for_each_area_and_a_restart_reads_no_past
         for name, area in world.areas.items():
             envelopes = [upsert(f"{name}-{it}", event, area.centroid) for it in range(VEHICLES)]
             for envelope in envelopes:
-                envelope["geojson"]["properties"]["load"] = random.randbytes(1_800).hex()
+                if not HAS_BARE_POINTS:
+                    envelope["geojson"]["properties"]["load"] = random.randbytes(400).hex()
                 size += len(json.dumps(envelope))
             world.send(*envelopes)
         return size
