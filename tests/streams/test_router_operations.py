@@ -120,6 +120,9 @@ def test_a_router_that_is_refused_leaves_the_route_as_it_is(world):
     world.create_plain(world.topic_of("north"))
     world.areas = {"west": shapely.box(0, 0, 5, 2), "north": shapely.box(0, 2, 5, 5)}
     world.route(code=2).says("retention.ms")
+    world.create_plain(world.topic_of("small"), {"retention.ms": "-1", "max.message.bytes": "5000"})
+    world.areas["small"] = world.areas.pop("north")
+    world.route(code=2).says("only 5000 bytes", "max.message.bytes")
     assert world.copy_of("west", shape=AREAS["west"]) == west
 
 
