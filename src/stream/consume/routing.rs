@@ -46,6 +46,19 @@ fn with_default(kafka: &KafkaSettings, name: &str, value: &str) -> KafkaSettings
     settings
 }
 
+/// Returns the settings with zstd, unless the caller has chosen a compression.
+///
+/// librdkafka sets up a new compressor for each batch, and the batch of one region is small. At the
+/// default level, that takes about as long as all other work of the router, and saves no bytes.
+fn with_compression(kafka: &KafkaSettings) -> KafkaSettings {
+    if kafka.properties.get("compression.codec").is_some() {
+        return kafka.clone();
+    }
+    let mut settings = with_default(kafka, "compression.level", "1");
+    settings.properties.set("compression.codec", "zstd");
+    settings
+}
+
 /// A routing job whose topics are open.
 #[derive(Debug)]
 pub(super) struct OpenRouter {
@@ -113,7 +126,7 @@ impl ConsumeJob {
         let member = member.map_or_else(new_run, str::to_owned);
         let id = self.options.output.transactional_id.clone();
         let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
-        let compressing = with_default(&kafka, "compression.codec", "zstd");
+        let compressing = with_compression(&kafka);
         let of_input = input.input();
         of_input.membership.label_offsets(offset_label(&pattern));
         let topics = pattern.clone();
