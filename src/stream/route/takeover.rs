@@ -46,7 +46,8 @@ impl RouterRun {
         let committed = self.router.committed().await?;
         let mut now = self.unchanged_source().await?;
         let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
-        if now.epoch_before_partitions().is_some() && owned.values().any(|it| it.skips_log) {
+        // A snapshot of a repair, or of an earlier release, does not say whether partitions were added.
+        if !now.is_log_enough() && owned.values().any(|it| it.skips_log) {
             // The resync must include all that writers still send to the old partition of a feature.
             tokio::time::sleep(PARTITION_NOTICE_TIME.saturating_sub(self.started.elapsed())).await;
         }
