@@ -229,6 +229,30 @@ impl CurrentState {
         Ok((is_whole && !has_oldest_forgotten).then_some(earlier))
     }
 
+    /// Returns the state before these offsets, or else that with the oldest snapshot that the log
+    /// continues. A reader that restarts on its way then never goes back to an older snapshot, which
+    /// could judge the records that it has passed differently.
+    pub(crate) async fn nearest(&self, next: &BTreeMap<i32, i64>) -> Result<Self, Fault> {
+        if let Some(state) = self.before(next).await? {
+            return Ok(state);
+        }
+        let numbers = self.list.numbers.iter();
+        for number in numbers.filter(|it| **it < self.manifest.number) {
+            let mut state = self.clone().without_snapshot();
+            state.manifest = match self.snapshots.manifest(*number).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => continue,
+                manifest => manifest?,
+            };
+            if state.is_complete() && state.manifest.epoch == self.manifest.epoch {
+                let state = state.tied().await?;
+                if state.is_complete() {
+                    return Ok(state);
+                }
+            }
+        }
+        Ok(self.clone())
+    }
+
     /// Lets a topic keep a state if nothing was ever written to it.
     pub(crate) async fn begin(mut self) -> Result<Self, Fault> {
         let is_new = self.span.offsets.values().all(|range| range.end == 0);

@@ -34,13 +34,13 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    /// Reads the last snapshot before these offsets, or else the current one.
+    /// Reads the last snapshot before these offsets, or else the first one after them.
     pub(super) async fn read(
         context: &CopyContext,
         now: &CurrentState,
         offsets: &Offsets,
     ) -> Result<Self, Fault> {
-        let state = now.before(offsets).await?.unwrap_or_else(|| now.clone());
+        let state = now.nearest(offsets).await?;
         let (state, _pin) = state.pin().await?;
         let outline = SelectionOutline::of(&context.selection);
         let offsets = offsets.clone();

@@ -127,7 +127,7 @@ impl HandlerMember {
     }
 
     async fn baseline(&self, log: &ListedLog, starts: &Offsets) -> Result<Baseline, Fault> {
-        let mut state = log.now.before(starts).await?.unwrap_or(log.now.clone());
+        let mut state = log.now.nearest(starts).await?;
         for (id, range) in &mut state.span.offsets {
             range.end = starts[id].max(state.manifest.offset(*id));
         }

@@ -98,6 +98,24 @@ async fn a_new_group_behind_the_only_snapshot_gets_no_loser_and_no_removal_of_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_behind_two_snapshots_gets_no_repeat_that_the_older_one_can_tell() {
+    let site = Site::local();
+    send(&site, "a1:1").await;
+    let start = site.ends();
+    send(&site, "b1:1").await;
+    site.data.snapshot().await.unwrap();
+    send(&site, "a2:- a1:1 a3:-").await;
+    site.data.snapshot().await.unwrap();
+    site.trim(&start);
+    for manifest in site.manifest_files().into_iter().skip(2) {
+        fs::remove_file(manifest).unwrap();
+    }
+    // A run that continues after `a2` has the older snapshot, and would not undo the second `a1`.
+    let table = HandlerTable::default();
+    assert_eq!(table.follow(&site, WEST).await, "a1 -a2 b1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn trimmed_records_give_their_last_changes_and_no_removal_of_a_feature_that_is_new_elsewhere()
 {
     let site = Site::local();
