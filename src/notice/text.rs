@@ -47,7 +47,8 @@ impl fmt::Display for Notice {
             Self::JoinedGroup { group, after } => format!("consumer group {group} has assigned the partitions after {} s", after.as_secs()),
             Self::SmallDeadLetterTopic { topic, bytes, needed_bytes } => format!("topic {topic} accepts records of {bytes} bytes; the largest envelopes do not fit with their headers and would lose their value; set its max.message.bytes to {needed_bytes}"),
             Self::NoDeadLetterTopic { topic } => Setting::DeadLetterTopic.after(format!("topic {topic} does not exist; if dead letters go elsewhere, name their topic")),
-            Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions, as the input has"),
+            Self::CreatingTopic { topic, partitions: 1 } => format!("creating the topic {topic} with 1 partition"),
+            Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions"),
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
             Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
             Self::PipedDeletion { deleted } => {
