@@ -17,8 +17,6 @@ pub(crate) mod order;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod owners;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod partitioning;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod publish;
 #[cfg(feature = "kafka")]
 pub(crate) mod route;

@@ -5,6 +5,7 @@ mod creation;
 #[cfg(feature = "gpkg")]
 mod local;
 mod log;
+pub(crate) mod partitioning;
 #[cfg(feature = "kafka")]
 mod transactions;
 

@@ -9,7 +9,7 @@ use geoclaim_common::stream::{GroupPosition, LogPosition};
 use serde::{Deserialize, Serialize};
 
 use super::{Offsets, checkpoint::PartitionCheckpoint, offset_of};
-use crate::stream::partitioning::partition_of_key;
+use crate::topics::partitioning::partition_of_key;
 
 pub(super) type GroupPositions = BTreeMap<i32, GroupPosition>;
 

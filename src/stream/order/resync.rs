@@ -24,10 +24,8 @@ use crate::{
     parts::{FeatureRow, StateEntry},
     read::{RowSender, apply_rows},
     state::{CurrentState, Region, StateReader},
-    stream::{
-        partitioning::partition_of_key,
-        takeover_plan::{LogPoint, TakeoverPlan},
-    },
+    stream::takeover_plan::{LogPoint, TakeoverPlan},
+    topics::partitioning::partition_of_key,
 };
 
 /// One resync of a sink.

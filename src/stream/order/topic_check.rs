@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Notice,
     state::{CurrentState, positions},
-    stream::partitioning::{PARTITION_NOTICE_TIME, unexpected_partition},
+    topics::partitioning::{PARTITION_NOTICE_TIME, unexpected_partition},
 };
 
 impl OrderedRun {

@@ -22,8 +22,8 @@ use super::{
 use crate::{
     parts::RecordedChange,
     state::ForgottenDeletions,
-    stream::partitioning::{partition_of_key, unexpected_partition},
     topics::blocking,
+    topics::partitioning::{partition_of_key, unexpected_partition},
 };
 
 /// A record of the source, and what has become of it.
