@@ -18,6 +18,7 @@ use crate::{
         sorted::{RowCursor, RowSorter, SortedRows},
         uploads::{PartUploads, PlaceCutter, index_rows, part_bytes, place_of},
     },
+    topics::partitioning::partition_of_key,
 };
 
 /// Writes a snapshot of the state. Returns `None` if another writer has taken its number.
@@ -30,7 +31,11 @@ pub(super) fn write(
 ) -> Result<Option<Manifest>, Fault> {
     let (mut envelopes, mut tail_bytes) = (RowSorter::new(worker), 0);
     let mut generated = Some(state.manifest.latest());
+    let partitions = state.span.offsets.len();
+    let mut has_misplaced = false;
     let take_envelope = |row: &mut FeatureRow| {
+        let expected = partition_of_key(row.entry.feature_id.as_bytes(), partitions);
+        has_misplaced |= row.entry.position.partition != expected;
         generated = generated.max(row.entry.generated_at());
         if row.has_envelope() {
             tail_bytes += row.envelope.len() as u64;
@@ -60,8 +65,24 @@ pub(super) fn write(
     let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
     uploads.finish()?;
     let complete = declares_complete || reader.is_complete();
-    let follows_last = reader.is_complete() && state.list.numbers.contains(&state.manifest.number);
+    // For some seconds, a writer uses a recreated topic with the partitions of the old one. To a
+    // reader, that is the same as added partitions.
+    let is_repair = !reader.is_complete() || number != state.manifest.number + 1;
+    let is_mixed = is_repair && has_misplaced;
+    let is_listed = state.list.numbers.contains(&state.manifest.number);
+    let follows_last = reader.is_complete() && is_listed && !is_mixed;
     let is_continued = follows_last && state.has_same_partitions();
+    let epoch = if complete && !is_continued {
+        // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
+        number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1
+    } else {
+        state.manifest.epoch
+    };
+    let epoch_before_partitions = if follows_last {
+        state.epoch_before_partitions()
+    } else {
+        is_mixed.then_some(epoch)
+    };
     let (place, topic) = (state.connection.place(), state.connection.topic_name());
     let manifest = Manifest {
         number,
@@ -70,12 +91,8 @@ pub(super) fn write(
         offsets,
         forgotten,
         complete,
-        epoch: match complete && !is_continued {
-            // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
-            true => number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1,
-            false => state.manifest.epoch,
-        },
-        epoch_before_partitions: state.epoch_before_partitions().filter(|_| follows_last),
+        epoch,
+        epoch_before_partitions,
         written_ms: now.as_millis(),
         latest_ms: generated.filter(|at| *at > now).map(Timestamp::as_millis),
         envelope_bytes,

@@ -9,7 +9,8 @@ import shapely
 from confluent_kafka import TopicPartition
 
 from program import PATIENCE, wait_until
-from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, feature, upsert
+from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, feature, upsert
+from regional_handlers import RegionalHandlers
 
 pytestmark = pytest.mark.kafka
 
@@ -65,6 +66,27 @@ def test_two_routers_refill_a_topic_that_is_deleted_under_a_write_or_recreated_w
     world.wait_for_refill("east", *routers)
     assert world.latest("east") == world.copy_of("east") == east
     assert f"topic {topic} was deleted" in "".join(stop(it).said for it in routers)
+
+
+@pytest.mark.parametrize("is_swept", [True, False])
+def test_a_new_group_ends_right_if_a_recreated_topic_has_records_for_another_number_of_partitions(world, is_swept):
+    topic = world.topic_of("east")
+    east = move(world, "first", EAST)
+    world.route()
+    if is_swept:
+        [first_snapshot] = world.store.glob("state/*east*/0.json")
+        first_snapshot.unlink()
+    world.recreate_topic(topic)
+    # As from a router that still knows the topic with one partition. The first records delay its readers.
+    for name in [*map(str, range(2_000)), *NAMES]:
+        world.producer.produce(topic, json.dumps(deletion(name, "misplaced")), name, partition=0)
+    assert world.producer.flush(PATIENCE) == 0
+    world.route()
+    handlers = RegionalHandlers(world, "east")
+    with handlers.member("--until-end") as run:
+        run.end()
+    assert handlers.table() == east
+    assert STRAY not in run.said, "the group must not need a single member"
 
 
 def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
