@@ -123,7 +123,8 @@ fn looks_exported(
     // A shift moves all rows behind it, so a single one must be the last.
     let moves_last = moved().any(|(id, _)| Some(id) == old.keys().next_back());
     let is_shift = keeps_order && (evidence > 1 || moves_last);
-    let is_shuffle = explains_most && moved().count() > 2 && evidence > 3;
+    let is_swap = moved().count() == 2 && moved().all(|(id, now)| found.get(now) == Some(id));
+    let is_shuffle = explains_most && !is_swap && evidence > 3;
     is_shift || is_shuffle
 }
 
@@ -151,9 +152,13 @@ pub(super) fn renumbering(
     has_gaps: bool,
 ) -> Option<BTreeMap<i64, i64>> {
     let mut found = recognised(old, new);
-    let is_reused =
-        |(id, now): (&i64, &i64)| id != now && (new.contains_key(id) || old.contains_key(now));
-    if !found.iter().any(is_reused) || !looks_exported(&found, old, new, has_gaps) {
+    // In a regional copy, a row's number mostly passes to a row that the copy lacks. But half a
+    // match needs that proof: the rows of another area or year can share names or geometries.
+    let has_moved = |(id, now): (&i64, &i64)| {
+        let is_equal = old[id].marks[CONTENT] == new[now].marks[CONTENT];
+        id != now && (is_equal || new.contains_key(id) || old.contains_key(now))
+    };
+    if !found.iter().any(has_moved) || !looks_exported(&found, old, new, has_gaps) {
         return None;
     }
     // A row between two that have stayed was edited. One of several equal rows can have moved unseen.
@@ -227,6 +232,19 @@ mod tests {
         assert_eq!(shuffled, Some(vec![(1, 3), (2, 1), (3, 2)]));
         let shifted = moves("a1 b2 c3 d4 e5 f6 g7 h8", "b2 c3 - e5 f6 g7 h8");
         assert_eq!(shifted.map(|it| it[0]), Some((2, 1)));
+    }
+
+    #[test]
+    fn only_an_equal_row_shows_a_move_to_numbers_that_a_region_never_had() {
+        let in_region =
+            |new| renumbering(&rows("- a1 - b2"), &rows(new), false).map(Vec::from_iter);
+        assert_eq!(in_region("a1 - b2"), Some(vec![(2, 1), (4, 3)]));
+        assert_eq!(in_region("a1 - x2"), Some(vec![(2, 1), (4, 3)]));
+        assert_eq!(in_region("- a1 b2"), Some(vec![(2, 2), (4, 3)]));
+        assert_eq!(in_region("b2 - a1"), Some(vec![(2, 3), (4, 1)]));
+        for new in ["x1 - y2", "a7 - b8", "- a1 - - x2", "- b2 - a1"] {
+            assert_eq!(in_region(new), None, "{new}");
+        }
     }
 
     #[test]
