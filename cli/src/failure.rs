@@ -211,6 +211,12 @@ impl Failure {
         }
     }
 
+    /// Creates the failure of an erasure that has spared some datasets.
+    pub(crate) fn of_spared(problems: &[String]) -> Self {
+        let failure = Self::new(FailureCause::Refused, problems.join("\n"));
+        failure.listing("cannot erase all datasets".to_owned(), problems)
+    }
+
     /// Creates the failure of work that a signal has stopped.
     pub(crate) fn interrupted(message: impl Into<String>) -> Self {
         Self::new(FailureCause::Interrupted, message.into())

@@ -40,9 +40,10 @@ pub struct Referrers {
     /// records only from a topic with a state and an unlimited retention. Default (`None`): 7 days.
     pub keep_events: Option<Duration>,
     /// Which releases of the topic's dataset stay. Other datasets of the store keep all of theirs, unless
-    /// they are among the other topics. Default: those that the dataset remembers, or else those of 30 days.
+    /// they are among the other topics, where a longer retention of their own wins. Default: those that the dataset
+    /// remembers, or else those of 30 days.
     pub keep_releases: crate::release::KeepReleases,
-    /// Whether `keep_releases` overrules what a dataset remembers even if it has its default value. Default: `false`.
+    /// Whether `keep_releases` overrules what the dataset remembers even if it has its default value. Default: `false`.
     pub overrules_datasets: bool,
 }
 

@@ -61,7 +61,9 @@ impl ReleaseSweep {
     /// Sets which releases stay, for this sweep. Default: those that the dataset [remembers](crate::PushJob::keep_releases),
     /// or else those of 30 days, and at least two.
     ///
-    /// A sweep of [all datasets](Self::all_datasets) also keeps those that each one remembers, unless the rule keeps only one.
+    /// A sweep of [all datasets](Self::all_datasets) also keeps those that each one remembers. If the rule keeps
+    /// only one, each dataset that is thus spared is an error, after the others are erased. The only dataset of a store
+    /// is not spared.
     pub fn keep(mut self, rule: KeepReleases) -> Self {
         self.rule = Some(rule);
         self
@@ -79,7 +81,7 @@ impl ReleaseSweep {
         self
     }
 
-    /// Returns the damaged datasets in [`SweptReleases::problems`]. By default, they are an error after the others are swept.
+    /// Returns the damaged and the spared datasets in [`SweptReleases::problems`]. By default, they are an error after the others are swept.
     pub fn report_damage(mut self) -> Self {
         self.reports_damage = true;
         self
@@ -111,25 +113,27 @@ impl ReleaseSweep {
                 )
                 .await
         };
-        let swept = turns.take(None).await?.during(Box::pin(work)).await?;
-        if let Some(problem) = swept.problems.first().filter(|_| !self.reports_damage) {
-            return Err(Fault::new(FaultKind::Corrupt, problem.clone()));
-        }
+        #[cfg_attr(not(feature = "gpkg"), allow(unused_mut))]
+        let mut swept = turns.take(None).await?.during(Box::pin(work)).await?;
         #[cfg(feature = "gpkg")]
         if self.deletes
-            && swept.problems.is_empty()
+            && (swept.problems.is_empty() || swept.is_refused)
             && connection.place().is_local()
             && connection.place().has_topic(own).await?
         {
             let before = cleanable_files(connection, &store).await?;
             super::local::clean_local(connection, true).await?;
             let after = cleanable_files(connection, &store).await?;
-            let mut swept = swept;
             for (_, bytes) in before.iter().filter(|(key, _)| !after.contains_key(key)) {
                 swept.files_deleted += 1;
                 swept.bytes_deleted += bytes;
             }
-            return Ok(swept);
+        }
+        if let Some(problem) = swept.problems.first().filter(|_| !self.reports_damage) {
+            if swept.is_refused {
+                return Err(Fault::new(FaultKind::Rejected, swept.problems.join("\n")));
+            }
+            return Err(Fault::new(FaultKind::Corrupt, problem.clone()));
         }
         Ok(swept)
     }
@@ -166,13 +170,24 @@ impl ReleaseSweep {
                 context.notices.give(notice);
             }
         }
+        let mut own = names.clone();
+        own.retain(|name| self.takes_all || name == self.connection.topic_name());
+        // No push can have made a folder with an invalid name, so it is someone's backup.
+        own.retain(|name| check_name(name).is_ok() && !backups.contains_key(name));
+        let request = match self.rule {
+            None => KeepRequest::Remembered,
+            Some(rule) if !self.takes_all => KeepRequest::Exactly(rule),
+            Some(rule) if rule.erases() && is_single(store, &own).await => {
+                KeepRequest::Exactly(rule)
+            }
+            Some(rule) => KeepRequest::AtLeast(rule),
+        };
         for name in names {
-            // No push can have made a folder with an invalid name, so it is someone's backup.
-            let is_own = (self.takes_all || name == self.connection.topic_name())
-                && check_name(&name).is_ok()
-                && !backups.contains_key(&name);
+            let is_own = own.contains(&name);
+            let request = if is_own { request } else { KeepRequest::ALL };
             let files = ReleaseFiles::of(store, &name);
-            match Box::pin(self.sweep_dataset(files, is_own, &context, &mut deleted)).await {
+            match Box::pin(self.sweep_dataset(files, is_own, request, &context, &mut deleted)).await
+            {
                 Ok(kept) => {
                     needed.extend(kept.inventory.bodies.values().map(|it| it.0));
                     if is_own && !kept.kept.is_empty() {
@@ -212,6 +227,9 @@ impl ReleaseSweep {
                 swept.problems.append(&mut of_others);
             }
         }
+        let spared = context.spared();
+        swept.is_refused = swept.problems.is_empty() && !spared.is_empty();
+        swept.problems.extend(spared);
         for cause in of_others {
             context.notices.give(Notice::StoreDamage { cause });
         }
@@ -231,15 +249,10 @@ impl ReleaseSweep {
         &self,
         files: ReleaseFiles,
         is_own: bool,
+        request: KeepRequest,
         context: &SweepContext,
         deleted: &mut FileCount,
     ) -> Result<KeptReleases, Fault> {
-        let request = match self.rule {
-            _ if !is_own => KeepRequest::ALL,
-            None => KeepRequest::Remembered,
-            Some(rule) if self.takes_all => KeepRequest::AtLeast(rule),
-            Some(rule) => KeepRequest::Exactly(rule),
-        };
         let kept = if is_own && self.deletes {
             KeptReleases::prepare(files, request, context).await?
         } else {
@@ -284,6 +297,16 @@ impl ReleaseSweep {
         }
         Ok(())
     }
+}
+
+/// Returns whether only one of some datasets can have a release. A failed first push leaves none.
+async fn is_single(store: &Store, names: &[String]) -> bool {
+    let mut count = 0;
+    for name in names {
+        let latest = ReleaseFiles::of(store, name).committed().await;
+        count += usize::from(!matches!(latest, Ok(None)));
+    }
+    count == 1
 }
 
 /// A publisher lists its topic before it stores a body.

@@ -8,6 +8,7 @@ use geoclaim_common::{
     platform::shell_word,
     store::{Store, without_token},
 };
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::leftovers::{FileCount, remove_staged};
@@ -28,8 +29,8 @@ pub(super) enum KeepRequest {
     Remembered,
     /// These, whatever the dataset says.
     Exactly(KeepReleases),
-    /// These, and those that the dataset says, unless old values are to be erased. A rule for a whole store
-    /// must not cut the history of one dataset by accident.
+    /// These, and those that the dataset says. A rule for several datasets must not cut the
+    /// history of one by accident.
     AtLeast(KeepReleases),
 }
 
@@ -51,7 +52,6 @@ impl KeepRequest {
     ) -> Result<KeepReleases, Fault> {
         let given = match self {
             Self::Exactly(rule) => return Ok(rule),
-            Self::AtLeast(rule) if rule.erases() => return Ok(rule),
             _ if releases.is_empty() => return Ok(KeepReleases::Forever),
             _ if self.lacks_retention(files).await? => {
                 notices.give(Notice::RetentionUnknown {
@@ -106,9 +106,14 @@ pub struct SweptReleases {
     pub bytes_deleted: u64,
     /// The datasets whose releases were looked at.
     pub datasets: Vec<SweptDataset>,
-    /// Why each damaged dataset was left alone, after [`ReleaseSweep::report_damage`](crate::ReleaseSweep::report_damage).
+    /// Why each damaged dataset was left alone, and each spared one was not erased, after
+    /// [`ReleaseSweep::report_damage`](crate::ReleaseSweep::report_damage).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// Whether the only problems are datasets that an erasure has spared.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_refused: bool,
 }
 
 /// What a sweep does to one dataset.
@@ -135,6 +140,8 @@ pub(super) struct SweepContext {
     pub(super) notices: NoticeList,
     /// The listing of the bodies, if the sweep has one.
     pub(super) bodies: Option<Arc<FileSizes>>,
+    /// The error for each dataset that an erasure has spared. The sweep goes on with the others.
+    spared: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl SweepContext {
@@ -144,13 +151,32 @@ impl SweepContext {
             progress: progress.clone(),
             notices: NoticeList::new(connection.notice_handler()),
             bodies: None,
+            spared: Arc::default(),
         }
+    }
+
+    /// Returns the URL of a dataset as a word of a command.
+    fn address(&self, files: &ReleaseFiles) -> String {
+        let store = without_token(&self.url).trim_end_matches('/');
+        shell_word(&format!("{store}/{}/", files.0.folder))
+    }
+
+    fn spare(&self, files: &ReleaseFiles, rule: KeepReleases) {
+        self.spared.lock().insert(format!(
+            "cannot erase the dataset {} along with others: it has a longer retention ({}); run `geoclaim sweep {} --keep-releases 1 --delete` to erase its history too",
+            name_of(files),
+            rule.in_words(),
+            self.address(files)
+        ));
+    }
+
+    pub(super) fn spared(&self) -> Vec<String> {
+        self.spared.lock().iter().cloned().collect()
     }
 
     /// Returns the error for a dataset whose kept releases have damaged files.
     fn damage(&self, files: &ReleaseFiles, first: &DamagedFile) -> Fault {
-        let store = without_token(&self.url).trim_end_matches('/');
-        let address = shell_word(&format!("{store}/{}/", files.0.folder));
+        let address = self.address(files);
         let detail = format!(
             "cannot sweep the dataset {}: {first}; `geoclaim verify {address} --no-copy` names all damage and its repair",
             name_of(files)
@@ -192,6 +218,10 @@ impl KeptReleases {
             None => Lineage::default(),
         };
         let rule = request.rule(&files, &kept, &context.notices).await?;
+        let is_erasure = matches!(request, KeepRequest::AtLeast(given) if given.erases());
+        if is_erasure && !rule.erases() && !kept.is_empty() {
+            context.spare(&files, rule);
+        }
         let obsolete = kept.split_off(count_kept(rule, &kept));
         if let Some(oldest) = kept
             .last()

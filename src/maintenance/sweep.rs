@@ -274,11 +274,12 @@ impl OpenSweep {
         let context = SweepContext::new(&self.connection, &self.status.states.progress);
         let mut logs = Vec::new();
         for name in datasets {
-            let is_own = self.releases.0.contains(name);
-            let rule = if is_own {
-                self.releases.1
-            } else {
-                KeepRequest::ALL
+            let is_named = name == self.connection.topic_name();
+            let rule = match self.releases.1 {
+                _ if !self.releases.0.contains(name) => KeepRequest::ALL,
+                // A sweep must list all topics of the store, so listing one is no choice to cut it.
+                KeepRequest::Exactly(rule) if !is_named => KeepRequest::AtLeast(rule),
+                request => request,
             };
             let files = ReleaseFiles::of(&self.sweep.store, name);
             let site = DatasetSite::new(
@@ -305,7 +306,10 @@ impl OpenSweep {
         }
         let report = self.sweep.run(shutdown).await;
         crate::topics::blocking(move || trim_beside_damage(&logs)).await?;
-        report
+        let mut report = report?;
+        let refusals = report.refused.take().into_iter().chain(context.spared());
+        report.refused = refusals.reduce(|all, next| format!("{all}; {next}"));
+        Ok(report)
     }
 
     async fn write_snapshots(&self) -> Result<(), Fault> {

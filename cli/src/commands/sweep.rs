@@ -39,9 +39,9 @@ pub(crate) struct SweepArgs {
     keep_events: Duration,
     /// How much history this sweep keeps: forever, a number of releases, or a duration such as 90d,
     /// 6mo or 2y. A duration keeps at least two releases. Without --dataset, a dataset's own
-    /// setting wins if it keeps more. 1 overrides all settings, and erases old values from
-    /// releases, downloads and pages, but not from a topic or its snapshots [default: what push
-    /// --keep-releases has set, or else 30d]
+    /// setting wins if it keeps more. 1 erases old values from releases, downloads and pages, but
+    /// not from a topic or its snapshots. It also overrides the setting of a store's only dataset
+    /// [default: what push --keep-releases has set, or else 30d]
     #[arg(long, value_name = "N|TIME|forever")]
     keep_releases: Option<KeepReleases>,
     /// Maximum percentage of the bodies that a run may delete. If more are due, none is deleted
@@ -166,7 +166,11 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         swept = ProgressLine::of_state(job.progress(), job) => swept?,
         () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; run it again to continue")),
     };
-    let failure = Failure::of_damage(&swept.problems);
+    let failure = if swept.is_refused {
+        Some(Failure::of_spared(&swept.problems))
+    } else {
+        Failure::of_damage(&swept.problems)
+    };
     if args.report.is_json() {
         output::failures::json_with(&swept, failure.as_ref())?;
         return failure.map_or(Ok(ExitCode::SUCCESS), Err);
@@ -182,7 +186,8 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
             new.unwrap_or_default()
         ));
     }
-    if let Some(given) = args.keep_releases {
+    let is_erasing = args.keep_releases == Some(KeepReleases::Count(1));
+    if let Some(given) = args.keep_releases.filter(|_| !is_erasing) {
         note_other_rules(given, &swept);
     }
     let releases = output::counted(swept.releases_deleted, "old release", "old releases");
@@ -203,7 +208,6 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     });
     if swept.bodies_deleted.is_none() && args.connection.local().is_none() {
         // Whoever erases old values must learn that some remain.
-        let is_erasing = args.keep_releases == Some(KeepReleases::Count(1));
         let note = if is_erasing {
             output::important_note
         } else {
@@ -223,11 +227,7 @@ fn note_other_rules(given: KeepReleases, swept: &SweptReleases) {
             dataset.keep_releases.in_words()
         ));
     }
-    if given != KeepReleases::Count(1) {
-        output::note(
-            "--keep-releases applies only to this sweep; a dataset remembers that of push",
-        );
-    }
+    output::note("--keep-releases applies only to this sweep; a dataset remembers that of push");
 }
 
 #[cfg(feature = "kafka")]
