@@ -6,9 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Digest, Fault};
+use futures_util::future::BoxFuture;
+use geoclaim_common::{Digest, Fault, task::spawned};
 use object_store::path::Path;
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinError;
 
 use super::{
     FeatureRow, Manifest, Snapshots,
@@ -44,20 +45,10 @@ impl VerifiedPart {
     }
 }
 
-/// Cancels a task that nobody waits for.
-struct CancelOnDrop(AbortHandle);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// Work on a part. It is a task, so that it continues while the thread of the reader works.
 struct PartTask<T> {
-    task: JoinHandle<Result<T, Fault>>,
+    task: BoxFuture<'static, Result<Result<T, Fault>, JoinError>>,
     file_bytes: u64,
-    _cancel: CancelOnDrop,
 }
 
 impl<T: Send + 'static> PartTask<T> {
@@ -66,16 +57,13 @@ impl<T: Send + 'static> PartTask<T> {
         worker: &Worker,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Self {
-        let task = worker.runtime.spawn(work);
-        Self {
-            _cancel: CancelOnDrop(task.abort_handle()),
-            task,
-            file_bytes,
-        }
+        let _runtime = worker.runtime.enter();
+        let task = spawned(work);
+        Self { task, file_bytes }
     }
 
-    async fn result(mut self) -> Result<T, Fault> {
-        (&mut self.task).await.map_err(interrupted)?
+    async fn result(self) -> Result<T, Fault> {
+        self.task.await.map_err(interrupted)?
     }
 }
 

@@ -105,10 +105,7 @@ impl FeatureReader for GeoPackageFeatures {
                 .collect::<rusqlite::Result<Vec<_>>>()
         };
         let path = self.path.clone();
-        let done = task::spawn_blocking(read)
-            .await
-            .map_err(|error| Fault::unavailable(error.to_string()))?;
-        done.map_err(|error| failed(&path, &error))
+        task::blocking(move || read().map_err(|error| failed(&path, &error))).await
     }
 
     fn kind(&self) -> &'static str {

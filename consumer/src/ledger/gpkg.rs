@@ -87,9 +87,7 @@ impl GeoPackageLedger {
 async fn blocking<T: Send + 'static>(
     query: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
-    let done = task::spawn_blocking(query)
-        .await
-        .map_err(|error| Fault::unavailable(error.to_string()))?;
+    let done = task::blocking(move || Ok(query())).await?;
     done.map_err(|error| Fault::unavailable(format!("cannot read the GeoPackage: {error}")))
 }
 

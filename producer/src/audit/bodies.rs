@@ -200,8 +200,7 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
         let table = ChunkTable::of_body(body.bytes(), &extent, &options)?;
         Some(Digest::of(&table.encode()))
     };
-    let made = task::spawn_blocking(make).await;
-    let made = made.map_err(|error| Fault::unavailable(error.to_string()))?;
+    let made = task::blocking(move || Ok(make())).await?;
     if made == Some(check.digest) {
         // The table and the frame lengths in the object, which the digest of the body does not
         // cover.
