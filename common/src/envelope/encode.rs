@@ -12,16 +12,6 @@ impl Envelope {
     /// members are omitted. An inline body is copied byte for byte. `body_bytes` comes last, where
     /// [`super::peek_body_bytes`] reads it.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with(true)
-    }
-
-    /// Returns the same for a file that has the box in columns, without a `cover` that only repeats `bbox`.
-    #[doc(hidden)]
-    pub fn encode_for_part(&self) -> Vec<u8> {
-        self.encode_with(self.cells.is_some() || matches!(self.content, Content::Claim(_)))
-    }
-
-    fn encode_with(&self, has_cover: bool) -> Vec<u8> {
         let content = match &self.content {
             Content::Inline(inline) => inline.bytes.len(),
             Content::Claim(_) | Content::Deleted => 512,
@@ -29,10 +19,6 @@ impl Envelope {
         let ids = self.feature_id.len() + self.event_id.len();
         let mut value = Vec::with_capacity(content + ids + 288);
         match &self.bbox {
-            Some(bbox) if !has_cover => {
-                value.extend_from_slice(b"{\"bbox\":");
-                write(&mut value, &bbox.to_array());
-            }
             Some(bbox) => {
                 value.extend_from_slice(cover::PREFIX);
                 value.extend_from_slice(cover::encode(bbox, self.cells.as_ref()).as_bytes());

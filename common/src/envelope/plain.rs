@@ -72,7 +72,10 @@ mod tests {
         let text = r#"{"bbox":[1,2.5,3,4],"feature_id":"ä","event_id":"e","vertex_count":12,
             "occurred_at":"2024-05-01T12:00:00Z","geojson":{}}"#;
         let envelope = Envelope::decode(text.as_bytes()).unwrap();
-        for value in [envelope.encode(), envelope.encode_for_part()] {
+        let whole = String::from_utf8(envelope.encode()).unwrap();
+        // Stored parts can have envelopes without a cover.
+        let uncovered = format!("{{{}", &whole[whole.find("\"bbox\"").unwrap()..]);
+        for value in [whole.into_bytes(), uncovered.into_bytes()] {
             assert!(PlainEnvelope::peek(&value).is_some());
             for (at, byte) in (0..value.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
                 let mut value = value.clone();
