@@ -35,7 +35,8 @@ pub fn is_double(text: &str) -> bool {
     short(digits).is_some() || digits.parse().is_ok_and(|it: f64| it.to_string() == digits)
 }
 
-pub(super) fn without_last_zeros(text: &str) -> &str {
+/// Returns a decimal number without the zeros at the end of its fraction.
+pub fn without_last_zeros(text: &str) -> &str {
     if !text.contains('.') || text.contains(['e', 'E']) {
         return text;
     }
@@ -99,5 +100,12 @@ mod tests {
         for text in ["1234", "0.001", "NaN", "1e9999", ""] {
             assert_eq!(of(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn only_zeros_after_the_point_are_removed() {
+        let numbers = ["100", "100.00", "0.000", "-1.250", "1.5e10"];
+        let expected = ["100", "100", "0", "-1.25", "1.5e10"];
+        assert_eq!(numbers.map(without_last_zeros), expected);
     }
 }

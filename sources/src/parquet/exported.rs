@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{
     schema::ColumnType,
-    values::{CellType, Column},
+    values::{CellType, Column, without_last_zeros},
 };
 use geoclaim_table::{
     ExportNote,
@@ -69,7 +69,7 @@ impl Restoration {
             return Ok(restored);
         }
         let numbers = restored.as_string::<i32>().iter();
-        let shortened = numbers.map(|number| number.map(without_final_zeros));
+        let shortened = numbers.map(|number| number.map(without_last_zeros));
         Ok(Arc::new(shortened.collect::<StringArray>()))
     }
 }
@@ -86,23 +86,4 @@ fn converted(array: &ArrayRef, from: &CellType, to: &CellType) -> Option<ArrayRe
         array.nulls().cloned(),
     );
     Some(Arc::new(list.ok()?))
-}
-
-fn without_final_zeros(number: &str) -> &str {
-    if !number.contains('.') || number.contains(['e', 'E']) {
-        return number;
-    }
-    number.trim_end_matches('0').trim_end_matches('.')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_zeros_after_the_point_are_removed() {
-        let numbers = ["100", "100.00", "0.000", "-1.250", "1.5e10"];
-        let expected = ["100", "100", "0", "-1.25", "1.5e10"];
-        assert_eq!(numbers.map(without_final_zeros), expected);
-    }
 }
