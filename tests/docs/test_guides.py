@@ -201,3 +201,9 @@ def test_the_script_repeats_a_push_after_an_outage_but_not_after_a_refusal(progr
         closed.bind(("127.0.0.1", 0))
         printed = shell(program, f"gis/nightly.sh postgres://me@127.0.0.1:{closed.getsockname()[1]}/gis store parcels", code=1)
     assert printed.count("error: ") == 3 and Path("pauses").read_text().split() == ["60", "600"]
+
+
+def test_the_note_on_a_well_returns_after_a_rollback(program):
+    printed = shell(program, "".join(blocks("concepts/own-values.md", "sh")))
+    assert "set aside 1 of your own values" in printed and "pump leaks" in printed
+    assert GeoPackage("office.gpkg").read("wells").values("note", "name") == {"Mill": None, "Farm": "pump leaks"}
