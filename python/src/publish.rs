@@ -2,6 +2,7 @@
 
 use std::{
     path::PathBuf,
+    str::FromStr,
     sync::{Arc, OnceLock},
 };
 
@@ -166,7 +167,10 @@ pub(crate) fn settings(spool: Spool) -> PublishSettings {
 }
 
 /// Parses the argument with this name.
-pub(crate) fn limit_of(name: &str, text: Option<&str>) -> PyResult<Option<geoclaim::DeleteLimit>> {
+pub(crate) fn parsed<T: FromStr<Err = Fault>>(
+    name: &str,
+    text: Option<&str>,
+) -> PyResult<Option<T>> {
     let wrong = |why: Fault| exception(Fault::configuration(format!("cannot use {name}: {why}")));
     text.map(str::parse).transpose().map_err(wrong)
 }
@@ -191,7 +195,7 @@ pub(crate) fn start(
 ) -> PyResult<PythonJob> {
     let order = order_of(order).map_err(exception)?;
     let input = PythonInput::of(data)?;
-    let limit = limit_of("max_delete", arguments.max_delete.as_deref())?;
+    let limit = parsed("max_delete", arguments.max_delete.as_deref())?;
     let options = arguments.file_options().map_err(exception)?;
     PythonJob::start(async move |control| {
         let has_rows = !matches!(input, PythonInput::Paths(_));

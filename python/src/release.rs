@@ -1,9 +1,6 @@
 //! Jobs that push and pull a dataset.
 
-use std::{
-    str::FromStr,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use geoclaim::{
     Connection, DatasetAddress, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob,
@@ -15,7 +12,7 @@ use tempfile::NamedTempFile;
 use crate::{
     error::{bad_row, exception, with_arguments},
     job::{JobControl, PythonJob, outcome},
-    publish::{PathOpener, PublishArguments, PythonInput, limit_of, settings},
+    publish::{PathOpener, PublishArguments, PythonInput, parsed, settings},
     reading::ReadingArguments,
 };
 
@@ -156,8 +153,8 @@ pub(crate) fn push(
     reading
         .complete_settings(&mut settings)
         .map_err(exception)?;
-    let max_delete = limit_of("max_delete", arguments.max_delete.as_deref())?;
-    let max_change = limit_of("max_change", release.max_change.as_deref())?;
+    let max_delete = parsed("max_delete", arguments.max_delete.as_deref())?;
+    let max_change = parsed("max_change", release.max_change.as_deref())?;
     let table_max_delete = table_limits("table_max_delete", &release.table_max_delete)?;
     let table_max_change = table_limits("table_max_change", &release.table_max_change)?;
     let date: Option<ReleaseDate> = parsed("date", release.date.as_deref())?;
@@ -275,18 +272,9 @@ fn table_limits(
 ) -> PyResult<Vec<(String, geoclaim::DeleteLimit)>> {
     let mut limits = Vec::new();
     for (table, text) in texts {
-        limits.extend(limit_of(name, Some(text.as_str()))?.map(|it| (table.clone(), it)));
+        limits.extend(parsed(name, Some(text.as_str()))?.map(|it| (table.clone(), it)));
     }
     Ok(limits)
-}
-
-/// Reads the text of the argument with a name.
-pub(crate) fn parsed<T: FromStr<Err = Fault>>(
-    name: &str,
-    text: Option<&str>,
-) -> PyResult<Option<T>> {
-    let wrong = |why: Fault| exception(Fault::configuration(format!("cannot use {name}: {why}")));
-    text.map(str::parse).transpose().map_err(wrong)
 }
 
 pub(crate) fn of_diff(

@@ -236,7 +236,7 @@ impl PythonTopic {
     fn diff(&self, sides: DiffArguments, areas: AreaArguments) -> PyResult<PythonJob> {
         let old = sides.old.as_deref().map(release::choice_of).transpose()?;
         let new = sides.new.as_deref().map(release::choice_of).transpose()?;
-        let since = release::parsed::<geoclaim::ReleaseCursor>("since", sides.since.as_deref())?;
+        let since = publish::parsed::<geoclaim::ReleaseCursor>("since", sides.since.as_deref())?;
         if let Some(copy) = &sides.copy {
             let job = sides.layer.iter().fold(self.pull_job(copy), PullJob::layer);
             let job = new.into_iter().fold(job, PullJob::release);
