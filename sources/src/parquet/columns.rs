@@ -46,7 +46,7 @@ pub(super) fn of_fields(
     file: &FileMetaData,
     arrow: &Schema,
     written: Option<&Schema>,
-    mut on_renamed: impl FnMut(&str, &str),
+    on_renamed: impl Fn(&str, &str) -> Result<(), String>,
 ) -> Result<Vec<FileColumn>> {
     let mut leaves = Leaves::of(file.schema_descr());
     let mut names = HashSet::<String>::from_iter(arrow.fields().iter().map(|it| it.name().clone()));
@@ -66,7 +66,7 @@ pub(super) fn of_fields(
             let free = numbered
                 .find(|it| names.insert(it.clone()))
                 .unwrap_or_default();
-            on_renamed(&name, &free);
+            on_renamed(&name, &free).map_err(ParquetError::General)?;
             name = free;
         }
         columns.push(FileColumn {

@@ -76,6 +76,8 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) id_columns: &'a [String],
     /// Returns whether a file with this note is read as the table that was exported.
     pub(crate) takes_export: &'a dyn Fn(&ExportNote) -> bool,
+    /// Gets a repeated name and its replacement, and can refuse the file.
+    pub(crate) on_renamed: &'a dyn Fn(&str, &str) -> Result<(), String>,
     /// Keys of the path that are text in other files of the dataset.
     pub(crate) path_columns: &'a crate::path_columns::PathColumns,
     pub(crate) notes: &'a InputNotes,
@@ -139,6 +141,7 @@ impl ParquetFeatures {
             needs_geometry: true,
             id_columns: &[],
             takes_export: &|_| false,
+            on_renamed: &|_, _| Ok(()),
             path_columns: &Default::default(),
             notes: &InputNotes::default(),
         };
@@ -203,13 +206,8 @@ impl ParquetFeatures {
         let metadata: ParquetMetaData = raw_columns::retyped_file(metadata)?;
         let metadata =
             ArrowReaderMetadata::try_new(Arc::new(metadata), options).map_err(damaged)?;
-        let mut columns =
-            columns::of_fields(&about, metadata.schema(), written.as_ref(), |name, new| {
-                let detail = format!(
-                    "{path} has several columns {name:?}, so an earlier one is called {new:?}"
-                );
-                notes.add(NoteKind::RenamedColumn, detail);
-            })?;
+        let fields = metadata.schema();
+        let mut columns = columns::of_fields(&about, fields, written.as_ref(), reading.on_renamed)?;
         let at = columns
             .iter()
             .position(|it| it.column.name == column.name());

@@ -25,6 +25,11 @@ impl ColumnChoice {
         self.kept.as_ref().is_none_or(is_in) && !is_in(&self.dropped)
     }
 
+    /// Returns the names that it keeps or drops.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.kept.iter().flatten().chain(&self.dropped)
+    }
+
     /// Returns a feature with only the chosen properties; `None` if it is not valid JSON. Its other
     /// values keep their bytes.
     pub(super) fn apply(&self, body: &[u8]) -> Option<Bytes> {

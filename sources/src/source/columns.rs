@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use geoclaim_common::{Setting, values::members};
 use geoclaim_geometry::geojson::{Mending, member};
 
-use super::run::InputRun;
-use crate::read::ColumnChoice;
+use super::{Opening, run::InputRun};
+use crate::read::{ColumnChoice, NoteKind};
 
 /// Maximum number of columns that an error lists.
 const LISTED: usize = 40;
@@ -54,6 +54,26 @@ impl ColumnChoice {
             self.kept.iter_mut().for_each(|it| it.push(name.clone()));
         }
         Ok(self)
+    }
+}
+
+impl Opening {
+    /// Notes that a repeated column gets a `new` name. Returns a problem if only that name would
+    /// decide which of the two is published.
+    pub(super) fn note_renamed(&self, name: &str, new: &str) -> Result<(), String> {
+        let cause = format!("has several columns {name:?}, so one is called {new:?}");
+        if let Some(choice) = &self.choice
+            && choice.has(name) != choice.has(new)
+            && !choice.names().any(|it| it == new)
+            && !self.run.id_rule.columns().iter().any(|it| it == name)
+        {
+            return Err(Setting::DropColumns.after(format!(
+                "it {cause}, and either can be the private one; rename one in the source, or also leave out {new:?}"
+            )));
+        }
+        let detail = format!("{} {cause}", self.name);
+        self.notes.add(NoteKind::RenamedColumn, detail);
+        Ok(())
     }
 }
 

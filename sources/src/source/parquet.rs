@@ -35,9 +35,7 @@ impl Opening {
         let earlier = &self.run.earlier;
         let mut named = Vec::from_iter(self.run.id_rule.columns());
         named.extend(&earlier.former_texts);
-        if let Some(choice) = &self.choice {
-            named.extend(choice.kept.iter().flatten().chain(&choice.dropped));
-        }
+        named.extend(self.choice.iter().flat_map(|choice| choice.names()));
         let wants_other_ids = match &earlier.key {
             EarlierKey::Open => self.run.id_rule == IdRule::Index,
             EarlierKey::Columns(names) => {
@@ -124,6 +122,7 @@ impl Source {
                 needs_geometry: !opening.run.wants_batches,
                 id_columns: opening.run.id_rule.columns(),
                 takes_export: &|note| opening.takes_export(note),
+                on_renamed: &|name, new| opening.note_renamed(name, new),
                 path_columns: &opening.path_columns,
                 notes: &opening.notes,
             };

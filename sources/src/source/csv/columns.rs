@@ -111,7 +111,8 @@ impl TableTypes {
     /// Returns how the columns of a file are read, and notes what is doubtful about that.
     pub(super) fn columns_of(&self, file: &SurveyedFile, opening: &Opening) -> Vec<CsvColumn> {
         let mut all = self.own_columns(file, opening);
-        all.retain(|own| own.reading != CsvType::Empty || !file.layout.unnamed.contains(&own.at));
+        let has_name = |at: usize| !file.layout.header[at].trim().is_empty();
+        all.retain(|own| own.reading != CsvType::Empty || has_name(own.at));
         for own in &mut all {
             let column = &self.columns[&own.name];
             let is_text = match own.reading.class() {

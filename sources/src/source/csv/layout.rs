@@ -31,8 +31,8 @@ pub(in crate::source) struct CsvLayout {
     pub(super) start: (u64, u64),
     /// Names of the columns. They differ, and none is empty.
     pub(super) names: Vec<String>,
-    /// Indices of the columns that have no name in the file.
-    pub(super) unnamed: Vec<usize>,
+    /// The names as the file has them. They can be empty, and can repeat.
+    pub(super) header: Vec<String>,
     /// Whether spaces follow the separators, and so are no part of the values.
     pub(super) is_padded: bool,
     pub(super) place: GeometryPlace,
@@ -220,7 +220,6 @@ impl CsvSample {
 
     fn plain_layout_from(&self, index: usize) -> CsvLayout {
         let (start, header) = &self.rows[index];
-        let (names, unnamed) = names_of(header);
         let title = self.rows[..index]
             .first()
             .map(|(_, cells)| &cells[..filled(cells)]);
@@ -228,8 +227,8 @@ impl CsvSample {
             separator: self.separator,
             start: *start,
             is_padded: is_padded(header),
-            names,
-            unnamed,
+            names: names_of(header),
+            header: header.clone(),
             place: GeometryPlace::Absent,
             choice: None,
             doubtful_title: title.map(|cells| format!("{:.60}", cells.join(", "))),
@@ -270,13 +269,12 @@ impl CsvSample {
             }
             let doubtful_title = (0..index).find(is_wide).filter(|_| filled(header) > 1);
             let (start, header) = &self.rows[index];
-            let (names, unnamed) = names_of(header);
             let layout = CsvLayout {
                 separator: self.separator,
                 start: *start,
                 is_padded: is_padded(header),
-                names,
-                unnamed,
+                names: names_of(header),
+                header: header.clone(),
                 place,
                 choice,
                 doubtful_title: doubtful_title
@@ -306,14 +304,13 @@ pub(super) fn filled(cells: &[impl AsRef<str>]) -> usize {
     last.map_or(0, |at| at + 1)
 }
 
-/// Returns names that differ, and the indices of the columns without one.
-fn names_of(header: &[String]) -> (Vec<String>, Vec<usize>) {
-    let (mut names, mut unnamed) = (Vec::new(), Vec::new());
+/// Returns names that differ, and are not empty.
+fn names_of(header: &[String]) -> Vec<String> {
+    let mut names = Vec::new();
     let mut taken = std::collections::HashMap::<String, usize>::new();
     for (at, cell) in header.iter().enumerate() {
         let mut name = cell.trim().to_owned();
         if name.is_empty() {
-            unnamed.push(at);
             name = format!("field_{}", at + 1);
         }
         while let Some(count) = taken.get_mut(&name) {
@@ -323,7 +320,7 @@ fn names_of(header: &[String]) -> (Vec<String>, Vec<usize>) {
         taken.insert(name.clone(), 1);
         names.push(name);
     }
-    (names, unnamed)
+    names
 }
 
 pub(super) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<R> {

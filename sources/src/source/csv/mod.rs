@@ -51,6 +51,11 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
     } = &*file;
     check_text_columns(&file, &types)?;
     note_layout(&file, opening);
+    for (name, new) in layout.header.iter().map(|it| it.trim()).zip(&layout.names) {
+        if !name.is_empty() && name != new {
+            opening.note_renamed(name, new).map_err(io::Error::other)?;
+        }
+    }
     let columns = types.columns_of(&file, opening);
     let named = |is_id: fn(&str) -> bool| columns.iter().position(|column| is_id(&column.name));
     let id = if options.as_areas {
