@@ -58,17 +58,19 @@ pub(crate) fn feature_head(id: &str, body: &[u8], found: &MemberRanges) -> (u8, 
     }
     let outline = Vec::from_iter(between).join(&b"null"[..]);
     let outline = String::from_utf8_lossy(&outline);
-    let all = members(outline.trim_start_matches('\u{feff}')).unwrap_or_default();
-    let others = all
-        .iter()
-        .filter(|(name, value)| name != "type" && value.get() != "null");
-    let others = Vec::from_iter(
-        others.map(|(name, value)| format!("{}:{value}", serde_json::Value::from(&**name))),
-    );
-    (
-        flags,
-        (!others.is_empty()).then(|| format!("{{{}}}", others.join(","))),
-    )
+    let object = outline.trim_start_matches('\u{feff}');
+    (flags, chosen_members(object, |name| name != "type"))
+}
+
+/// Returns a JSON object with only the chosen members that are not null; `None` if it has none.
+pub(super) fn chosen_members(object: &str, is_chosen: impl Fn(&str) -> bool) -> Option<String> {
+    let mut chosen = Vec::new();
+    for (name, value) in members(object)? {
+        if is_chosen(&name) && value.get() != "null" {
+            chosen.push(format!("{}:{value}", serde_json::Value::from(&*name)));
+        }
+    }
+    (!chosen.is_empty()).then(|| format!("{{{}}}", chosen.join(",")))
 }
 
 /// Returns untyped rows.

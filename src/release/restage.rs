@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Spool};
-use geoclaim_producer::publish::table::SourceFacts;
+use geoclaim_producer::{publish::table::SourceFacts, read::USUAL_MEMBERS};
 use geoclaim_table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows};
 use tokio::runtime::Handle;
 
@@ -12,7 +12,7 @@ use super::{
     claims::{GeometryClaim, fetch_body},
     files::ReleaseFiles,
     format_1::FeatureBatch,
-    from_geojson::scan_feature,
+    from_geojson::{chosen_members, scan_feature},
     lazy::{BatchTaker, LazyBatch},
     manifest::ReleasedTable,
     staged::{StagedTable, Staging},
@@ -33,8 +33,8 @@ struct Restaging {
     source: Arc<SourceFacts>,
     stager: Stager,
     spool: Spool,
-    /// Columns that the rows lose.
-    left_out: Vec<String>,
+    /// Columns that the rows lose. With a list, they also lose their withheld foreign members.
+    left_out: Option<Vec<String>>,
 }
 
 impl Restager<'_> {
@@ -73,25 +73,27 @@ impl BatchTaker for Restager<'_> {
 impl Restaging {
     /// Removes the left-out columns, and gives the rows the digests of what remains.
     fn narrowed(&self, mut rows: Rows) -> Result<Rows, Fault> {
-        if self.left_out.is_empty() {
-            return Ok(rows);
-        }
+        let rules = &self.table.rules;
+        let checks_members = rules.is_limited() && rows.members.iter().any(|it| it.is_some());
+        let left_out = match &self.left_out {
+            Some(names) if checks_members || !names.is_empty() => names,
+            _ => return Ok(rows),
+        };
         let all = rows.columns.iter().cloned().zip(rows.cells.iter().cloned());
         let (columns, cells): (Vec<_>, Vec<_>) =
-            all.filter(|it| !self.left_out.contains(&it.0.name)).unzip();
+            all.filter(|it| !left_out.contains(&it.0.name)).unzip();
         rows.columns = columns.into();
         rows.cells = cells;
         // The only member of a row of a CSV file repeats its column `id`.
-        if !self.table.rules.geometry_columns.is_empty() {
-            let mut heads = HeadBuilder::default();
-            (0..rows.len()).for_each(|row| {
-                heads.push(RowHead {
-                    members: None,
-                    ..rows.head(row)
-                })
-            });
-            rows = rows.with_heads(heads);
-        }
+        let keeps_usual = rules.geometry_columns.is_empty() || left_out.is_empty();
+        let is_public = |name: &str| {
+            if USUAL_MEMBERS.contains(&name) {
+                return keeps_usual;
+            }
+            rules.kept.is_none() && !rules.withholds(name)
+        };
+        let members = rows.members.iter().map(|it| chosen_members(it?, is_public));
+        rows.members = members.collect();
         let mut digester = RowDigester::new(&rows);
         let digest = |row| match rows.claim(row) {
             Some(claim) => self.digest_of_large(&rows.take(&[row as u32])?, claim),
@@ -171,15 +173,15 @@ impl ReleaseFiles {
         number: u64,
         worker: &Worker,
     ) -> Result<StagedTable, Fault> {
-        self.staged_without(table, number, &[], worker)
+        self.staged_without(table, number, None, worker)
     }
 
-    /// Does the same without some columns.
+    /// Does the same without some columns, and without the foreign members that its rules withhold.
     pub(crate) fn staged_without(
         &self,
         table: &ReleasedTable,
         number: u64,
-        left_out: &[String],
+        left_out: Option<&[String]>,
         worker: &Worker,
     ) -> Result<StagedTable, Fault> {
         let source = SourceFacts {
@@ -193,7 +195,7 @@ impl ReleaseFiles {
             source: Arc::new(source),
             stager: staging.stager(0, worker)?,
             spool: worker.spool().clone(),
-            left_out: left_out.to_vec(),
+            left_out: left_out.map(<[String]>::to_vec),
         };
         let mut restager = Restager {
             shared: Arc::new(shared),

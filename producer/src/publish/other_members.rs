@@ -2,18 +2,7 @@
 
 use geoclaim_common::values::members;
 use geoclaim_geometry::geojson::{GeoJsonType, MemberRanges};
-use geoclaim_sources::read::{InputNotes, NoteKind};
-
-/// Members that a table has, or that say nothing more. GeoServer adds the last one to each feature.
-const USUAL: [&str; 7] = [
-    "type",
-    "id",
-    "geometry",
-    "properties",
-    "bbox",
-    "crs",
-    "geometry_name",
-];
+use geoclaim_sources::read::{InputNotes, NoteKind, USUAL_MEMBERS};
 
 /// Counts a valid body in the notes if it is a feature with another member.
 pub(super) fn note_other_members(body: &[u8], found: &MemberRanges, notes: &InputNotes) {
@@ -36,7 +25,7 @@ pub(super) fn note_other_members(body: &[u8], found: &MemberRanges, notes: &Inpu
     let all = members(outline.trim_start_matches('\u{feff}')).unwrap_or_default();
     let others = all
         .iter()
-        .filter(|(name, value)| !USUAL.contains(&&**name) && value.get() != "null");
+        .filter(|(name, value)| !USUAL_MEMBERS.contains(&&**name) && value.get() != "null");
     let names = Vec::from_iter(others.take(10).map(|(name, _)| format!("{name:.40?}")));
     if !names.is_empty() {
         notes.add(NoteKind::OtherMembers, names.join(", "));

@@ -38,8 +38,6 @@ use geoclaim_common::{Setting, Spool, limits};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError};
 
 pub use accept::InputBody;
-#[doc(hidden)]
-pub use crs::CrsRule;
 pub use crs::with_conversion;
 pub use notes::{InputNote, InputNotes, NoteKind};
 #[cfg(feature = "http")]
@@ -53,6 +51,8 @@ pub(crate) use {
     object_ids::ObjectIds,
     other_formats::{GZIP, OtherFormat, Remedy, START_BYTES, ZSTD},
 };
+#[doc(hidden)]
+pub use {columns::USUAL_MEMBERS, crs::CrsRule};
 
 /// Text of a table without rows. Empty input would be an error.
 pub(crate) const NO_FEATURES: &[u8] = br#"{"type":"FeatureCollection","features":[]}"#;

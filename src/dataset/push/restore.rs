@@ -117,7 +117,9 @@ impl PushJob {
         shape.widths.retain(|name, _| !left_out.contains(name));
         let input = StagedInput {
             table,
-            rows: before.files.staged_without(old, number, left_out, worker)?,
+            rows: before
+                .files
+                .staged_without(old, number, Some(left_out), worker)?,
             facts: InputFacts::default(),
             notes: Vec::new(),
             has_chosen_ids: true,
