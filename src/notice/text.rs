@@ -83,7 +83,7 @@ impl fmt::Display for Notice {
             Self::NoLongerWithheld { release, names } => format!("the dataset shows {}, which release {release} withheld; if that is a mistake, leave them out again, and erase the older releases", names.join(", ")),
             Self::UnexpectedIds { table, cause } if table.is_empty() => cause.clone(),
             Self::UnexpectedIds { table, cause } => format!("in the table {table:?}, {cause}"),
-            Self::OtherTables { names } => Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it")),
+            Self::OtherTables { names } => Setting::Tables.after(Setting::AddTables.after(format!("the input also has the tables {names:?}, which the dataset does not know, and which are not released; to release one, add it; to withhold them without this warning, name the public tables"))),
             Self::Undescribed { kinds } => Setting::Describe.after(format!("the source also has {}, which the copies get only on request", kinds.join(", "))),
             Self::DescriptionLeftOut { table, cause } if table.is_empty() => format!("{cause}, and is not released"),
             Self::DescriptionLeftOut { table, cause } => format!("in the table {table:?}, {cause}, and is not released"),

@@ -61,7 +61,8 @@ impl Rewrite {
     }
 
     /// Passes the changes to a writer, and all other rows too if it makes a base.
-    pub(crate) fn run(self, writer: &mut TableWriter, worker: &Worker) -> Result<(), RowProblem> {
+    /// Returns the number of rows whose bounding box has changed.
+    pub(crate) fn run(self, writer: &mut TableWriter, worker: &Worker) -> Result<u64, RowProblem> {
         let takes_all = writer.makes_base();
         if !takes_all {
             writer.add_unchanged(self.comparison.unchanged);
@@ -72,12 +73,14 @@ impl Rewrite {
         let this = Arc::new(self);
         let mut earlier = BatchCursor::new(this.comparison.earlier.all())?;
         let mut working = OrderedWork::<Result<[Rows; 2], RowProblem>>::new(worker);
+        let mut moved = 0;
         let mut collect = |working: &mut OrderedWork<'_, Result<[Rows; 2], RowProblem>>,
                            is_ending| {
             while let Some(prepared) = working.take(is_ending)? {
-                prepared?
-                    .into_iter()
-                    .try_for_each(|rows| writer.add(rows))?;
+                let [rows, departures] = prepared?;
+                moved += departures.len() as u64;
+                writer.add(rows)?;
+                writer.add(departures)?;
             }
             Ok::<_, RowProblem>(())
         };
@@ -131,7 +134,7 @@ impl Rewrite {
                 &mut add,
             )?;
         }
-        Ok(())
+        Ok(moved)
     }
 
     /// Returns the needed rows of a batch, and the departures of those that have moved.

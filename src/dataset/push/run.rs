@@ -28,9 +28,6 @@ use crate::{
 /// Maximum length of a message, in bytes.
 const MESSAGE_BYTES: usize = 4_096;
 
-/// Fewest changed rows that suggest a new numbering.
-const RENUMBERED_ROWS: u64 = 50;
-
 impl PushJob {
     pub(super) async fn run(mut self) -> Result<Pushed, Fault> {
         let started = Stopwatch::start();
@@ -298,16 +295,6 @@ impl PushJob {
             return Ok(pushed);
         }
         let introduction = before.is_none().then(|| self.introduction(&candidate));
-        for table in candidate
-            .tables
-            .iter()
-            .filter(|it| self.has_numbered_ids(it))
-        {
-            let changed = table.table.counts.changed;
-            if changed >= RENUMBERED_ROWS && changed > table.table.tally.features / 2 {
-                notices.give(Notice::MaybeRenumbered { changed });
-            }
-        }
         if announcer.is_some() && files.announced().await?.is_none() {
             files.note_announced(&Announced::default()).await?;
         }
@@ -332,6 +319,7 @@ impl PushJob {
         );
         #[cfg(feature = "gpkg")]
         drop(bodies);
+        written.warnings.into_iter().for_each(|it| notices.give(it));
         if is_upgrade {
             notices.give(Notice::upgraded(
                 self.connection.topic_name(),
@@ -364,7 +352,7 @@ impl PushJob {
     }
 
     /// Returns whether the ids of a table are the numbers of its rows, although no one has chosen these.
-    fn has_numbered_ids(&self, examined: &ExaminedTable) -> bool {
+    pub(super) fn has_numbered_ids(&self, examined: &ExaminedTable) -> bool {
         let table = &examined.table;
         let is_chosen =
             self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;

@@ -11,7 +11,7 @@ use crate::{
     Notice, Source,
     base::selection::{columns_by_table, listed, split_column},
     notice::NoticeList,
-    release::{DatasetRules, InputRules, Release, add_names, token_of},
+    release::{DatasetRules, InputRules, Release, add_names},
 };
 
 /// Which tables of its input a push is told to take.
@@ -202,22 +202,13 @@ impl PushJob {
             rules.admit(name);
         }
         if matches!(self.tables, TableRequest::Named(_)) {
-            // The table of a topic has no name to compare.
-            let is_new_choice = BTreeSet::from_iter(names) != BTreeSet::from_iter(&known)
-                && (before.is_none() || self.connection.place().is_nowhere());
             let lost = known
                 .iter()
                 .filter(|it| !it.is_empty() && !names.contains(it));
             // A table that the input has lost can be one of the new ones, which a rollback may rename again.
             let has_new = names.iter().any(|it| !known.contains(it));
-            for name in others
-                .iter()
-                .chain(lost.filter(|it| !has_new || set.has(it)))
-            {
-                if is_new_choice || rules.gone.contains_key(&token_of(name)) {
-                    rules.pass(name);
-                }
-            }
+            let lost = lost.filter(|it| !has_new || set.has(it));
+            others.iter().chain(lost).for_each(|name| rules.pass(name));
         }
         others.retain(|it| self.tables == TableRequest::All || !rules.passes(it));
         // A publisher who has named the tables does not expect the others.

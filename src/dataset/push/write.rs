@@ -10,6 +10,7 @@ use super::{
     examine::{ComparedRows, ExaminedTable},
 };
 use crate::{
+    Notice,
     base::{selection::in_table, worker::Worker},
     parts::UploadQueue,
     release::{
@@ -18,12 +19,16 @@ use crate::{
     },
 };
 
+/// Fewest changed rows that suggest a new numbering.
+const RENUMBERED_ROWS: u64 = 50;
+
 /// A release whose files are stored, and that is not committed yet.
 pub(super) struct WrittenRelease {
     pub(super) release: Release,
     pub(super) events: Option<ReleaseEvents>,
     /// Number of bytes that were written to the store.
     pub(super) bytes: u64,
+    pub(super) warnings: Vec<Notice>,
 }
 
 /// A table that is ready to be stored.
@@ -35,6 +40,7 @@ pub(super) struct PreparedTable {
     parent: Option<ReleasedTable>,
     /// Text of its file of descriptions, if the store lacks that.
     description: Option<Vec<u8>>,
+    warning: Option<Notice>,
 }
 
 impl PushJob {
@@ -50,13 +56,9 @@ impl PushJob {
         let mut all = Vec::<PreparedTable>::new();
         let mut settings = self.settings.clone();
         settings.zstd_level = Some(self.geometry_level);
-        for ExaminedTable {
-            table,
-            rows,
-            description,
-            ..
-        } in tables
-        {
+        for examined in tables {
+            let is_numbered = self.has_numbered_ids(&examined);
+            let ExaminedTable { table, rows, .. } = examined;
             if let Some(writer) = all.last_mut().and_then(|it| it.writer.as_mut()) {
                 writer.rest()?;
             }
@@ -65,6 +67,7 @@ impl PushJob {
                 && self.restored.is_none()
                 && earlier.is_some_and(|it| it.description == table.description);
             let parent = earlier.filter(|_| rows.as_ref().is_some_and(|it| it.has_parent));
+            let mut moved = 0;
             let prepare = |ComparedRows {
                                staged, comparison, ..
                            }| {
@@ -88,13 +91,22 @@ impl PushJob {
                     !self.resends,
                 );
                 let done = rewrite.run(&mut writer, worker);
-                done.map(|()| writer)
-                    .map_err(|it| self.with_advice_for_damage(in_table(&table.name, self.told(it))))
+                let told = |it| self.with_advice_for_damage(in_table(&table.name, self.told(it)));
+                moved = done.map_err(told)?;
+                Ok::<_, Fault>(writer)
             };
+            let writer = rows.map(prepare).transpose()?;
+            // A new numbering gives most ids another place. Without places, only the values show it.
+            let changed = table.counts.changed;
+            if table.schema.lacks_geometry && earlier.is_some_and(|it| it.schema == table.schema) {
+                moved = changed;
+            }
+            let is_most = moved >= RENUMBERED_ROWS && moved > table.tally.features / 2;
             all.push(PreparedTable {
-                writer: rows.map(prepare).transpose()?,
+                writer,
+                warning: (is_numbered && is_most).then_some(Notice::MaybeRenumbered { changed }),
                 parent: parent.cloned(),
-                description: description.filter(|_| !is_stored),
+                description: examined.description.filter(|_| !is_stored),
                 table,
             });
         }
@@ -111,6 +123,7 @@ impl PushJob {
         worker: &Worker,
     ) -> Result<WrittenRelease, Fault> {
         let all = self.prepare_rows(candidate.tables, files, before.as_ref(), has_topic, worker)?;
+        let warnings = all.iter().filter_map(|it| it.warning.clone()).collect();
         let mut uploads = UploadQueue::new(worker);
         let mut tables = Vec::new();
         let mut events = None;
@@ -149,6 +162,7 @@ impl PushJob {
             release,
             events,
             bytes,
+            warnings,
         })
     }
 }
