@@ -3,6 +3,7 @@
 //!
 //! Nothing here uses the jobs of [streams](crate::stream).
 
+mod column_changes;
 #[cfg(feature = "parquet")]
 pub(crate) mod diff;
 #[cfg(feature = "parquet")]

@@ -69,7 +69,7 @@ impl Notice {
                 | Self::WaitingForGroup { .. }
                 | Self::JoinedGroup { .. }
                 | Self::CreatingTopic { .. }
-                | Self::NewDataset { .. }
+                | Self::ColumnChanged { .. }
                 | Self::NumberedIds { .. }
                 | Self::Undescribed { .. }
                 | Self::ForeignPage { .. }

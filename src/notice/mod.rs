@@ -532,6 +532,28 @@ pub enum Notice {
     StillInOlderReleases {
         /// A phrase for each.
         names: Vec<String>,
+        /// Numbers of the kept releases that have one of them, in ascending order.
+        releases: Vec<u64>,
+    },
+    /// A release or a copy gains or loses a column, or changes its type.
+    #[non_exhaustive]
+    ColumnChanged {
+        /// Which column, and how.
+        change: String,
+    },
+    /// A table that has withheld columns gets further public ones.
+    #[non_exhaustive]
+    ColumnsReleased {
+        /// Their names.
+        columns: Vec<String>,
+        /// Value of `--drop-columns` that withholds them.
+        option: String,
+    },
+    /// Later pushes withhold columns that the job has not named.
+    #[non_exhaustive]
+    ColumnsWithheld {
+        /// Which ones, and how to release them.
+        advice: String,
     },
     /// A rollback has left some things as the latest release had them.
     #[non_exhaustive]

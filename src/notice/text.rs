@@ -9,6 +9,15 @@ use super::{
     gap::{COMPLETING, Shortfall},
 };
 
+/// Returns ascending numbers as a text such as `1 to 3, 5`.
+fn ranges(numbers: &[u64]) -> String {
+    let range = |run: &[u64]| match run {
+        [first, .., last] => format!("{first} to {last}"),
+        _ => run[0].to_string(),
+    };
+    Vec::from_iter(numbers.chunk_by(|one, next| one + 1 == *next).map(range)).join(", ")
+}
+
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const REPLAY: &str = "read the topic once from its start";
@@ -78,7 +87,10 @@ impl fmt::Display for Notice {
             Self::DownloadDiffers { path, cause } => format!("the download {path} differs from its release: {cause}"),
             Self::ForeignRecords { features } => format!("another writer has changed features in the topic of this dataset: {features}; they have the values of the release again; stop that writer"),
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
-            Self::StillInOlderReleases { names } => format!("older releases still have {}, and each reader of the store can get them; to erase all older releases, sweep this dataset with --keep-releases 1 --delete", names.join(", ")),
+            Self::StillInOlderReleases { names, releases } => format!("older releases still have {}, and each reader of the store can get them from release {}; to erase all older releases, sweep this dataset with --keep-releases 1 --delete", names.join(", "), ranges(releases)),
+            Self::ColumnChanged { change } => change.clone(),
+            Self::ColumnsReleased { columns, option } => format!("the columns {columns:?} are new and become public, in a table that has withheld some; if they are private, push again with:\n  --drop-columns {option} --allow-schema-change"),
+            Self::ColumnsWithheld { advice } => format!("this release and later ones withhold columns that the command does not name; {advice}"),
             Self::NotRestored { cause } => format!("the rollback does not restore {cause}"),
             Self::NoLongerWithheld { release, names } => format!("the dataset shows {}, which release {release} withheld; if that is a mistake, leave them out again, and erase the older releases", names.join(", ")),
             Self::UnexpectedIds { table, cause } if table.is_empty() => cause.clone(),

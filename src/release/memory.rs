@@ -24,6 +24,17 @@ impl ReleasedTable {
         Vec::from_iter(self.schema.columns.iter().map(|it| it.name.clone()))
     }
 
+    /// Drops those of some formerly dropped columns that its input lacks, in case they return.
+    pub(crate) fn keep_dropping(&mut self, mut names: Vec<String>) {
+        let mut shown = [self.column_names(), self.rules.geometry_columns.clone()].concat();
+        if let Some(IdSource::Key(key)) = self.id_source() {
+            shown.extend(key);
+        }
+        names.retain(|it| !has_name(&shown, it) && !self.rules.dropped.contains(it));
+        add_names(&mut self.rules.superseded, &names);
+        self.rules.dropped.extend(names);
+    }
+
     /// Returns what its ids are; `None` if the manifest of an earlier version does not show that.
     pub(crate) fn id_source(&self) -> Option<IdSource> {
         let rule = self.rules.id_rule();

@@ -56,7 +56,7 @@ pub(crate) struct InputRules {
     /// Columns of a CSV file that the publisher has declared as text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) text_columns: Vec<String>,
-    /// The dropped columns that the input has lost, and whose successors the publisher has dropped.
+    /// The dropped columns that the input lacks, and that no new column is taken to be.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) superseded: Vec<String>,
     /// A short digest of the name of each withheld property that the members `id` have repeated.

@@ -88,6 +88,8 @@ fn print_notice(notice: &Notice) {
         | Notice::LargeDeletion { .. }
         | Notice::PipedDeletion { .. }
         | Notice::StillInOlderReleases { .. }
+        | Notice::ColumnsReleased { .. }
+        | Notice::ColumnsWithheld { .. }
         | Notice::NotRestored { .. }
         | Notice::NoLongerWithheld { .. }
         | Notice::UnexpectedIds { .. }

@@ -123,7 +123,8 @@ impl TableReader {
 
     /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
     ///
-    /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks.
+    /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks,
+    /// each with whether all sources do.
     ///
     /// # Errors
     /// Returns the first error of `visit`.
@@ -132,7 +133,7 @@ impl TableReader {
         sources: Vec<Source>,
         earlier: EarlierData,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
-    ) -> Result<Vec<String>, Fault> {
+    ) -> Result<BTreeMap<String, bool>, Fault> {
         let mut run = InputRun::new(self.settings.id_rule.clone(), None);
         run.wants_batches = true;
         run.takes_any_system = true;

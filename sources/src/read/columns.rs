@@ -22,7 +22,7 @@ pub(crate) struct ColumnChoice {
     pub(crate) dropped: Vec<String>,
     /// Whether an earlier run has found the names, so that a missing one is no typing error.
     pub(crate) is_checked: bool,
-    /// Those of the dropped names that only an earlier run has given.
+    /// Those of the dropped names that an earlier run has given.
     pub(crate) inherited: Vec<String>,
     /// Whether the kept names are those of an earlier run.
     pub(crate) inherits_kept: bool,

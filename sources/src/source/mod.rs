@@ -431,13 +431,20 @@ impl Source {
             .map(|it| (it.kept.clone(), it.dropped.clone()))
     }
 
-    /// Repeats the [choice](Self::column_choice) of an earlier run, which includes its own. Only the columns of its own must exist.
+    /// Repeats the [choice](Self::column_choice) of an earlier run, which includes its own. Only the columns of its own must exist,
+    /// unless that run has dropped them too, which makes them `known`.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_earlier_choice(mut self, kept: Option<Vec<String>>, dropped: Vec<String>) -> Self {
+    pub fn with_earlier_choice(
+        mut self,
+        kept: Option<Vec<String>>,
+        dropped: Vec<String>,
+        known: &[String],
+    ) -> Self {
         let own = self.choice.take();
         let mut inherited = dropped.clone();
-        inherited.retain(|name| own.as_ref().is_none_or(|it| !it.dropped.contains(name)));
+        let is_own = |name: &String| own.as_ref().is_some_and(|it| it.dropped.contains(name));
+        inherited.retain(|name| known.contains(name) || !is_own(name));
         self.choice = Some(Box::new(ColumnChoice {
             kept,
             dropped,

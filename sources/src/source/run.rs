@@ -161,9 +161,12 @@ impl InputRun {
         self.so_far().gone_columns.extend(names.iter().cloned());
     }
 
+    /// Returns each dropped column that a source lacks, and whether all sources do.
     #[doc(hidden)]
-    pub fn gone_columns(&self) -> Vec<String> {
-        self.so_far().gone_columns.iter().cloned().collect()
+    pub fn gone_columns(&self) -> BTreeMap<String, bool> {
+        let so_far = self.so_far();
+        let entry = |name: &String| (name.clone(), !so_far.columns.contains(name));
+        so_far.gone_columns.iter().map(entry).collect()
     }
 
     pub(super) fn so_far(&self) -> MutexGuard<'_, EarlierSources> {

@@ -3,7 +3,7 @@
 use geoclaim_common::values::CellType;
 use geoclaim_table::{TableShape, common_type};
 
-use crate::release::ReleasedTable;
+use crate::{dataset::column_changes::column_changes, release::ReleasedTable};
 
 pub(super) fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<String> {
     let is_exact = !old.has_values_of_format_1() && !new.has_values_of_format_1();
@@ -11,29 +11,6 @@ pub(super) fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<St
         (old.description != new.description).then(|| "the descriptions differ".to_owned());
     let old = &old.schema;
     let new = &new.schema;
-    let kind_in = |shape: &TableShape, name: &str| {
-        shape.columns.iter().find(|it| it.name == name).map(|it| {
-            if is_exact {
-                it.type_name()
-            } else {
-                it.kind.to_string()
-            }
-        })
-    };
-    let added = new
-        .columns
-        .iter()
-        .filter(|it| kind_in(old, &it.name).is_none());
-    let of_columns = old.columns.iter().chain(added).filter_map(|column| {
-        let name = &column.name;
-        match (kind_in(old, name), kind_in(new, name)) {
-            (Some(was), Some(is)) => {
-                (was != is).then(|| format!("the column {name:?} was {was}, and is {is}"))
-            }
-            (Some(_), None) => Some(format!("the column {name:?} is gone")),
-            (None, _) => Some(format!("the column {name:?} is new")),
-        }
-    });
     let is_other =
         old.system.epsg != new.system.epsg || (is_exact && !old.system.is_same(&new.system));
     let of_system = is_other.then(|| {
@@ -51,7 +28,8 @@ pub(super) fn schema_changes(old: &ReleasedTable, new: &ReleasedTable) -> Vec<St
     };
     let of_edges = (is_exact && edges(old) != edges(new))
         .then(|| format!("the edges were {}, and are {}", edges(old), edges(new)));
-    of_columns
+    column_changes(&old.columns, &new.columns, is_exact)
+        .into_iter()
         .chain(of_system)
         .chain(of_edges)
         .chain(of_descriptions)

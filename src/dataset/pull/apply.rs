@@ -21,6 +21,7 @@ use super::{
 use crate::{
     Notice,
     base::{selection::in_table, worker::Worker},
+    dataset::column_changes::column_changes,
     notice::NoticeHandler,
     read::{GeometryMarks, RowOrigin, RowReading},
     release::{BatchTaker, straight_rows},
@@ -324,6 +325,13 @@ impl StagedChange {
                 former,
                 layer: layer.clone(),
             });
+        }
+        if let Some(held) = held.as_ref().filter(|_| self.scope != RowScope::Check) {
+            let before = &held.status.shape.columns;
+            for change in column_changes(before, &self.plan.shape.columns, true) {
+                let change = format!("in the layer {layer:?}, {change}");
+                on_notice(&Notice::ColumnChanged { change });
+            }
         }
         let mut outcome = LayerOutcome::of(layer, note, differences);
         outcome.pulled.release_before = held.as_ref().map(|it| it.note.number);

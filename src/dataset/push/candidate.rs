@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use geoclaim_common::{Fault, values::Spelling};
 
 use super::{
-    PushJob, Pushed, credentials,
+    PushJob, Pushed,
+    column_news::still_released,
+    credentials,
     describe::SourceDescription,
     draft::{ColumnRequest, ReleaseDraft},
     examine::{ExaminedTable, Predecessor, StagedInput},
@@ -131,15 +133,20 @@ impl PushJob {
             // Only a release can record that these were given.
             candidate.is_due |= !warnings.is_empty();
             warnings.into_iter().for_each(|it| notices.give(it));
-            let mut names = Vec::new();
             if let Some(latest) = &before.release {
                 candidate.follow(latest);
                 candidate.refusal = withhold::check(&candidate, latest).err();
-                names = candidate.outline(latest).withheld_in(latest);
             }
             candidate.refusal = candidate.refusal.take().or_else(|| job.refusal(&candidate));
-            if candidate.refusal.is_none() && !names.is_empty() {
-                notices.give(Notice::StillInOlderReleases { names });
+            if let Some(latest) = &before.release {
+                if let Some(refusal) = candidate.refusal.take() {
+                    candidate.refusal = Some(candidate.advised(refusal, latest));
+                } else {
+                    candidate.tell_of_columns(latest, &notices);
+                    let next = candidate.outline(latest);
+                    let warning = worker.wait(still_released(&next, latest, &before.files))?;
+                    warning.into_iter().for_each(|it| notices.give(it));
+                }
             }
             Ok(candidate)
         })

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Notice, Source,
     notice::NoticeList,
-    release::{DatasetRules, InputRules, Release, ReleasedTable, token_of},
+    release::{DatasetRules, InputRules, Release, ReleasedTable, add_names, token_of},
 };
 
 /// An input that was compared with the release before.
@@ -50,8 +50,8 @@ pub(super) struct ColumnRequest {
     pub(super) names_geometry: bool,
     /// The withheld columns that the input has; `None` if it has no list of columns.
     pub(super) left_out: Option<Vec<String>>,
-    /// The dropped columns that it lacks.
-    pub(super) gone: Vec<String>,
+    /// The dropped columns that a source lacks, each with whether all do.
+    pub(super) gone: BTreeMap<String, bool>,
 }
 
 impl ColumnRequest {
@@ -148,7 +148,8 @@ impl ReleaseDraft {
                 .get(&table.name)
                 .zip(before.rules_of(&table.name));
             if let Some((request, _)) = request.filter(|it| it.0.drops_more_than(it.1)) {
-                table.rules.superseded.clone_from(&request.gone);
+                let gone = Vec::from_iter(request.gone.keys().cloned());
+                add_names(&mut table.rules.superseded, &gone);
             }
         }
     }

@@ -165,7 +165,7 @@ impl PushJob {
             if before.is_of_earlier_version() && table.schema.system.is_edited_from(&shape.system) {
                 shape.system = table.schema.system.clone();
             }
-            breaks(&shape, &table.schema, &facts.excused(it), &facts.misfits)
+            breaks(&shape, &table, &facts.excused(it), &facts.misfits)
         });
         Ok(ExaminedTable {
             objections: self.guards.objections(
@@ -231,6 +231,7 @@ impl PushJob {
             .as_ref()
             .and_then(|it| it.rules_of(&input.name));
         let mut rules = remembered.cloned().unwrap_or_default();
+        let known = rules.dropped.clone();
         input.choose_columns(&mut rules);
         let ids = IdPlan::of(
             &input,
@@ -241,7 +242,7 @@ impl PushJob {
         );
         rules.set_id_rule(&ids.rule);
         let name = input.name;
-        let (reader, sources) = self.by_rules(input.sources, &mut rules)?;
+        let (reader, sources) = self.by_rules(input.sources, &mut rules, &known)?;
         let basis = match earlier {
             Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
             None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
@@ -301,6 +302,9 @@ impl PushJob {
         let mut table = ReleasedTable::new(shape.shape(&of_types)?, rules);
         notes.extend(of_types.all());
         table.name = name;
+        if input.forgets_columns {
+            table.keep_dropping(known);
+        }
         if has_topic {
             check_for_topic(&table)?;
         }
@@ -373,10 +377,12 @@ impl PushJob {
     }
 
     /// Gives the sources the rules of their table, after it has added the box and the row security of the job.
+    /// `known` are the columns that the dataset has dropped before.
     fn by_rules(
         &self,
         mut sources: Vec<Source>,
         rules: &mut InputRules,
+        known: &[String],
     ) -> Result<(Arc<TableReader>, Vec<Source>), Fault> {
         if rules.is_limited() {
             let chosen = |source: Source| {
@@ -384,7 +390,7 @@ impl PushJob {
                     .column_choice()
                     .and_then(|it| it.0)
                     .or(rules.kept.clone());
-                source.with_earlier_choice(kept, rules.dropped.clone())
+                source.with_earlier_choice(kept, rules.dropped.clone(), known)
             };
             sources = sources.into_iter().map(chosen).collect();
         }
@@ -488,7 +494,9 @@ impl InputFacts {
             rules.text_columns.clone_from(&source.text_columns);
             rules.text_columns.retain(|it| !it.is_empty());
         }
-        rules.superseded.retain(|it| self.gone_columns.contains(it));
+        rules
+            .superseded
+            .retain(|it| self.gone_columns.contains_key(it));
         let copies = self.sources.iter().filter_map(|it| it.id_copies.get());
         rules.repeated = copies.flatten().map(|it| token_of(it)).collect();
         rules.is_replaced = false;

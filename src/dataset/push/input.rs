@@ -49,8 +49,8 @@ pub(super) struct InputRows {
 pub(super) struct InputFacts {
     pub(super) sources: Vec<Arc<SourceFacts>>,
     pub(super) survey: RowSurvey,
-    /// Columns that the release before has dropped, and that a source lacks.
-    pub(super) gone_columns: Vec<String>,
+    /// Columns that the release before has dropped, and that a source lacks, each with whether all do.
+    pub(super) gone_columns: BTreeMap<String, bool>,
     /// The properties of each source that is GeoJSON, by its name.
     pub(super) properties: BTreeMap<String, BTreeSet<String>>,
     pub(super) misfits: Misfits,

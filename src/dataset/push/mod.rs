@@ -16,6 +16,7 @@ mod announce;
 mod candidate;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod changes;
+mod column_news;
 mod column_types;
 mod credentials;
 #[warn(clippy::too_many_lines, clippy::match_bool)]

@@ -5,6 +5,7 @@ use geoclaim_table::TableKey;
 
 use super::{
     PushJob,
+    column_news::advice_to_release,
     describe::SourceDescription,
     draft::ReleaseDraft,
     examine::{ExaminedTable, Predecessor, StagedInput},
@@ -54,6 +55,7 @@ impl PushJob {
             ..ReleaseDraft::default()
         };
         let mut left_out = Vec::new();
+        let mut ways_back = Vec::new();
         for table in &release.tables {
             let exposure = latest.exposure(table, &release);
             if exposure.is_whole {
@@ -66,6 +68,17 @@ impl PushJob {
                 rules: table_rules(table, latest.limits_for(table, &release)),
                 ..table.clone()
             };
+            if !exposure.columns.is_empty() {
+                let advice = advice_to_release(&table.name, table.rules.clone(), &exposure.columns);
+                let present = latest.table(&table.name);
+                if !has_values(&table) && present.is_some_and(has_values) {
+                    let detail = format!(
+                        "cannot roll back to release {number}: the dataset withholds all columns of its table; nothing was sent; {advice} --allow-schema-change"
+                    );
+                    return Err(Fault::new(FaultKind::Rejected, detail));
+                }
+                ways_back.push(Notice::ColumnsWithheld { advice });
+            }
             draft
                 .tables
                 .push(self.restore(&table, number, &exposure.columns, before, worker)?);
@@ -82,6 +95,7 @@ impl PushJob {
             describe_anew(&mut draft, left_out, before, notices, worker)?;
         }
         tell(&latest, &release, &withheld, notices);
+        ways_back.into_iter().for_each(|it| notices.give(it));
         Ok(draft)
     }
 
@@ -126,6 +140,13 @@ impl PushJob {
         };
         self.judge(input, true, before, worker)
     }
+}
+
+/// Returns whether a table has a column beside its key that its rules do not withhold.
+fn has_values(table: &ReleasedTable) -> bool {
+    let ids = table.rules.id_rule();
+    let is_value = |name: &String| !table.rules.withholds(name) && !ids.columns().contains(name);
+    table.column_names().iter().any(is_value)
 }
 
 /// Returns the rules of the latest release, which also withhold what the restored one does.

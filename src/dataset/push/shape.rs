@@ -206,19 +206,23 @@ impl ShapeFacts<'_> {
     }
 }
 
-/// Describes what a shape loses of the one before. The columns that are `excused` may have any type.
+/// Describes what a table loses of the shape before. The columns that are `excused` may have any type.
 pub(super) fn breaks(
     before: &TableShape,
-    now: &TableShape,
+    table: &ReleasedTable,
     excused: &[String],
     misfits: &Misfits,
 ) -> Vec<String> {
+    let now = &table.schema;
     let mut found = Vec::new();
     for old @ SchemaColumn { name, .. } in &before.columns {
         let is_respelled =
             |new: &SchemaColumn| differ_in_case(&new.name, name) && !before.columns.contains(new);
         match now.columns.iter().find(|it| it.name == *name) {
             None if old.kind == ColumnType::Null && now.columns.iter().any(is_respelled) => {}
+            None if table.rules.withholds(name) => found.push(format!(
+                "the column {name:?} is left out by the choice of columns"
+            )),
             None => found.push(format!("the column {name:?} is missing")),
             Some(now)
                 if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>

@@ -6,6 +6,7 @@
 use geoclaim_common::{Fault, FaultKind, Setting};
 
 use super::{
+    column_news::advice_to_release,
     draft::{ColumnRequest, ReleaseDraft},
     refusals::{OF_INPUT, Refusals},
 };
@@ -31,9 +32,6 @@ pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault>
             check_restored(&exposure.named(&table.name))?;
             continue;
         };
-        if request.takes_all {
-            continue;
-        }
         let mut named = before
             .table(&table.name)
             .map(ReleasedTable::column_names)
@@ -56,11 +54,13 @@ pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault>
         };
         let cause = match before.rules_of(&table.name) {
             Some(rules) => disclosure.renamed_column(rules),
+            None if request.takes_all => None,
             None => disclosure
                 .renamed_table()
                 .or_else(|| disclosure.copied_table()),
         };
-        let cause = cause.or_else(|| disclosure.shown(|it| exposure.columns.contains(it)));
+        let is_withheld = |name: &String| !request.takes_all && exposure.columns.contains(name);
+        let cause = cause.or_else(|| disclosure.shown(is_withheld));
         let refusal = cause.map(|it| disclosure.refusal(&it));
         if let Some(refusal) = disclosure
             .other_geometry(exposure.has_geometries)
@@ -86,16 +86,15 @@ pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
 
 impl Disclosure<'_> {
     fn refusal(&self, cause: &str) -> Fault {
-        let all = match &*self.table.name {
-            "" => String::new(),
-            name => format!(", or all of them with '{name}.*'"),
-        };
+        // Naming a column that is gone would be refused again. The dataset remembers it anyway.
+        let mut rules = self.table.rules.clone();
+        let gone = &self.request.gone;
+        rules.dropped.retain(|it| gone.get(it) != Some(&true));
+        let advice = advice_to_release(&self.table.name, rules, &self.unasked);
         let detail = format!(
-            "cannot push the input: {cause}; nothing was sent; leave out these columns too, or name the columns to release{all}"
+            "cannot push the input: {cause}; nothing was sent; {advice}\notherwise, leave out the private columns too"
         );
-        Fault::new(FaultKind::Rejected, detail)
-            .about(Setting::DropColumns)
-            .about(Setting::Columns)
+        Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
     }
 
     fn shown(&self, is_withheld: impl Fn(&String) -> bool) -> Option<String> {
@@ -106,12 +105,10 @@ impl Disclosure<'_> {
 
     /// Finds a dropped column that has gone while another one has come.
     fn renamed_column(&self, rules: &InputRules) -> Option<String> {
-        let gone = Vec::from_iter(
-            self.request
-                .gone
-                .iter()
-                .filter(|it| !rules.superseded.contains(it)),
-        );
+        let mut gone = Vec::from_iter(self.request.gone.keys());
+        gone.retain(|it| !rules.superseded.contains(it));
+        // A job that takes all columns must name a private one that some of its files still have.
+        gone.retain(|it| !self.request.takes_all || self.request.gone[*it]);
         // Of a table that returns, the former columns are unknown.
         let is_settled =
             self.before.table(&self.table.name).is_none() && self.request.drops_more_than(rules);
@@ -172,6 +169,7 @@ impl Disclosure<'_> {
                 && !old.geometry_columns.iter().all(|it| has_name(now, it))
         });
         if self.request.names_geometry
+            || self.request.takes_all
             || self.table.schema.lacks_geometry
             || !(is_withheld || is_other)
         {

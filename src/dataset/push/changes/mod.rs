@@ -273,6 +273,9 @@ fn chosen_rules(old: &ReleasedTable, input: &InputTable) -> Result<InputRules, F
     }
     let mut rules = old.rules.clone();
     input.choose_columns(&mut rules);
+    // The whole table will lack these, which is no sign of a renaming.
+    let further = rules.dropped.iter().skip(old.rules.dropped.len());
+    rules.superseded.extend(further.cloned());
     if let Some(name) = old
         .rules
         .dropped
