@@ -143,7 +143,8 @@ impl OpenedRead {
             StateRows::Table(files, table, traffic) => {
                 let origin = RowOrigin::of(&table);
                 let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-                    files.each_in_slice(&table, &slice, areas.as_ref(), worker, taker)
+                    let scan = files.scan(&table, worker).within(areas.as_ref());
+                    scan.each_in_slice(&slice, taker)
                 };
                 tokio::select! {
                     report = Box::pin(reading.run_table(origin, of_dataset, produce)) => report?,

@@ -55,11 +55,7 @@ impl ReleaseFiles {
         if table.is_format_1 {
             return Ok(ChainLimit::NEW_BASE);
         }
-        let sets = table.since_base().iter().map(|set| &set.parts);
-        let lists = match self
-            .lists([&table.base.parts].into_iter().chain(sets))
-            .await
-        {
+        let lists = match self.lists_of(table).await {
             // A release must not build on a list that is damaged.
             Err(fault) if fault.kind == FaultKind::Corrupt => return Ok(ChainLimit::NEW_BASE),
             lists => lists?,

@@ -238,7 +238,9 @@ impl StagedTable {
                     comparer.meet(old)
                 }
             })?,
-            None => files.each_known(table, worker, |old| comparer.meet(old))?,
+            None => files
+                .scan(table, worker)
+                .each_head(|old| comparer.meet(old))?,
         }
         comparer.finish()
     }

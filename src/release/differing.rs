@@ -11,7 +11,8 @@ use geoclaim_table::{BatchCursor, EncodedRows, HeadBuilder, RowFile, RowHead};
 use super::{
     files::ReleaseFiles,
     manifest::{ChangeSet, ReleasedTable},
-    rows::{FoldedBatches, IDS_IN_MEMORY},
+    merge::MergedRows,
+    scan::IDS_IN_MEMORY,
     sought::SoughtBuilder,
 };
 use crate::base::worker::Worker;
@@ -30,8 +31,8 @@ pub(crate) struct TableState {
 
 /// Rows of two tables. Each feature that they lack is equal in both.
 pub(crate) struct DifferingRows {
-    pub(crate) old: FoldedBatches,
-    pub(crate) new: FoldedBatches,
+    pub(crate) old: MergedRows,
+    pub(crate) new: MergedRows,
 }
 
 impl ReleaseFiles {
@@ -74,7 +75,8 @@ impl ReleaseFiles {
         let Some(sets) = new.table.since(&old.name, &new.name).filter(are_few) else {
             return Ok(None);
         };
-        let changes = match self.folded_changes(&new.table, sets, new.areas.as_ref(), worker) {
+        let scan = self.scan(&new.table, worker).within(new.areas.as_ref());
+        let changes = match scan.merged_changes(sets) {
             // A sweep deletes the sets before the base.
             Err(fault)
                 if fault.kind != FaultKind::Unavailable
@@ -86,13 +88,13 @@ impl ReleaseFiles {
         };
         // A set has the old place of each row that has moved or is deleted.
         let mut sought = SoughtBuilder::default();
-        for rows in changes.unfolded() {
+        for rows in changes.versions.all() {
             let rows = rows?;
             (0..rows.len()).for_each(|row| sought.add(rows.head(row)));
         }
-        let sought = Some(Arc::new(sought.finish()));
+        let scan = self.scan(&old.table, worker).within(old.areas.as_ref());
         Ok(Some(DifferingRows {
-            old: self.folded(&old.table, old.areas.as_ref(), sought, worker)?,
+            old: scan.only(sought.finish()).merged()?,
             new: changes,
         }))
     }
@@ -110,7 +112,7 @@ impl ReleaseFiles {
                 sought.add(head);
             }
         };
-        self.each_known(new, worker, |head| {
+        self.scan(new, worker).each_head(|head| {
             let mut is_equal = false;
             while let Some(old) = before.head().filter(|old| old.id <= head.id) {
                 is_equal = old.id == head.id && old.digest == head.digest;
@@ -131,10 +133,10 @@ impl ReleaseFiles {
         if sought.count() > IDS_IN_MEMORY {
             return Ok(None);
         }
-        let sought = Some(Arc::new(sought.finish()));
+        let sought = Arc::new(sought.finish());
         Ok(Some(DifferingRows {
-            old: self.folded(old, None, sought.clone(), worker)?,
-            new: self.folded(new, None, sought, worker)?,
+            old: self.scan(old, worker).only(Arc::clone(&sought)).merged()?,
+            new: self.scan(new, worker).only(sought).merged()?,
         }))
     }
 
@@ -151,7 +153,7 @@ impl ReleaseFiles {
             Ok::<_, Fault>(())
         };
         let mut heads = HeadBuilder::default();
-        self.each_known(table, worker, |head| {
+        self.scan(table, worker).each_head(|head| {
             heads.push(RowHead {
                 claim: None,
                 ..head

@@ -24,50 +24,25 @@ use crate::{
         FeatureRow,
         manifest::PartFile,
         near::{near_rows, row_reaches, rows_by_box},
-        sorted::{RowSorter, SortedRows},
+        sorted::{RowCursor, RowSorter},
     },
 };
 
 /// Most rows of a batch, and the size of their envelopes at which it ends.
 const BATCH: (usize, usize) = (4_096, 1 << 20);
 
-/// Rows of several change sets by their ids. Each has the number of its set as its offset.
-#[derive(Debug)]
-pub(crate) struct FoldedRows {
-    rows: SortedRows,
-    /// What the present rows must add up to, if they are a whole release.
-    tally: Option<ReleaseTally>,
-}
-
-impl FoldedRows {
-    /// Returns the last row of each feature, in the order of the ids. One without content is absent.
-    pub(crate) fn all(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<>, Fault> {
-        let mut cursor = self.rows.from("")?;
-        let mut next = move || {
-            let Some(mut last) = cursor.take()? else {
-                return Ok(None);
-            };
-            // In one set, the row at the new place wins over that at the old one.
-            let rank = |row: &FeatureRow| (row.entry.position.offset, row.entry.content.is_some());
-            while cursor.key() == Some(last.entry.feature_id.as_bytes()) {
-                last = cursor
-                    .take()?
-                    .filter(|row| rank(row) > rank(&last))
-                    .unwrap_or(last);
-            }
-            Ok(Some(last))
-        };
-        Ok(std::iter::from_fn(move || next().transpose()))
+/// Takes the rows of the next feature, and returns the last. Their offsets are the ranks of their lists.
+fn take_latest(cursor: &mut RowCursor) -> Result<Option<FeatureRow>, Fault> {
+    let Some(mut last) = cursor.take()? else {
+        return Ok(None);
+    };
+    // In one set, the row at the new place wins over that at the old one.
+    let rank = |row: &FeatureRow| (row.entry.position.offset, row.entry.content.is_some());
+    while cursor.key() == Some(last.entry.feature_id.as_bytes()) {
+        let later = cursor.take()?.filter(|row| rank(row) > rank(&last));
+        last = later.unwrap_or(last);
     }
-
-    /// Returns only the features that are present.
-    pub(crate) fn present(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<>, Fault> {
-        Ok(checked(self.all()?, self.tally))
-    }
+    Ok(Some(last))
 }
 
 /// Leaves out the absent rows, and ends with an error unless the others add up to a tally.
@@ -96,74 +71,56 @@ fn digest_of(row: &FeatureRow) -> geoclaim_table::RowDigest {
 
 impl ReleaseFiles {
     /// Reads the features whose envelopes meet the areas; without areas, all.
-    pub(super) fn envelopes_of_region(
+    pub(super) fn envelopes(
         &self,
         table: &ReleasedTable,
         areas: Option<&AreaSet>,
         worker: &Worker,
-    ) -> Result<FoldedRows, Fault> {
-        let (base, mut sorter) = (
-            worker.wait(self.parts(&table.base.parts))?,
-            RowSorter::new(worker),
-        );
-        near_rows(&self.0, &base, areas, worker, |row| sorter.push(&row))?;
-        self.add_sets(table.since_base(), areas, worker, |row| sorter.push(&row))?;
-        Ok(FoldedRows {
-            rows: sorter.finish()?,
-            tally: areas.is_none().then_some(table.tally),
-        })
+    ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<>, Fault> {
+        let base = worker.wait(self.parts(&table.base.parts))?;
+        let rows = self.merged_envelopes(&base, table.since_base(), areas, worker)?;
+        Ok(checked(rows, areas.is_none().then_some(table.tally)))
     }
 
-    /// Reads what some change sets do to the region of the areas.
-    pub(super) fn changed_envelopes(
+    /// Lays change sets over the parts of a base. Returns the last row of each feature near the
+    /// areas, in the order of the ids. A tombstone has no content.
+    pub(super) fn merged_envelopes(
         &self,
+        base: &[PartFile],
         sets: &[ChangeSet],
         areas: Option<&AreaSet>,
         worker: &Worker,
-    ) -> Result<FoldedRows, Fault> {
+    ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<>, Fault> {
         let mut sorter = RowSorter::new(worker);
-        self.add_sets(sets, areas, worker, |row| sorter.push(&row))?;
-        Ok(FoldedRows {
-            rows: sorter.finish()?,
-            tally: None,
-        })
-    }
-
-    fn add_sets(
-        &self,
-        sets: &[ChangeSet],
-        areas: Option<&AreaSet>,
-        worker: &Worker,
-        mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        near_rows(&self.0, base, areas, worker, |row| sorter.push(&row))?;
         for (set, offset) in sets.iter().zip(1..) {
-            rows_by_box(
-                &self.0,
-                &worker.wait(self.parts(&set.parts))?,
-                areas,
-                worker,
-                |mut row| {
-                    row.entry.position.offset = offset;
-                    // With the same box, its earlier shape can have been in the areas.
-                    if !row_reaches(&row, areas) {
-                        (row.entry.content, row.envelope) = Default::default();
-                    }
-                    visit(row)
-                },
-            )?;
+            let parts = worker.wait(self.parts(&set.parts))?;
+            rows_by_box(&self.0, &parts, areas, worker, |mut row| {
+                row.entry.position.offset = offset;
+                // With the same box, its earlier shape can have been in the areas.
+                if !row_reaches(&row, areas) {
+                    (row.entry.content, row.envelope) = Default::default();
+                }
+                sorter.push(&row)
+            })?;
         }
-        Ok(())
+        let mut cursor = sorter.finish()?.from("")?;
+        let next = move || take_latest(&mut cursor).transpose();
+        Ok(std::iter::from_fn(next))
     }
 
-    /// Passes the rows of some parts that may have a claim check to `visit`.
-    pub(super) fn each_envelope_with_claim(
+    /// Passes the envelopes in some parts that may have a claim check to `visit`.
+    pub(super) fn each_claim_envelope(
         &self,
-        parts: Vec<PartFile>,
+        parts: &[PartFile],
         worker: &Worker,
-        mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+        mut visit: impl FnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        rows_by_box(&self.0, &parts, None, worker, |row| {
-            if row.has_claim() { visit(row) } else { Ok(()) }
+        rows_by_box(&self.0, parts, None, worker, |row| {
+            if row.has_claim() {
+                visit(&row.envelope)?;
+            }
+            Ok(())
         })
     }
 }
@@ -175,11 +132,11 @@ impl ReleaseFiles {
         &self,
         id: &str,
         table: &ReleasedTable,
-        parts: &[PartFile],
+        parts: Vec<PartFile>,
         worker: &Worker,
     ) -> Result<Option<Rows>, Fault> {
         let mut found = Vec::new();
-        for rows in self.0.rows::<FeatureRow>(parts.to_vec(), worker) {
+        for rows in self.0.rows::<FeatureRow>(parts, worker) {
             found.extend(rows?.into_iter().filter(|it| it.entry.feature_id == id));
         }
         let row = found

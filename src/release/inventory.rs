@@ -275,13 +275,13 @@ impl InventoryWalk<'_> {
             .filter(|(key, part)| part.has_claims && !self.found.damaged.contains_key(key));
         let sound = sound.map(|it| it.1.clone()).collect();
         let mut claims = BTreeMap::<Path, (ClaimCheck, Bytes)>::new();
-        self.files
-            .each_claim(table, sound, self.worker, |envelope| {
-                if let Content::Claim(claim) = Envelope::decode(envelope)?.content {
-                    claims.insert(claim.key(), (claim, Bytes::copy_from_slice(envelope)));
-                }
-                Ok(())
-            })?;
+        let scan = self.files.scan(table, self.worker);
+        scan.each_claim(sound, |envelope| {
+            if let Content::Claim(claim) = Envelope::decode(envelope)?.content {
+                claims.insert(claim.key(), (claim, Bytes::copy_from_slice(envelope)));
+            }
+            Ok(())
+        })?;
         let mut keys = BTreeSet::from_iter(claims.keys().cloned());
         claims.retain(|key, (claim, envelope)| {
             let body = (claim.digest, envelope.clone());

@@ -31,6 +31,16 @@ impl ReleaseFiles {
         stream::iter(each).buffered(TRANSFERS).try_collect().await
     }
 
+    /// Returns the parts of the base of a table, and then those of each change set after it.
+    pub(crate) async fn lists_of(
+        &self,
+        table: &ReleasedTable,
+    ) -> Result<Vec<Vec<PartFile>>, Fault> {
+        let mut lists = vec![&table.base.parts];
+        lists.extend(table.since_base().iter().map(|set| &set.parts));
+        self.lists(lists.into_iter()).await
+    }
+
     pub(crate) async fn parts(&self, list: &str) -> Result<Vec<PartFile>, Fault> {
         let key = self.0.by_digest(list, "json")?;
         let text = self.text(list).await?;

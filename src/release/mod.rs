@@ -7,7 +7,7 @@
 //! - `staged.rs` keeps a whole table in temporary files, and `compare.rs` finds how it differs from another.
 //! - `sieve.rs` and `placed.rs` spare most rows these files, and `unstaged.rs` finds such rows for a base.
 //! - `upserts.rs` makes a whole table of some staged rows and the table that they change.
-//! - `write.rs` and `claims.rs` store rows, and `rows.rs` reads them.
+//! - `write.rs` and `claims.rs` store rows, and `scan.rs` reads them. `merge.rs` lays change sets over a base.
 //! - `slice.rs` defines the rows of a partition, `slice_plan.rs` cuts a table into such, and `slice_rows.rs` reads one.
 //! - `chain.rs` decides when a new base pays, and `read_ahead.rs` fetches the files of several tables at once.
 //! - `trail.rs` follows one feature through the releases, and `sample.rs` reads a few rows for a page.
@@ -57,6 +57,7 @@ mod listing;
 mod lists;
 mod manifest;
 mod memory;
+mod merge;
 mod mirror;
 #[cfg(feature = "parquet")]
 mod nearby;
@@ -68,9 +69,9 @@ mod read_ahead;
 mod removal;
 mod restage;
 mod rewrite;
-mod rows;
 mod rules;
 mod sample;
+mod scan;
 mod settings;
 mod settings_file;
 mod shelf;
@@ -134,9 +135,10 @@ pub(crate) use {
     differing::TableState,
     from_geojson::as_format_1,
     lazy::{LazyBatches, lazy},
+    merge::MergedRows,
     nearby::{NearbyLimits, distance_to},
     part::free_name,
     place::{edges_of, ordering_box},
-    rows::FoldedBatches,
+    scan::TableScan,
     trail::{FeatureTrail, TrailPoint},
 };

@@ -3,18 +3,10 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::areas::AreaSet;
-use geoclaim_table::{RowSort, Rows, by_id};
+use geoclaim_table::Rows;
 
-use super::{files::ReleaseFiles, manifest::ReleasedTable, part, place::edges_of, rows::last_rows};
-use crate::{
-    base::worker::Worker,
-    parts::{
-        downloads::VerifiedPart,
-        manifest::PartFile,
-        near::{begin_reading, is_near},
-    },
-};
+use super::scan::TableScan;
+use crate::parts::{manifest::PartFile, near::is_near};
 
 /// When a reading of nearby rows stops.
 #[derive(Clone, Copy)]
@@ -79,52 +71,35 @@ fn choose(parts: &[RankedPart], places: &[[f64; 4]], limits: NearbyLimits) -> [B
     [wanted, read]
 }
 
-impl ReleaseFiles {
+impl TableScan<'_> {
     /// Returns the current rows of the parts that are nearest to some places, as far as their boxes
     /// meet the areas. A table of format 1 gives none.
     pub(crate) fn nearby(
         &self,
-        table: &ReleasedTable,
         places: &[[f64; 4]],
-        areas: Option<&AreaSet>,
         limits: NearbyLimits,
-        worker: &Worker,
     ) -> Result<Vec<Rows>, Fault> {
-        if table.is_format_1 || places.is_empty() {
+        if places.is_empty() {
             return Ok(Vec::new());
         }
-        let sets = table.since_base().iter().map(|set| &set.parts);
-        let lists = worker.wait(self.lists([&table.base.parts].into_iter().chain(sets)))?;
         let mut parts = Vec::new();
-        for (list, rank) in lists.into_iter().zip(0..=u8::MAX) {
-            let near = list.into_iter().filter(|file| is_near(file.bbox, areas));
+        for (list, rank) in self.typed_lists()?.into_iter().zip(0..=u8::MAX) {
+            let near = list.into_iter().filter(|it| is_near(it.bbox, self.areas()));
             parts.extend(
                 near.filter_map(|file| file.bbox.map(|bbox| RankedPart { file, bbox, rank })),
             );
         }
         let [wanted, read] = choose(&parts, places, limits);
+        let read = Vec::from_iter(read);
         let files = Vec::from_iter(read.iter().map(|at| parts[*at].file.clone()));
-        begin_reading(&files, worker);
-        let columns = table.columns();
-        let decode = move |file: VerifiedPart| {
-            file.decoded(|bytes| part::decode(bytes, &columns, Some(&columns)))
-        };
-        let mut sorter = RowSort::new(by_id, worker.spool());
-        for (rows, at) in self.0.read_parts(files, worker, decode).zip(&read) {
-            let rows = rows?.with_rank(parts[*at].rank);
-            worker.count_many(rows.len() as u64)?;
+        let merged = self.merge(files, |at, mut rows| {
             // A row of another part can be outdated itself, so it only hides the earlier ones.
-            sorter.push(if wanted.contains(at) {
-                rows
-            } else {
-                rows.without_digests()
-            })?;
-        }
-        let present = |rows: Result<Rows, Fault>| {
-            let rows = last_rows(&rows?)?;
-            rows.retained(|row| rows.digest(row).is_some() && is_near(edges_of(&rows, row), areas))
-        };
-        sorter.finish()?.all().map(present).collect()
+            if !wanted.contains(&read[at]) {
+                rows = rows.without_digests();
+            }
+            rows.with_rank(parts[read[at]].rank)
+        })?;
+        merged.present().collect()
     }
 }
 

@@ -202,7 +202,7 @@ impl ReleaseFiles {
             working: OrderedWork::new(worker),
             staging,
         };
-        self.each_in_region(table, None, worker, &mut restager)?;
+        self.scan(table, worker).each_batch(&mut restager)?;
         restager.flush()?;
         restager.staging.finish()
     }

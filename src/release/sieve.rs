@@ -146,7 +146,7 @@ impl KnownRows {
             file.append(encoded).map(|stored| batches.push(stored))
         };
         let mut heads = HeadBuilder::default();
-        files.each_known(&table, worker, |head| {
+        files.scan(&table, worker).each_head(|head| {
             if heads.len() == BATCH_ROWS {
                 write(std::mem::take(&mut heads))?;
             }

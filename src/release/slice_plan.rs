@@ -11,20 +11,15 @@ use geoclaim_table::Rows;
 
 use super::{
     claims::GeometryClaim,
-    files::ReleaseFiles,
     manifest::ReleasedTable,
-    part,
     place::edges_of,
+    scan::TableScan,
     slice::{PartPosition, SliceBounds, SliceKey, TableSlice, place_of_single, sorted_count},
     write::LONG_ROW_BYTES,
 };
-use crate::{
-    base::worker::Worker,
-    parts::{
-        downloads::VerifiedPart,
-        manifest::PartFile,
-        near::{is_near, is_part_near},
-    },
+use crate::parts::{
+    manifest::PartFile,
+    near::{is_near, is_part_near},
 };
 
 /// Size of a full slice: its rows, the bytes of its parts, or those of its large geometries before compression.
@@ -253,16 +248,16 @@ fn slices_at(
     slices
 }
 
-impl ReleaseFiles {
+impl<'a> TableScan<'a> {
     /// Returns at least one slice. Together, they have each row of the table once. `lists` are
-    /// [those of the table](Self::lists_of), and `rows` replaces the size of a full slice.
+    /// [those of the table](super::ReleaseFiles::lists_of), and `rows` replaces the size of a full slice.
     pub(crate) fn slices(
         &self,
-        (table, lists): (&ReleasedTable, &[Vec<PartFile>]),
-        areas: Option<&AreaSet>,
+        lists: &[Vec<PartFile>],
         rows: Option<NonZeroU64>,
-        worker: &Worker,
     ) -> Result<Vec<TableSlice>, Fault> {
+        let Self { table, worker, .. } = *self;
+        let areas = self.areas();
         let near = weighed(lists, table, areas, rows.map_or(FULL_ROWS, u64::from));
         let total: f64 = near.iter().map(WeighedPart::weight).sum();
         let least = rows.map_or_else(|| small_count(lists, &near), |_| 1.0);
@@ -277,7 +272,7 @@ impl ReleaseFiles {
         let (placed, placeless): (Vec<WeighedPart<'_>>, Vec<_>) =
             singles.copied().partition(|it| it.part.bbox.is_some());
         // These all have one place, so only their ids can divide them.
-        let keys = self.keys_of_singles(table, &placeless, worker)?;
+        let keys = self.keys_of_singles(&placeless)?;
         let places = placed
             .iter()
             .map(|it| SliceKey(place_of_single(it.part), String::new()));
@@ -298,7 +293,7 @@ impl ReleaseFiles {
         worker.begin("parts sampled");
         worker.count_to(parts.len() as u64);
         let mut firsts = Vec::new();
-        for (heads, probe) in self.heads_in(table, parts, worker).zip(probes) {
+        for (heads, probe) in self.heads_in(parts).zip(probes) {
             let heads = heads?;
             worker.count()?;
             let key = SliceKey::of(&heads, 0);
@@ -312,18 +307,14 @@ impl ReleaseFiles {
     }
 
     /// Returns the key of the only row of each part. It downloads no values if the store serves ranges.
-    fn keys_of_singles(
-        &self,
-        table: &ReleasedTable,
-        singles: &[WeighedPart<'_>],
-        worker: &Worker,
-    ) -> Result<Vec<SliceKey>, Fault> {
+    fn keys_of_singles(&self, singles: &[WeighedPart<'_>]) -> Result<Vec<SliceKey>, Fault> {
         let parts = Vec::from_iter(singles.iter().map(|it| it.part.clone()));
-        let columns = table.columns();
-        let ids = self.first_ids_in(&parts, &columns, &worker.progress);
+        let worker = self.worker;
+        let columns = self.table.columns();
+        let ids = self.files.first_ids_in(&parts, &columns, &worker.progress);
         let ids = worker.wait(async { Ok(ids.await) })?;
         let unknown = parts.iter().zip(&ids).filter(|(_, id)| id.is_none());
-        let mut whole = self.heads_in(table, unknown.map(|it| it.0.clone()).collect(), worker);
+        let mut whole = self.heads_in(unknown.map(|it| it.0.clone()).collect());
         let mut keys = Vec::new();
         for (part, id) in parts.iter().zip(ids) {
             match id {
@@ -337,13 +328,12 @@ impl ReleaseFiles {
     /// Returns the slice from the first to the last key of one part.
     pub(crate) fn slice_of_part(
         &self,
-        (table, lists): (&ReleasedTable, &[Vec<PartFile>]),
+        lists: &[Vec<PartFile>],
         (rank, at): PartPosition,
-        worker: &Worker,
     ) -> Result<TableSlice, Fault> {
         let list = &lists[rank];
         let is_aligned = rank == 0 && at < sorted_count(list);
-        let heads = self.heads_in(table, vec![list[at].clone()], worker).next();
+        let heads = self.heads_in(vec![list[at].clone()]).next();
         let bounds = heads.transpose()?.map(|heads| {
             let SliceKey(place, id) = SliceKey::of(&heads, heads.len() - 1);
             Box::new(SliceBounds {
@@ -362,15 +352,11 @@ impl ReleaseFiles {
         Ok(bounds.map_or(TableSlice::Nothing, TableSlice::Between))
     }
 
-    /// Returns the rows of each part without their values. A part without rows is an error.
-    fn heads_in<'w>(
+    /// Returns the heads of each part, also outside the areas. A part without rows is an error.
+    fn heads_in(
         &self,
-        table: &ReleasedTable,
         parts: Vec<PartFile>,
-        worker: &'w Worker,
-    ) -> impl Iterator<Item = Result<Rows, Fault>> + use<'w> {
-        let columns = table.columns();
-        let read = move |file: VerifiedPart| file.decoded(|it| part::decode(it, &columns, None));
-        self.0.read_parts(parts, worker, read)
+    ) -> impl Iterator<Item = Result<Rows, Fault>> + use<'a> {
+        self.clone().within(None).heads_only().read(parts)
     }
 }

@@ -7,17 +7,13 @@ use geoclaim_consumer::areas::AreaSet;
 use geoclaim_table::{RowSort, Rows, by_id};
 
 use super::{
-    files::ReleaseFiles,
     lazy::{BatchTaker, lazy},
-    manifest::ReleasedTable,
-    rows::{FoldedBatches, PartReading},
+    merge::MergedRows,
+    scan::{PartDecoder, TableScan},
     slice::{SliceBounds, SliceKey, TableSlice, place_of_row, place_of_single, sorted_count},
     slice_search::PartSearch,
 };
-use crate::{
-    base::worker::Worker,
-    parts::{downloads::VerifiedPart, manifest::PartFile, near::is_part_near},
-};
+use crate::parts::{downloads::VerifiedPart, manifest::PartFile, near::is_part_near};
 
 /// A part to download.
 struct WantedPart {
@@ -33,17 +29,17 @@ struct WantedPart {
 /// Returns the rows of a part that are in a slice and near the areas, and the first and last key of all its rows.
 fn rows_between(
     part: VerifiedPart,
-    reading: &PartReading,
+    decoder: &PartDecoder,
     bounds: &SliceBounds,
 ) -> Result<(Rows, [SliceKey; 2]), Fault> {
-    let rows = reading.decoded(part)?;
+    let rows = decoder.decode(part)?;
     let keys = Vec::from_iter((0..rows.len()).map(|row| (place_of_row(&rows, row), rows.id(row))));
     // Another order would hide rows from the search.
     if keys.is_empty() || !keys.is_sorted() {
         let detail = "cannot read the partition: a part is not sorted by place; let the publisher push all features again";
         return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
     }
-    let kept = reading.near(&rows, |_, row| bounds.contains(keys[row]))?;
+    let kept = rows.retained(|row| decoder.selects(&rows, row) && bounds.contains(keys[row]))?;
     let ends = [0, rows.len() - 1].map(|row| SliceKey::of(&rows, row));
     Ok((kept, ends))
 }
@@ -96,47 +92,28 @@ fn searches_in(
     (searches, wanted)
 }
 
-impl ReleaseFiles {
-    /// Passes those rows of a [region](Self::region) that are in a slice to `taker`, in any order.
+impl TableScan<'_> {
+    /// Passes the current rows that are in a slice to `taker`, in any order.
     pub(crate) fn each_in_slice(
         &self,
-        table: &ReleasedTable,
         slice: &TableSlice,
-        areas: Option<&Arc<AreaSet>>,
-        worker: &Worker,
         taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
         match slice {
-            TableSlice::All => self.each_in_region(table, areas, worker, taker),
+            TableSlice::All => self.each_batch(taker),
             TableSlice::Nothing => Ok(()),
             TableSlice::Between(bounds) => {
-                let folded = self.folded_between(table, bounds, areas, worker)?;
-                lazy(folded.present()).try_for_each(|rows| taker.take(rows?))
+                lazy(self.merged_between(bounds)?.present()).try_for_each(|rows| taker.take(rows?))
             }
         }
     }
 
-    /// Returns the parts of the base of a table, and then those of each change set after it.
-    pub(crate) async fn lists_of(
-        &self,
-        table: &ReleasedTable,
-    ) -> Result<Vec<Vec<PartFile>>, Fault> {
-        let mut lists = vec![&table.base.parts];
-        lists.extend(table.since_base().iter().map(|set| &set.parts));
-        self.lists(lists.into_iter()).await
-    }
-
     /// Searches all lists at the same time, in rounds of downloads.
-    fn folded_between(
-        &self,
-        table: &ReleasedTable,
-        bounds: &SliceBounds,
-        areas: Option<&Arc<AreaSet>>,
-        worker: &Worker,
-    ) -> Result<FoldedBatches, Fault> {
-        let lists = worker.wait(self.lists_of(table))?;
-        let (mut searches, mut wanted) = searches_in(lists, bounds, areas.map(Arc::as_ref));
-        let shared = Arc::new((PartReading::of(table, areas), bounds.clone()));
+    fn merged_between(&self, bounds: &SliceBounds) -> Result<MergedRows, Fault> {
+        let worker = self.worker;
+        let lists = worker.wait(self.files.lists_of(self.table))?;
+        let (mut searches, mut wanted) = searches_in(lists, bounds, self.areas());
+        let shared = Arc::new((self.decoder.clone(), bounds.clone()));
         let read = move |part| rows_between(part, &shared.0, &shared.1);
         let mut sorter = RowSort::new(by_id, worker.spool());
         worker.begin("features read from the store");
@@ -150,10 +127,10 @@ impl ReleaseFiles {
                 }));
             }
             if wanted.is_empty() {
-                return Ok(FoldedBatches::unchecked(sorter.finish()?));
+                return sorter.finish().map(MergedRows::new);
             }
             let parts = Vec::from_iter(wanted.iter().map(|it| it.part.clone()));
-            let downloads = self.0.read_parts(parts, worker, read.clone());
+            let downloads = self.files.0.read_parts(parts, worker, read.clone());
             for (download, about) in downloads.zip(std::mem::take(&mut wanted)) {
                 let (rows, ends) = download?;
                 if about.is_assigned && !bounds.contains(ends[0].borrowed()) {

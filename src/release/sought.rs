@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use geoclaim_table::RowHead;
+use geoclaim_table::{RowHead, Rows};
 
 use super::place::joined;
 use crate::parts::{manifest::PartFile, place::key_of_box};
@@ -58,6 +58,19 @@ impl SoughtBuilder {
 }
 
 impl SoughtFeatures {
+    pub(super) fn of(rows: &Rows) -> Self {
+        let mut sought = SoughtBuilder::default();
+        (0..rows.len()).for_each(|row| sought.add(rows.head(row)));
+        sought.finish()
+    }
+
+    /// Returns one feature without its place, for a reader that chooses the parts itself.
+    pub(super) fn of_id(id: &str) -> Self {
+        let mut sought = Self::default();
+        sought.ids.insert(id.into());
+        sought
+    }
+
     pub(super) fn has(&self, id: &str) -> bool {
         self.ids.contains(id)
     }

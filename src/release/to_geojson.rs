@@ -156,12 +156,11 @@ impl EnvelopeMaker {
         worker: &'a Worker,
     ) -> Result<Box<dyn Iterator<Item = Result<FeatureRow, Fault>> + 'a>, Fault> {
         if self.table.is_format_1 {
-            let region = files.envelopes_of_region(&self.table, areas.map(Arc::as_ref), worker)?;
-            return Ok(Box::new(region.present()?));
+            let region = files.envelopes(&self.table, areas.map(Arc::as_ref), worker)?;
+            return Ok(Box::new(region));
         }
-        let batches = files
-            .region(&self.table, areas, worker)?
-            .map(|rows| rows?());
+        let sorted = files.scan(&self.table, worker).within(areas).sorted()?;
+        let batches = sorted.map(|rows| rows?());
         Ok(Box::new(self.envelopes(batches, losses, worker)))
     }
 

@@ -11,9 +11,8 @@ use geoclaim_table::Rows;
 use super::{
     files::ReleaseFiles,
     manifest::{ChangeSet, Release, ReleaseCounts, ReleasedTable},
-    part,
     place::{edges_of, joined},
-    sought::SoughtBuilder,
+    sought::SoughtFeatures,
 };
 use crate::{
     base::worker::Worker,
@@ -65,9 +64,7 @@ impl<'r> TrailStep<'r> {
         let Some(row) = row.filter(|_| !self.table.is_format_1) else {
             return (parts, Vec::new());
         };
-        let mut sought = SoughtBuilder::default();
-        sought.add(row.head(0));
-        let sought = sought.finish();
+        let sought = SoughtFeatures::of(row);
         parts.into_iter().partition(|it| sought.may_be_in(it))
     }
 }
@@ -228,27 +225,7 @@ impl FeatureTrail<'_> {
 
     /// Returns the row with the values of the feature, or else one that says that it has left.
     fn in_parts(&self, table: &ReleasedTable, parts: Vec<PartFile>) -> Result<Option<Rows>, Fault> {
-        if table.is_format_1 {
-            return self.files.envelope_of(self.id, table, &parts, self.worker);
-        }
-        let columns = table.columns();
-        let id = self.id.to_owned();
-        let all = self.files.0.read_parts(parts, self.worker, move |part| {
-            let rows = part.decoded(|file| part::decode(file, &columns, Some(&columns)))?;
-            rows.retained(|row| rows.id(row) == id)
-        });
-        let mut departure = None;
-        for rows in all {
-            let rows = rows?;
-            for row in 0..rows.len() {
-                let found = Some(rows.take(&[row as u32])?);
-                if rows.digest(row).is_some() {
-                    return Ok(found);
-                }
-                departure = found;
-            }
-        }
-        Ok(departure)
+        self.files.scan(table, self.worker).find(self.id, parts)
     }
 
     fn parts(&self, list: &str) -> Result<Vec<PartFile>, Fault> {

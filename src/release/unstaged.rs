@@ -129,9 +129,8 @@ pub(super) fn each_left_out(
         worker,
         count: 0,
     };
-    known
-        .files
-        .each_in_region(&known.table, None, worker, &mut recovery)?;
+    let scan = known.files.scan(&known.table, worker);
+    scan.each_batch(&mut recovery)?;
     recovery.flush()?;
     if recovery.count == count {
         return Ok(());

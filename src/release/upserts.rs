@@ -122,7 +122,7 @@ impl StagedTable {
         let mut deleted = BatchCursor::new(deleted.all())?;
         let mut replaced = Vec::new();
         let mut untouched = ReleaseTally::default();
-        files.each_known(table, worker, |old| {
+        files.scan(table, worker).each_head(|old| {
             let digest = old.digest.unwrap_or_default();
             if deleted.seek(old.id)?.is_some() || comparer.has_row(old.id)? {
                 replaced.push(digest);
@@ -155,7 +155,7 @@ impl StagedTable {
             large: Vec::new(),
             is_done: false,
         };
-        let read = files.each_in_region(table, None, worker, &mut taker);
+        let read = files.scan(table, worker).each_batch(&mut taker);
         if taker.is_done {
             return Ok(());
         }

@@ -96,7 +96,7 @@ impl DatasetSite {
     async fn rows_of(&self, table: &ReleasedTable, digest: &str) -> String {
         let (files, own) = (self.files.clone(), table.clone());
         let progress = StateProgress::default().in_spool(&self.spool);
-        let read = move |worker: &Worker| files.sample(&own, ROWS, worker);
+        let read = move |worker: &Worker| files.scan(&own, worker).sample(ROWS);
         match Worker::run(&progress, read).await {
             Ok(rows) => format!("{START}{digest} -->\n{}{END}", html(table, rows)),
             // A check of the dataset reports damage, and says how to repair it.

@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::areas::AreaSet;
 use geoclaim_table::{RowSort, Rows, SortedBatches, by_id};
 
 use crate::{
     ExportTable,
     base::worker::Worker,
-    release::{NearbyLimits, ReleaseFiles, ReleasedTable, distance_to, edges_of},
+    release::{NearbyLimits, TableScan, distance_to, edges_of},
 };
 
 /// Neighbours for each row of the diff, and the least and the greatest number for all.
@@ -25,8 +24,7 @@ const PLACES: u64 = 256;
 /// Returns the rows of the `old` table that are nearest to the changes, and are none of them. It
 /// leaves out those with a large geometry, which would need a download of their own.
 pub(super) fn neighbours(
-    (files, old): (&ReleaseFiles, &ReleasedTable),
-    areas: Option<&AreaSet>,
+    old: &TableScan<'_>,
     changes: &ExportTable,
     worker: &Worker,
 ) -> Result<SortedBatches, Fault> {
@@ -39,7 +37,7 @@ pub(super) fn neighbours(
         // The nearest parts also have rows that are far away.
         rows: 3 * most,
     };
-    let batches = files.nearby(old, &places, areas, limits, worker)?;
+    let batches = old.nearby(&places, limits)?;
     let mut distances = HashMap::new();
     for rows in &batches {
         for row in (0..rows.len()).filter(|row| rows.geometry(*row).is_some()) {

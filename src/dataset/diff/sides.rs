@@ -18,7 +18,7 @@ use crate::{
     base::{selection::TableChoice, worker::Worker},
     read::{RowOrigin, RowReading},
     release::{
-        BatchTaker, FoldedBatches, LazyBatches, Release, ReleaseFiles, ReleasedTable, TableState,
+        BatchTaker, LazyBatches, MergedRows, Release, ReleaseFiles, ReleasedTable, TableState,
         lazy, straight_rows,
     },
 };
@@ -49,7 +49,9 @@ impl TableSide {
             number: Some(number),
             table: table.clone(),
             files: Some(files.clone()),
-            rows: Box::new(move |worker| files.region(&table, areas.as_ref(), worker)),
+            rows: Box::new(move |worker| {
+                files.scan(&table, worker).within(areas.as_ref()).sorted()
+            }),
         })
     }
 
@@ -88,7 +90,7 @@ impl TableSide {
         })
     }
 
-    fn with_rows(self, rows: FoldedBatches) -> Self {
+    fn with_rows(self, rows: MergedRows) -> Self {
         Self {
             rows: Box::new(move |_| Ok(lazy(rows.present()))),
             ..self
@@ -164,7 +166,8 @@ async fn read_neighbours(
     let progress = reading.progress.clone();
     let (changes, areas) = (diff.table.clone(), table.areas_for(reading.areas.as_ref())?);
     let find = move |worker: &Worker| {
-        let rows = neighbours((&files, &table), areas.as_deref(), &changes, worker)?;
+        let scan = files.scan(&table, worker).within(areas.as_ref());
+        let rows = neighbours(&scan, &changes, worker)?;
         Ok(ReadSide {
             number: None,
             table,

@@ -78,7 +78,7 @@ fn namesakes(
         name => format!(" in {name:?}"),
     };
     let mut found = Vec::new();
-    for batch in files.region(table, None, worker)? {
+    for batch in files.scan(table, worker).sorted()? {
         let rows = batch?()?;
         let Some(at) = rows.columns.iter().position(|it| it.name == column) else {
             continue;

@@ -135,8 +135,8 @@ impl HeldDigests<'_> {
             keeps_equal_rows: self.keeps_equal_rows,
             taker,
         };
-        self.files
-            .each_in_region(self.table, self.areas, worker, &mut filter)?;
+        let scan = self.files.scan(self.table, worker).within(self.areas);
+        scan.each_batch(&mut filter)?;
         taker.flush()?;
         if held.found.iter().all(|is_found| is_found.load(Relaxed)) {
             return Ok(());
@@ -202,7 +202,8 @@ impl HeldDigests<'_> {
 
     /// Walks through the layer and the region in the order of the ids.
     fn merge(&self, worker: &Worker, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
-        let region = self.files.region(self.table, self.areas, worker)?;
+        let scan = self.files.scan(self.table, worker).within(self.areas);
+        let region = scan.sorted()?;
         worker.begin("features read");
         let mut sorter = RowSort::new(by_id, worker.spool());
         self.collect(|_| true, &mut sorter)?;

@@ -165,14 +165,11 @@ impl PullPlan {
         worker: &Worker,
         taker: &mut dyn BatchTaker,
     ) -> Result<(), Fault> {
-        let table = &self.table;
         let areas = self.areas.as_ref();
+        let scan = self.files.scan(&self.table, worker).within(areas);
         match way {
-            Way::All => self.files.each_in_region(table, areas, worker, taker),
-            Way::Changes(sets) => self
-                .files
-                .changes(table, sets, areas, worker)?
-                .try_for_each(|rows| taker.take(rows?)),
+            Way::All => scan.each_batch(taker),
+            Way::Changes(sets) => scan.changes(sets)?.try_for_each(|rows| taker.take(rows?)),
             Way::Digests => self.digests(memory_bytes).each_differing(worker, taker),
         }
     }

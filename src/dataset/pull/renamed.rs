@@ -81,7 +81,7 @@ impl PullJob {
                 Ok(())
             })?;
             let count = sought.len();
-            for rows in files.region(&table, areas.as_ref(), worker)? {
+            for rows in files.scan(&table, worker).within(areas.as_ref()).sorted()? {
                 let rows = rows?()?;
                 for digest in (0..rows.len()).filter_map(|row| rows.digest(row)) {
                     sought.remove(&TableRow::short_digest(digest));

@@ -152,7 +152,8 @@ impl PartitionPlanner {
         let files = self.files.clone();
         let slices = Worker::run(&self.progress, move |worker| {
             let (table, lists, areas) = shared;
-            files.slices((&table, &lists), areas.as_deref(), rows, worker)
+            let scan = files.scan(&table, worker).within(areas.as_ref());
+            scan.slices(&lists, rows)
         })
         .await?;
 
@@ -219,7 +220,7 @@ impl PartitionPlanner {
         let keys_of = |position: PartPosition| {
             let (files, table, lists) = (self.files.clone(), Arc::clone(table), Arc::clone(lists));
             let of_part =
-                move |worker: &Worker| files.slice_of_part((&table, &lists), position, worker);
+                move |worker: &Worker| files.scan(&table, worker).slice_of_part(&lists, position);
             Worker::run(&self.progress, of_part)
         };
         let sorted = sorted_count(&lists[0]);

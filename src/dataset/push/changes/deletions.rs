@@ -57,7 +57,7 @@ fn as_stored(
     }
     let mut stored: HashMap<String, Option<String>> =
         ids.iter().map(|id| (id.clone(), None)).collect();
-    files.each_known(table, worker, |old| {
+    files.scan(table, worker).each_head(|old| {
         let usual = columns.id_of(&[Cell::Text(old.id.into())]);
         let Some(found) = usual.ok().and_then(|id| stored.get_mut(&id)) else {
             return Ok(());
