@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::areas::AreaSet;
-use geoclaim_table::{BatchCursor, EncodedRows, HeadBuilder, RowFile, RowHead};
+use geoclaim_table::{BatchCursor, RowFile, RowHead};
 
 use super::{
     files::ReleaseFiles,
@@ -16,9 +16,6 @@ use super::{
     sought::SoughtBuilder,
 };
 use crate::base::worker::Worker;
-
-/// Number of the rows of an index that are written to a temporary file at once.
-const BATCH_ROWS: usize = 8_192;
 
 /// A table of a release.
 pub(crate) struct TableState {
@@ -105,7 +102,9 @@ impl ReleaseFiles {
         new: &ReleasedTable,
         worker: &Worker,
     ) -> Result<Option<DifferingRows>, Fault> {
-        let mut before = self.index_of(old, worker)?;
+        let mut file = RowFile::new(worker.spool());
+        let batches = self.scan(old, worker).spill_heads(&mut file, false)?;
+        let mut before = BatchCursor::new(batches.iter().map(|stored| file.read(stored)))?;
         let mut sought = SoughtBuilder::default();
         let mut seek = |head: RowHead<'_>| {
             if sought.count() <= IDS_IN_MEMORY {
@@ -138,34 +137,5 @@ impl ReleaseFiles {
             old: self.scan(old, worker).only(Arc::clone(&sought)).merged()?,
             new: self.scan(new, worker).only(sought).merged()?,
         }))
-    }
-
-    /// Downloads the ids, the digests and the boxes of a table, which have the order of the ids.
-    fn index_of(
-        &self,
-        table: &ReleasedTable,
-        worker: &Worker,
-    ) -> Result<BatchCursor<'static>, Fault> {
-        let mut file = RowFile::new(worker.spool());
-        let mut batches = Vec::new();
-        let mut store = |heads: HeadBuilder| {
-            batches.push(file.append(EncodedRows::of(&heads.with_nulls(&Arc::default()))?)?);
-            Ok::<_, Fault>(())
-        };
-        let mut heads = HeadBuilder::default();
-        self.scan(table, worker).each_head(|head| {
-            heads.push(RowHead {
-                claim: None,
-                ..head
-            });
-            if heads.len() < BATCH_ROWS {
-                return Ok(());
-            }
-            store(std::mem::take(&mut heads))
-        })?;
-        if !heads.is_empty() {
-            store(heads)?;
-        }
-        BatchCursor::new(batches.into_iter().map(move |stored| file.read(&stored)))
     }
 }

@@ -9,7 +9,9 @@ use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::{Fault, values::Column};
 use geoclaim_consumer::areas::AreaSet;
-use geoclaim_table::{BatchCursor, RowHead, RowSort, Rows, by_id};
+use geoclaim_table::{
+    BatchCursor, EncodedRows, HeadBuilder, RowFile, RowHead, RowSort, Rows, StoredRows, by_id,
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -34,6 +36,9 @@ use crate::{
 
 /// Most rows of change sets whose ids are kept in memory. They need about 100 bytes each.
 pub(super) const IDS_IN_MEMORY: u64 = 1_000_000;
+
+/// Number of heads that are written to a temporary file at once.
+const SPILLED_ROWS: usize = 8_192;
 
 /// Usual size of the rows of a part, as a multiple of that of its file.
 const EXPANSION: usize = 2;
@@ -321,5 +326,29 @@ impl<'a> TableScan<'a> {
             }
         }
         scan.tally().map_or(Ok(()), |it| tally.check(it))
+    }
+
+    /// Writes [the heads](Self::each_head) to a temporary file, and returns their batches there.
+    pub(super) fn spill_heads(
+        self,
+        file: &mut RowFile,
+        keeps_claims: bool,
+    ) -> Result<Vec<StoredRows>, Fault> {
+        let mut write =
+            |heads: HeadBuilder| file.append(EncodedRows::of(&heads.with_nulls(&Arc::default()))?);
+        let mut batches = Vec::new();
+        let mut heads = HeadBuilder::default();
+        self.each_head(|head| {
+            let claim = head.claim.filter(|_| keeps_claims);
+            heads.push(RowHead { claim, ..head });
+            if heads.len() == SPILLED_ROWS {
+                batches.push(write(std::mem::take(&mut heads))?);
+            }
+            Ok(())
+        })?;
+        if !heads.is_empty() {
+            batches.push(write(heads)?);
+        }
+        Ok(batches)
     }
 }

@@ -15,16 +15,13 @@ use geoclaim_common::{
     Fault,
     values::{CellType, Column},
 };
-use geoclaim_table::{EncodedRows, HeadBuilder, RowDigest, RowFile, RowHead, Rows, StoredRows};
+use geoclaim_table::{RowDigest, RowFile, RowHead, Rows, StoredRows};
 
 use super::{chain::ChainLimit, files::ReleaseFiles, manifest::ReleasedTable};
 use crate::base::worker::Worker;
 
 /// Most features of a table that gets a sieve. Each needs 25 bytes of memory.
 const MOST_FEATURES: u64 = 10_000_000;
-
-/// Number of heads that are written at once.
-const BATCH_ROWS: usize = 8_192;
 
 /// The table of the release before, and which of its rows the input has.
 #[derive(Debug)]
@@ -140,20 +137,7 @@ impl KnownRows {
             return Ok(None);
         }
         let mut file = RowFile::new(worker.spool());
-        let mut batches = Vec::new();
-        let mut write = |heads: HeadBuilder| {
-            let encoded = EncodedRows::of(&heads.with_nulls(&Arc::default()))?;
-            file.append(encoded).map(|stored| batches.push(stored))
-        };
-        let mut heads = HeadBuilder::default();
-        files.scan(&table, worker).each_head(|head| {
-            if heads.len() == BATCH_ROWS {
-                write(std::mem::take(&mut heads))?;
-            }
-            heads.push(head);
-            Ok(())
-        })?;
-        write(heads)?;
+        let batches = files.scan(&table, worker).spill_heads(&mut file, true)?;
         let count = batches.iter().map(|stored| stored.rows).sum();
         Ok(Some(Self {
             files,
@@ -271,6 +255,8 @@ impl RowSieve {
 
 #[cfg(test)]
 mod tests {
+    use geoclaim_table::HeadBuilder;
+
     use super::*;
 
     fn rows_of(ids: std::ops::Range<usize>, digest: impl Fn(usize) -> u8) -> Rows {
