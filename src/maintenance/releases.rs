@@ -333,8 +333,7 @@ impl KeptReleases {
         let number = latest.number + 1;
         let name = files.0.folder.filename().unwrap_or_default();
         let upgrade = latest
-            .first_table()
-            .is_format_1
+            .is_before_upgrade()
             .then(|| crate::Notice::upgraded(name, number));
         let own = files.clone();
         let next = Worker::run(&context.progress, move |worker| {

@@ -51,7 +51,7 @@ pub(crate) struct RowOrigin {
     /// The shape for which the choice of the reading was made.
     pub(crate) shape: TableShape,
     /// Whether a large feature has its values in its body.
-    pub(crate) is_format_1: bool,
+    pub(crate) has_values_in_bodies: bool,
     /// See [`ReleasedTable::has_own_boxes`].
     has_own_boxes: bool,
     /// What the copy that gets the rows has of their large geometries.
@@ -68,7 +68,7 @@ impl RowOrigin {
     pub(crate) fn of(table: &ReleasedTable) -> Self {
         Self {
             shape: table.upgraded().schema,
-            is_format_1: table.is_format_1,
+            has_values_in_bodies: table.has_values_in_bodies(),
             has_own_boxes: table.has_own_boxes,
             held: None,
             omits_same_geometries: false,
@@ -145,7 +145,9 @@ impl RowReading {
         self.choice.columns = None;
         // Such a table has no bodies for the engine.
         self.choice.epsg.take_if(|_| selector.origin.has_own_boxes);
-        self.choice.filter.take_if(|_| !selector.origin.is_format_1);
+        self.choice
+            .filter
+            .take_if(|_| !selector.origin.has_values_in_bodies);
         self.passes_absent = true;
         let of_engine = Arc::clone(&selector);
         let complete = move |features: Vec<RegionFeature>| {
@@ -264,7 +266,7 @@ impl RowSelector {
 
     fn judge(&self, rows: &Rows, row: usize) -> Result<Verdict, Fault> {
         let head = rows.head(row);
-        let has_values = !(self.origin.is_format_1 && head.claim.is_some());
+        let has_values = !(self.origin.has_values_in_bodies && head.claim.is_some());
         let filter = self.filter.as_ref().filter(|_| has_values);
         if head.digest.is_none() || filter.is_some_and(|it| !it.matches_row(rows, row)) {
             return Ok(Verdict::Absent);
@@ -327,7 +329,7 @@ impl RowSelector {
         if feature.change != FeatureChange::Upsert {
             return self.pass_large(&rows, Verdict::Absent);
         }
-        if self.origin.is_format_1 {
+        if self.origin.has_values_in_bodies {
             let own = RegionFeature::rows_of(std::slice::from_ref(&feature));
             let own = typed(&own, &self.columns, self.origin.shape.binary).0;
             rows.cells = own.cells;

@@ -40,7 +40,7 @@ impl ReleaseFiles {
         new: &TableState,
         worker: &Worker,
     ) -> Result<Option<DifferingRows>, Fault> {
-        if old.table.is_format_1 || new.table.is_format_1 {
+        if !old.table.has_row_index() || !new.table.has_row_index() {
             return Ok(None);
         }
         if let Some(rows) = self.by_sets(old, new, worker)? {

@@ -268,6 +268,11 @@ impl Release {
         self.tables.iter().find(|it| it.name == name)
     }
 
+    /// Returns whether the next release is the first one in the present format.
+    pub(crate) fn is_before_upgrade(&self) -> bool {
+        self.first_table().is_format_1
+    }
+
     pub(crate) fn has_names(&self) -> bool {
         !self.first_table().name.is_empty()
     }
@@ -379,6 +384,29 @@ impl ReleasedTable {
             .filter(|_| !self.schema.lacks_geometry)
             .map(|it| it.for_table(&self.schema.system, self.has_own_boxes))
             .transpose()
+    }
+
+    /// Returns whether its digests and claims compare with those of another table.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn has_format_of(&self, other: &Self) -> bool {
+        self.is_format_1 == other.is_format_1
+    }
+
+    /// Returns whether its format records less than that of another table. The values of that one
+    /// must then be compared in the terms of this one.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn records_less_than(&self, other: &Self) -> bool {
+        self.is_format_1 && !other.is_format_1
+    }
+
+    /// Returns whether the body of a large feature has its values, and not only its geometry.
+    pub(crate) fn has_values_in_bodies(&self) -> bool {
+        self.is_format_1
+    }
+
+    /// Returns whether it has an index with the digests and the bounding boxes of typed rows.
+    pub(crate) fn has_row_index(&self) -> bool {
+        !self.is_format_1
     }
 
     /// Returns whether its rows have only what format 1 could record.

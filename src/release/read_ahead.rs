@@ -52,7 +52,7 @@ impl TableNeeds {
 
     /// Returns the needs of a push that compares its rows with a table, and weighs its base.
     pub(crate) fn of_comparison(table: &ReleasedTable) -> Self {
-        if table.is_format_1 {
+        if !table.has_row_index() {
             return Self::default();
         }
         let mut needs = Self::of_changes(table.since_base(), None);

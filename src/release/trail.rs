@@ -80,7 +80,7 @@ pub(crate) struct TrailPoint<'r> {
 impl TrailPoint<'_> {
     /// Returns whether it has the digest of a row of a table. Each format has its own digests.
     pub(crate) fn has_digest_of(&self, table: &ReleasedTable, row: &Rows) -> bool {
-        self.table.is_format_1 == table.is_format_1 && self.row.digest(0) == row.digest(0)
+        self.table.has_format_of(table) && self.row.digest(0) == row.digest(0)
     }
 }
 
@@ -137,7 +137,7 @@ impl FeatureTrail<'_> {
         let Some(mut row) = row else {
             return Ok(None);
         };
-        if table.is_format_1 && row.claim(0).is_some() {
+        if table.has_values_in_bodies() && row.claim(0).is_some() {
             row = match before.filter(|it| it.has_digest_of(table, &row)) {
                 Some(known) => known.row,
                 None => self.files.with_body(table, &row, self.worker)?,
@@ -151,8 +151,7 @@ impl FeatureTrail<'_> {
         table: &ReleasedTable,
         before: Option<&TrailPoint<'_>>,
     ) -> Result<Option<Rows>, Fault> {
-        // The index of format 1 has no boxes.
-        if table.is_format_1 {
+        if !table.has_row_index() {
             return self.in_base_parts(table, before.map(|it| &it.row));
         }
         let index = self.parts(&table.base.index)?;
@@ -249,7 +248,7 @@ impl FeatureTrail<'_> {
         // Each list, with its step unless it is an index.
         let mut lists = Vec::new();
         for step in steps.iter().flatten() {
-            if step.has_new_base && !step.table.is_format_1 {
+            if step.has_new_base && step.table.has_row_index() {
                 lists.push((&step.table.base.index, None));
             }
             let sets = step.sets.iter().filter(|it| step.may_concern(it, row));

@@ -86,7 +86,7 @@ impl<'a> CandidateWalk<'a> {
     /// Returns whether this row has the digest of the other. Each format has its own digests.
     fn equals(&self, other: &Self) -> bool {
         let digest = |walk: &Self| walk.rows.as_ref()?.digest(walk.row);
-        self.table.is_format_1 == other.table.is_format_1 && digest(self) == digest(other)
+        self.table.has_format_of(other.table) && digest(self) == digest(other)
     }
 
     /// Returns whether the claim of this row stands for the geometry of the other.
@@ -95,8 +95,8 @@ impl<'a> CandidateWalk<'a> {
         else {
             return false;
         };
-        let is_comparable = !self.table.is_format_1
-            && !other.table.is_format_1
+        let is_comparable = self.table.has_format_of(other.table)
+            && !self.table.has_values_in_bodies()
             && self.table.has_own_boxes == other.table.has_own_boxes
             && self.table.schema.system == other.table.schema.system
             && self.table.schema.edges == other.table.schema.edges;

@@ -353,13 +353,13 @@ pub(super) fn between<'s>(
         Arc::clone(&result),
         worker.spool(),
     );
-    let format_1 = old.into_iter().chain([new]).find(|it| it.table.is_format_1);
+    let tables = || old.into_iter().chain([new]).map(|it| &it.table);
     let walk = |side: Option<&'s ReadSide>, rank| SideWalk {
         rank,
         batches: Box::new(side.map(|it| it.rows.all()).into_iter().flatten()),
-        terms: format_1
-            .map(|it| &it.table.schema)
-            .filter(|_| side.is_some_and(|it| !it.table.is_format_1)),
+        terms: side
+            .and_then(|side| tables().find(|it| it.records_less_than(&side.table)))
+            .map(|it| &it.schema),
         values: &values,
         result: &result,
         sorter: &sorter,

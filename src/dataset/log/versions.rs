@@ -108,8 +108,7 @@ impl<'r> VersionList<'r> {
             (Some((old, _)), Some(new)) if old.has_digest_of(new.table, &new.row) => return,
             // The upgrade adds what format 1 could not record, and its push has judged that.
             (Some((old, number)), Some(new))
-                if old.table.is_format_1
-                    && !new.table.is_format_1
+                if old.table.records_less_than(new.table)
                     && number + 1 == release.number
                     && new.table.counts.changed == 0 =>
             {
@@ -158,12 +157,11 @@ fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> 
             names.push(column.name.clone());
         }
     }
-    let format_1 = old.into_iter().chain(new).find(|it| it.table.is_format_1);
-    let compared = [old, new].map(|side| {
-        side.map(|it| match format_1.filter(|_| !it.table.is_format_1) {
-            Some(terms) => as_format_1(&it.row, &terms.table.schema, &names),
-            None => it.row.clone(),
-        })
+    let compared = [(old, new), (new, old)].map(|(side, other)| {
+        let side = side?;
+        let terms = other.filter(|it| it.table.records_less_than(side.table));
+        let row = terms.map(|it| as_format_1(&side.row, &it.table.schema, &names));
+        Some(row.unwrap_or_else(|| side.row.clone()))
     });
     let value_of = |side: Option<&TrailPoint<'_>>, column: &str| {
         let value =
@@ -194,7 +192,7 @@ fn has_same_geometry(old: &TrailPoint<'_>, new: &TrailPoint<'_>) -> bool {
         (Some(claim), None) => after.is_some_and(|it| claim.has_digest_of(it)),
         (None, Some(claim)) => before.is_some_and(|it| claim.has_digest_of(it)),
         (None, None) if before == after => true,
-        (None, None) if old.table.is_format_1 && !new.table.is_format_1 => {
+        (None, None) if old.table.records_less_than(new.table) => {
             after.is_some_and(|exact| is_recorded(before, exact, new))
         }
         (None, None) => false,

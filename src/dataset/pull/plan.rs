@@ -128,7 +128,10 @@ impl PullPlan {
         way: &Way,
         scope: RowScope,
     ) -> Option<Arc<HeldGeometries>> {
-        if self.table.body_bytes == 0 || self.table.is_format_1 || scope == RowScope::Check {
+        if self.table.body_bytes == 0
+            || self.table.has_values_in_bodies()
+            || scope == RowScope::Check
+        {
             return None;
         }
         let held = self.held.as_ref().filter(|held| {

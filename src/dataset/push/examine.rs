@@ -195,7 +195,7 @@ impl PushJob {
         let files = &before.files;
         match earlier.zip(before.release.as_ref()) {
             // Its digests are those of other bytes.
-            Some((table, release)) if table.is_format_1 => {
+            Some((table, release)) if !table.has_row_index() => {
                 return rows.compare_with(&files.staged(table, release.number, worker)?, worker);
             }
             Some((table, _)) => return rows.compare_with_index(files, table, worker),

@@ -45,7 +45,7 @@ pub(super) fn sameness(
     let is_noted = notes.iter().any(|it| it.kind == NoteKind::NoGeometry);
     let missing_geometries = match rows {
         // Format 1 is compared without bounding boxes.
-        Some(rows) if is_noted && !features && !earlier.is_format_1 => {
+        Some(rows) if is_noted && !features && earlier.has_row_index() => {
             !rows.staged.newly_lacks_geometry(&rows.comparison)?
         }
         _ => features,

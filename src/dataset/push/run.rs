@@ -300,9 +300,7 @@ impl PushJob {
         }
         #[cfg(feature = "gpkg")]
         let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
-        let is_upgrade = before
-            .as_ref()
-            .is_some_and(|it| it.first_table().is_format_1);
+        let is_upgrade = before.as_ref().is_some_and(|it| it.is_before_upgrade());
         let (job, own, has_topic) = (Arc::clone(self), files.clone(), announcer.is_some());
         let storage = BodyStorage::new(&files.0.store, &self.settings, self.resends);
         let shared = storage.clone();
