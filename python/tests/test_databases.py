@@ -57,3 +57,13 @@ def test_a_file_keeps_the_tables_that_were_chosen() -> None:
     assert not town.push("town.gpkg").is_new
     assert town.pull("copy.gpkg", tables=["uses"]).added == 2
     assert query("copy.gpkg", "SELECT table_name FROM gpkg_contents") == [("uses",)]
+
+
+def test_a_new_dataset_and_a_column_beside_withheld_ones_are_warnings(caplog: pytest.LogCaptureFixture) -> None:
+    town = geoclaim.connect(store="store", dataset="town")
+    town.push(parcels(), id="number", drop_columns=["owner"])
+    town.push(parcels().drop(columns="owner"), id="number", drop_columns=["owner"])
+    town.push(parcels().assign(phone="1"), id="number")
+    created, exposed = [it.message for it in caplog.records if it.levelname == "WARNING"]
+    assert "created the dataset town" in created
+    assert '["phone"] are new' in exposed

@@ -24,7 +24,7 @@ ROUTES = {
     "site": (["serial"], "change_site kill_push drop_column sweep erase damage"),
     "styles": (["serial", "undeclared"], "restyle repeat_id"),
     "private_key": (["private"], "drop_key rollback"),
-    "grid": (["serial"], "sightings"),
+    "grid": (["serial"], "sightings repeat_header repeat_header"),
     "id_columns": (["named pair"], "night"),
     "rows": (["pair", "position"], "bad_night night select look_back repair"),
 }

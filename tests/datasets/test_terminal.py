@@ -23,8 +23,9 @@ def silent(program, *args):
 def test_quiet_commands_print_nothing_on_success(dataset, file):
     program = dataset.program
     dataset.rows |= {"lake": lake(), "nowhere": parcel(11, geom=None)}
+    first = program.run("push", dataset.write(), "new/releases/a/", "--pages", "--download=gpkg", "--quiet")
+    assert first.says("created the dataset a").said.count("\n") == 1 and not first.printed
     for command in [
-        ["push", dataset.write(), "new/releases/a/", "--pages", "--download=gpkg"],
         ["pull", URL, file],
         ["push", dataset.write(), URL],
         ["push", dataset.write(), URL],

@@ -4,6 +4,7 @@ import re
 import shlex
 
 VERBS = "push|pull|rollback|sweep|verify|status|diff|export"
+CHOICE = re.compile(r"(?:choice of columns|push again with):\n  (--.*)")
 
 
 def whole_commands(message):
@@ -19,9 +20,14 @@ def described_commands(message):
     return [[verb, *rest.split()] for verb, rest in dict.fromkeys(found)]
 
 
+def column_choices(message):
+    """Returns the options of each line that advises a choice of columns."""
+    return [shlex.split(it) for it in CHOICE.findall(message)]
+
+
 def options(message):
     """Returns the options that the hints of an error offer: in brackets after one, or in a line each."""
-    found = re.findall(r"\((--[^()]*)\)$|^  (--\S+(?: \S+)?)(?:  |$)", message, re.MULTILINE)
+    found = re.findall(r"\((--[^()]*)\)$|^  (--\S+(?: \S+)?)(?:  |$)", CHOICE.sub("", message), re.MULTILINE)
     return [shlex.split(it) for group in found for it in "".join(group).split(" or ")]
 
 

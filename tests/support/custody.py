@@ -137,6 +137,8 @@ class Custody:
         """Returns the commands that a refusal advises."""
         message = run.said.split("error: ", 1)[-1]
         commands = self.commands_in(run)
+        if args[0] == "push" and (choices := advice.column_choices(message)):
+            commands.append(with_choice(args, [word for it in choices for word in it]))
         for option in advice.options(message):
             base = ["push", str(self.source), *self.address] if option == ["--resend"] and args[0] != "push" else args
             more = self.filled(option, args, message)
@@ -187,6 +189,16 @@ class Custody:
 
     def latest(self):
         return json.loads((self.folder / "latest.json").read_bytes())["number"]
+
+
+def with_choice(args, choice):
+    """Replaces what a command says about the columns of the tables that an advised choice names."""
+    tables = tuple(it.split(".")[0] + "." for it in advice.values(choice, "--columns"))
+    result = [it for it in args if not it.startswith(("--columns", "--drop-columns", "--all-columns"))]
+    for option in ["--columns", "--drop-columns"]:
+        names = [it for it in advice.values(args, option) if not it.startswith(tables)] + advice.values(choice, option)
+        result += [f"{option}={','.join(names)}"] * bool(names)
+    return result
 
 
 # The options that an advised one takes the place of.

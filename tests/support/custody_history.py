@@ -5,10 +5,14 @@ With TEST_POSTGRES, each fourth history has a copy in PostGIS, and each eighth a
 """
 
 import os
+import re
 import shutil
 from copy import deepcopy
 from dataclasses import replace
 from random import Random
+
+import pyarrow
+import pyarrow.parquet
 
 from copies import GeoPackage
 from custody import ORACLES, Custody
@@ -36,6 +40,7 @@ WEIGHTS = {
     "restyle": 1,
     "change_site": 2,
     "sightings": 1,
+    "repeat_header": 2,
     "kill_push": 1,
     "rollback": 4,
     "sweep": 2,
@@ -251,6 +256,27 @@ class CustodyHistory(Custody):
             rows = [f"{it},{self.new_name('Owl')},{MARKED_LONGITUDE},47.51,8.5,47.5,{MARKER}" for it in range(3)]
             file.write_text("\n".join(["id,species,lon,lat,grid_e,grid_n,finder", *rows]))
             self.achieve("push", file, self.address[0], "--dataset=birds", *options)
+
+    def repeat_header(self):
+        """Another dataset of the store comes from a join, which has the name of a private column several times."""
+        names = ["id", "name", *["owner"] * self.random.randint(2, 3)]
+        self.random.shuffle(names)
+        row = [{"id": "1", "name": self.new_name("Farm"), "owner": MARKER}[it] for it in names]
+        file = self.program.folder / f"farms.{self.random.choice(['csv', 'parquet'])}"
+        if file.suffix == ".csv":
+            file.write_text(f"{','.join(names)}\n{','.join(row)}\n")
+        else:
+            pyarrow.parquet.write_table(pyarrow.table([[it] for it in row], names=names), file)
+        push = ["push", file, self.address[0], "--dataset=farms", "--id-property=id", "--allow-schema-change"]
+        if not (self.store / "releases/farms/latest.json").exists() or self.random.random() < 0.5:
+            push += self.random.choices(["--drop-columns=owner", "--columns=name"], [4, 1])
+        for _ in names:
+            run = self.run(push)
+            if run.code == 0:
+                return
+            [twin] = set(re.findall(r'also leave out "(\w+)"', run.said))
+            push.append(f"--drop-columns={twin}")
+        raise AssertionError(f"no advice helps: {run.said}")
 
     def kill_push(self):
         self.push()

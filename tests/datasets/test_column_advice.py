@@ -1,0 +1,166 @@
+"""A command says which columns it makes public or removes, and its advice works as it is printed."""
+
+import json
+import re
+from pathlib import Path
+
+import geopandas
+import pyarrow.parquet
+import pytest
+import shapely
+
+import advice
+from guides import blocks, shell
+from private_tables import ALL, ALLOW, FOLDER, Register
+
+
+class Farms(Register):
+    def __init__(self, program):
+        super().__init__(program, "farms.csv")
+
+    def write(self, header, file="farms.csv"):
+        """The columns `owner` and `holder` are secret."""
+        values = ["SECRET" if it in ("owner", "holder") else f"a {it}" for it in header.split(",")]
+        Path(file).write_text(f"id,lon,lat,{header}\n{file},8,47,{','.join(values)}\n")
+        return self
+
+    def follow(self, run, *options):
+        *_, choice = advice.column_choices(run.said)
+        return self.push(*options, *choice)
+
+    def public(self):
+        return set(self.features()[0]["properties"]) - {"id"}
+
+
+@pytest.fixture
+def farms(program):
+    return Farms(program)
+
+
+def stored():
+    return str([pyarrow.parquet.read_table(it).to_pydict() for it in FOLDER.rglob("*.parquet")])
+
+
+def test_a_column_that_slips_in_is_named_until_it_is_erased(farms):
+    farms.write("name,owner").push("--drop-columns=owner", "-q").says("created the dataset town")
+    slipped = farms.write("name,owner,e mail").push("-q").says("warning", '"e mail"', "become public")
+    farms.push("--resend")
+    farms.run("pull", "copy.gpkg")
+    farms.run("rollback", 1).says('the column "e mail" is gone')
+    farms.run("pull", "copy.gpkg").says('the column "e mail" is gone')
+    withheld = farms.follow(slipped, "-q").says('still have the column "e mail"', "from release 2 to 3;")
+    assert farms.public() == {"name"} and "a e mail" in stored()
+    [erasure] = advice.described_commands(withheld.said)
+    farms.run(*erasure)
+    assert "a e mail" not in stored() and farms.push("-q").said == ""
+
+
+def test_a_new_column_of_an_open_table_is_only_a_note(farms):
+    farms.write("name").push()
+    farms.write("name,colour").push().says('the column "colour" is new')
+    assert farms.write("name,colour,size").push("-q").said == ""
+
+
+@pytest.mark.parametrize("ending", ["csv", "parquet"])
+def test_a_repeated_name_does_not_evade_the_choice(farms, ending):
+    names = ["id", "name", "owner", "owner"]
+    farms.write("name,owner,owner").source = f"farms.{ending}"
+    pyarrow.parquet.write_table(pyarrow.table([["a"], ["b"], ["SECRET"], ["SECRET"]], names=names), "farms.parquet")
+    farms.push("--columns=id,owner", code=1).says('several columns "owner"')
+    [twin] = set(re.findall(r'also leave out "(\w+)"', farms.push("--drop-columns=owner", code=1).said))
+    farms.push(f"--drop-columns=owner,{twin}").says('several columns "owner"')
+    assert farms.public() == {"name"} and farms.push("-q").said == ""
+
+
+@pytest.mark.parametrize("choice", ["--drop-columns=owner,phone", "--columns=name"])
+def test_one_column_is_released_again_also_after_a_rollback(farms, choice):
+    farms.write("name,owner,phone").push(choice, "--id-property=id")
+    farms.follow(farms.push("--columns=phone", code=1).says('"name" is left out'))
+    assert farms.public() == {"name", "phone"}
+    for releases in [[1], [1, 2]]:
+        *_, back = [farms.run("rollback", it, "-q") for it in releases]
+        assert farms.public() == {"name"}
+        farms.follow(back)
+        assert farms.push("-q").said == "" and farms.public() == {"name", "phone"}
+
+
+def test_a_list_that_has_replaced_all_columns_can_be_undone(farms):
+    farms.write("name,owner,phone").push("--drop-columns=owner,phone")
+    farms.follow(farms.push("--columns=phone", ALLOW, "-q"))
+    assert farms.public() == {"name", "phone"}
+    farms.push("--columns=phone", ALLOW)
+    farms.follow(farms.run("rollback", 1, code=1).says("withholds all columns"))
+    assert farms.public() == {"name"}
+
+
+def test_a_private_column_can_leave_the_source_and_return(farms):
+    nightly = "--drop-columns=owner,holder", "-q"
+    farms.write("name,owner,holder").push(*nightly)
+    assert farms.write("name,holder").push(*nightly).said == ""
+    farms.write("name,holder,colour").push("--all-columns", *nightly, ALLOW, code=1).says("could have their values")
+    farms.follow(farms.push(*nightly, code=1))
+    farms.write("name,holder,colour,size").push(*nightly).says('"size"')
+    assert farms.write("name,owner,holder,colour,size").push("-q").said == ""
+    assert farms.public() == {"name", "colour", "size"}
+
+
+def test_advice_keeps_a_column_private_that_only_some_files_have(farms):
+    farms.write("name,owner").write("name,owner", "more.csv").push("more.csv", "--drop-columns=owner")
+    farms.follow(farms.write("name,colour").push("more.csv", code=1), "more.csv")
+    assert farms.public() == {"name", "colour"}
+
+
+def test_an_ignored_column_of_changes_does_not_stop_a_new_one(farms):
+    farms.write("name").push()
+    farms.write("name,op").push("--changes", "--drop-columns=op")
+    farms.write("name,colour").push()
+    assert farms.public() == {"name", "colour"}
+
+
+def test_advice_for_one_table_releases_nothing_of_another(program):
+    register = Register(program)
+    register.execute("UPDATE parcels SET owner = 'SECRET'; UPDATE roads SET name = 'SECRET'")
+    register.push(ALL, "--drop-columns=parcels.owner,parcels.phone,roads.name")
+    register.execute("ALTER TABLE parcels RENAME phone TO office")
+    [choice] = advice.column_choices(register.push(code=1).said)
+    register.push(*choice)
+    register.execute("CREATE TABLE staff AS SELECT 'SECRET' AS name")
+    register.push("-q").says("staff", "name the public tables", "--tables")
+    assert register.push("-q", "--tables=parcels,roads").said == register.push("-q").said == ""
+    assert register.columns() == {"parcels": ["nr", "office"], "roads": []}
+
+
+@pytest.mark.parametrize("choice", ["--columns=name", "--drop-columns=owner"])
+def test_foreign_members_follow_the_choice_also_in_a_rollback(program, choice):
+    register = Register(program, "a.geojson")
+    feature = {"type": "Feature", "id": 1, "owner": "Annabel", "assets": "a link", "properties": {"name": "n", "owner": "o"}}
+    Path("a.geojson").write_text(json.dumps(feature | {"geometry": {"type": "Point", "coordinates": [8, 47]}}))
+    register.push().says("each reader of the store", "--columns")
+    assert "Annabel" in stored()
+    register.push(choice, ALLOW)
+    register.run("rollback", 1)
+    register.run("sweep", "--keep-releases=1", "--delete")
+    assert "Annabel" not in stored() and ("a link" in stored()) == ("drop" in choice)
+    register.push().says("no changes")
+
+
+def test_only_moved_rows_suggest_a_renumbering(program):
+    register = Register(program, "wells.gpkg")
+
+    def warns(first, year, *options):
+        numbers = range(first, 60)
+        points = shapely.points([[8, it] for it in numbers])
+        Path("wells.gpkg").unlink(missing_ok=True)
+        geopandas.GeoDataFrame({"nr": numbers, "year": year}, geometry=points, crs=4326).to_file("wells.gpkg")
+        return "numbered them anew" in register.push("-q", *options).said
+
+    assert [warns(0, 1), warns(0, 2), warns(0, 2, "--drop-columns=year", ALLOW), warns(1, 2)] == [False, False, False, True]
+
+
+def test_the_example_of_the_manual_ends_with_its_public_columns(program):
+    page = "concepts/withholding.md"
+    printed = shell(program, "".join(blocks(page, "sh")))
+    for text in blocks(page, "text"):
+        assert " ".join(text.split()) in " ".join(printed.split())
+    [row] = json.loads(Path("public.geojson").read_text())["features"]
+    assert set(row["properties"]) == {"id", "name", "phone"}
