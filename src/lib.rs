@@ -1,4 +1,4 @@
-//! A claim-check pipeline that sends large map features through Kafka or Redpanda to regional services.
+//! A claim-check pipeline for large map features on Kafka, with regional consumers.
 //!
 //! The producer stores a large feature's GeoJSON, its *body*, in an object store under its SHA-256.
 //! Only then does it publish a small [`Envelope`] with that digest and the bounding box. A small

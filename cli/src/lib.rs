@@ -49,21 +49,21 @@ use settings_file::{home::expand_arguments, toml::SettingsFile, variables::Varia
 
 /// Terms that the help texts use.
 const TERMS: &str = "Terms:
-  dataset      one or more tables that are versioned together
-  release      one numbered version of a dataset
-  copy         layer in a GeoPackage or in PostGIS that is kept in sync
   stream       topic to which changes are sent one by one
   event        one change of one feature
   envelope     description of an event, which is sent as a record of a topic
   body         GeoJSON of a feature
-  store        directory or bucket with the releases and the large bodies
+  store        directory or bucket with the large bodies and the releases
   state        latest envelope of each feature of a topic
   snapshot     state of a topic, saved in the store
   sink         file, database or topic that a consumer writes to
   ledger       list of the events that a sink has applied
-  dead letter  record that could not be applied, kept with the reason";
+  dead letter  record that could not be applied, kept with the reason
+  dataset      one or more tables that are versioned together
+  release      one numbered version of a dataset
+  copy         layer in a GeoPackage or in PostGIS that is kept in sync";
 
-/// Keeps regional copies of a map dataset up to date
+/// A claim-check pipeline for large map features on Kafka, with regional consumers
 #[derive(Debug, Parser)]
 #[command(
     name = "geoclaim",

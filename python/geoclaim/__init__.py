@@ -1,10 +1,12 @@
-"""Publishes map features, and keeps regional copies of them up to date.
+"""A claim-check pipeline for large map features on Kafka, with regional consumers.
 
-Start with `connect`::
+Start with `connect`. A stream sends each change as an event, and a region fetches only what it needs::
 
     parcels = geoclaim.connect(local="data", topic="parcels")
     parcels.publish(gdf, id="parcel_id", delete_missing=True)
     alps = parcels.read(aoi=(5, 45, 11, 48)).to_geopandas()
+
+A dataset versions a whole table without Kafka: see `Connection.push` and `Connection.pull`.
 """
 
 from ._changes import Changes

@@ -6,9 +6,9 @@ use clap::Command;
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
     ("First steps", &["demo", "schema"]),
-    ("Datasets", &["push", "pull", "status", "diff", "log", "rollback"]),
     ("Streams", &["publish", "consume"]),
-    ("Datasets and streams", &["verify", "export", "sweep"]),
+    ("Datasets", &["push", "pull", "status", "diff", "log", "rollback"]),
+    ("Streams and datasets", &["verify", "export", "sweep"]),
     ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),
     ("Operating a stream", &["snapshot", "redrive", "audit", "owners", "janitor", "load"]),
     ("Setup", &["config", "completions"]),
