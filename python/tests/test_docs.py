@@ -71,4 +71,6 @@ def test_the_examples_of_the_readme_run(place: dict[str, str]) -> None:
     names = {"place": place}
     exec(code if "local" in place else re.sub(r"connect\(.*?\)", "connect(**place)", code), names)
     source = geopandas.read_file("cli/sample/features.geojson")
-    assert sorted(names["alps"].name) == sorted(source[source.intersects(shapely.box(5, 45, 11, 48))].name) != []
+    expected = source[source.intersects(shapely.box(-72, -35, -70, -32))]
+    assert list(names["chile"].name) == list(expected.name) == ["Chile"]
+    assert list(names["chile"].geometry) == list(expected.geometry)

@@ -25,10 +25,30 @@ def test_the_program_has_each_message_that_is_explained():
     assert len(messages) > 10 and missing == []
 
 
-def test_the_downloads_of_the_readme_are_those_of_the_benchmarks():
-    sizes = re.findall(r"([\d,]+) kB", page("README.md"))
-    benchmarks = page("docs/reference/benchmarks.md")
-    assert len(sizes) == 3 and [it for it in sizes if f"| {it} kB " not in benchmarks and f"kB | {it} |" not in benchmarks] == []
+def measured(label):
+    """Returns the figure in the one row of the benchmarks that begins with the label."""
+    [figure] = re.findall(rf"^\| {re.escape(label)}[^|]*\| ([\d.]+)", page("docs/reference/benchmarks.md"), re.MULTILINE)
+    return float(figure)
+
+
+def test_the_speeds_of_the_readme_are_those_of_the_benchmarks_with_two_digits():
+    tasks = ["write 1,000 bodies of 1 MiB", "read all of them", "read one in fifty"]
+    speeds = [measured(f"{it}, times as fast as large-message-serde") for it in tasks]
+    speeds.append(1 / measured("GeoParquet through Kafka into PostGIS"))
+    quoted = re.findall(r"\| ([\d.]+)[^|\n]*\|$", page("README.md"), re.MULTILINE)
+    assert [float(it) for it in quoted] == [float(f"{it:.2g}") for it in speeds]
+
+
+def test_the_help_and_the_packages_open_like_the_readme(program):
+    sentence = page("README.md").split("\n\n")[1].removesuffix(".")
+    assert page("src/lib.rs").startswith(f"//! {sentence}.\n")
+    assert page("python/geoclaim/__init__.py").startswith(f'"""{sentence}.\n')
+    for manifest in ["Cargo.toml", "cli/Cargo.toml", "pyproject.toml"]:
+        assert f'description = "{sentence}' in page(manifest), manifest
+    for flag in ["-h", "--help"]:
+        text = program.run(flag).printed
+        assert text.splitlines()[0] == sentence
+        assert text.index("Streams:") < text.index("Datasets:")
 
 
 def test_each_guarantee_names_tests_and_options_that_exist():

@@ -1,4 +1,4 @@
-"""Checks the producer and the shard of the README for `service-from-git`: readme_service.py PROGRAMS COUNTRIES WORK
+"""Checks the manual's producer and the README's shard for `service-from-git`: readme_service.py PROGRAMS COUNTRIES WORK
 
 PROGRAMS is the folder of both, and WORK a folder for their input. The variables of `tests/services` name the servers.
 shapely computes from the source what each shard must hold, and a proxy notes each request of a shard to the store.

@@ -1,4 +1,4 @@
-//! The links, paths and figures of the manual lead to something that exists.
+//! The links and paths of the manual lead to something that exists.
 
 use std::fs;
 
@@ -6,19 +6,6 @@ use crate::workspace;
 
 fn page(name: &str) -> String {
     fs::read_to_string(workspace().join(name)).unwrap()
-}
-
-#[test]
-fn the_ratios_of_the_readme_are_those_of_the_benchmarks() {
-    let (readme, benchmarks) = (page("README.md"), page("docs/reference/benchmarks.md"));
-    let section = readme.split("\n## ").find(|it| it.starts_with("Speed"));
-    let words = section.unwrap().split_whitespace();
-    let is_ratio = |word: &&str| word.len() == 4 && word.parse::<f64>().is_ok();
-    let ratios = Vec::from_iter(words.filter(is_ratio));
-    assert!(ratios.len() >= 6, "{ratios:?}");
-    for ratio in ratios {
-        assert!(benchmarks.contains(&format!("| {ratio} |")), "{ratio}");
-    }
 }
 
 #[test]

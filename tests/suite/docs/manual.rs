@@ -35,9 +35,6 @@ fn run(commands: &[String], env: &[(String, String)]) -> String {
 #[cfg(feature = "servers")]
 #[test]
 fn the_commands_of_the_readme_work() {
-    let Some(real) = Components::get() else {
-        return;
-    };
     let readme = page("README.md");
     let blocks = blocks(&readme, "sh");
     // The first block would start this test again. The steps of `.ci/run --release` run it.
@@ -46,28 +43,33 @@ fn the_commands_of_the_readme_work() {
     assert!(page("tests/checks/smallest-program").contains("\ncargo demo "));
     assert!(page(".ci/run").contains("'core tests' tests/run\n"));
 
-    // A reader has servers and their variables only for the blocks that name no directory.
-    let (mut local, shared): (Vec<_>, Vec<_>) = blocks[1..]
-        .iter()
-        .map(|it| it.replace("--duration 30s", "--duration 1s"))
-        // The test of Compose has the default topic of the load test on this broker, with another store.
-        .map(|it| it.replace("geoclaim load ", "geoclaim load --topic readme-load "))
-        .partition(|it| it.contains("--local ") || it.contains("--store "));
-    assert!(shared.concat().contains("--duration 1s --check"));
-    local.push("geoclaim verify --local feed --aoi=5,45,11,48 --sink live.gpkg".to_owned());
-    let site = Site::with_bucket(&real, "readme");
-    let text = run(&local, &[]) + &run(&shared, &site.env);
-    for result in [
-        "countries has release 1: 1 added",
-        "countries has release 1 already",
-    ] {
+    // The test of Compose runs this load test on Kafka.
+    let commands = blocks[1..]
+        .concat()
+        .replace("--duration 30s", "--duration 1s");
+    assert!(commands.contains("--duration 1s --check"));
+    let verify = "geoclaim verify --local feed --aoi=-72,-35,-70,-32 --sink chile.gpkg";
+    let text = run(&[commands.clone(), verify.to_owned()], &[]);
+    assert!(text.contains("the copy is equal: 1 feature"), "{text}");
+    let quoted = Vec::from_iter(commands.lines().filter_map(|it| it.strip_prefix("# ")));
+    assert_eq!(quoted.len(), 2);
+    for line in quoted {
+        assert!(text.contains(line), "{line}: {text}");
+    }
+}
+
+#[cfg(feature = "servers")]
+#[test]
+fn the_commands_of_the_guide_to_kafka_work() {
+    let Some(real) = Components::get() else {
+        return;
+    };
+    let site = Site::with_bucket(&real, "kafka-guide");
+    let guide = page("docs/guides/stream-on-kafka.md");
+    let text = run(&blocks(&guide, "sh"), &site.env);
+    for result in ["downloaded 1 body", "the copy is equal: 1 feature"] {
         assert!(text.contains(result), "{text}");
     }
-    assert_eq!(
-        text.matches("the copy is equal: 1 feature").count(),
-        2,
-        "{text}"
-    );
 }
 
 #[test]
