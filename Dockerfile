@@ -7,14 +7,18 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# target/ is a cache mount and not part of the image, so this step also copies the binary out of it.
-RUN --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/usr/local/cargo/git \
-    --mount=type=cache,target=/src/target \
-    CARGO_INCREMENTAL=0 cargo build --profile packaged --locked --package geoclaim-cli --bin geoclaim \
+# The profile of Cargo. Published images have `packaged`, which takes much longer.
+ARG PROFILE=release
+# Compilers at once; `default` starts one for each core. The two largest crates together can fill a machine with 4 GiB.
+ARG JOBS=1
+# target/ is a cache mount and not part of the image, so this step also copies the binary out of it. Compose builds
+# several services at once, which the locks let take turns. tests/long/image runs this step without Docker.
+RUN --mount=type=cache,sharing=locked,target=/usr/local/cargo/registry \
+    --mount=type=cache,sharing=locked,target=/usr/local/cargo/git \
+    --mount=type=cache,sharing=locked,target=/src/target \
+    CARGO_INCREMENTAL=0 cargo build --profile "$PROFILE" --jobs "$JOBS" --locked --package geoclaim-cli --bin geoclaim \
     && packaging/licenses \
-    && cp target/packaged/geoclaim /usr/local/bin/geoclaim \
-    && strip --strip-debug /usr/local/bin/geoclaim
+    && strip --strip-debug -o geoclaim "target/$PROFILE/geoclaim"
 
 FROM debian:bookworm-slim
 RUN apt-get update \
@@ -22,7 +26,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home --shell /usr/sbin/nologin geoclaim \
     && install --directory --owner=10001 --mode=0755 /out
-COPY --from=build /usr/local/bin/geoclaim /usr/local/bin/geoclaim
+COPY --from=build /src/geoclaim /usr/local/bin/geoclaim
 COPY --from=build /src/LICENSE-* /usr/share/doc/geoclaim/
 # A numeric user id lets Kubernetes verify runAsNonRoot.
 USER 10001
