@@ -3,6 +3,8 @@
 # pulled. Not for production: there is one node of each, without TLS.
 #
 #   docker compose up --build    # http://localhost:8080 shows the topic, http://localhost:3000 the dashboard
+#   docker compose --profile router up --build    # also a router, and a consumer behind it
+#   docker compose run --rm load                  # a load test
 #
 # docs/guides/deployment.md describes the services, and how to publish your own file from the host. The settings are in .env. This
 # file must not repeat values from there; tests/checks/deployment-files verifies this. Works with
@@ -15,6 +17,14 @@ x-credentials: &credentials
   AWS_ACCESS_KEY_ID: "${GEOCLAIM_S3_ACCESS_KEY:-local}"
   AWS_SECRET_ACCESS_KEY: "${GEOCLAIM_S3_SECRET_KEY:-local-only}"
 
+x-servers: &servers
+  <<: *credentials
+  AWS_ENDPOINT: http://seaweedfs:8333
+  AWS_REGION: us-east-1
+  AWS_ALLOW_HTTP: "true"
+  GEOCLAIM_BROKERS: redpanda:9092
+  GEOCLAIM_STORE: "s3://${GEOCLAIM_BUCKET:?missing in .env}/${GEOCLAIM_STORE_PREFIX:?missing in .env}"
+
 x-ready: &ready
   snapshot:
     condition: service_completed_successfully
@@ -25,15 +35,10 @@ x-geoclaim: &geoclaim
     context: .
   depends_on: *ready
   environment: &environment
-    <<: *credentials
-    AWS_ENDPOINT: http://seaweedfs:8333
-    AWS_REGION: us-east-1
-    AWS_ALLOW_HTTP: "true"
-    GEOCLAIM_BROKERS: redpanda:9092
+    <<: *servers
     GEOCLAIM_TOPIC: "${GEOCLAIM_TOPIC:?missing in .env}"
     GEOCLAIM_DEAD_LETTER_TOPIC: "${GEOCLAIM_DEAD_LETTER_TOPIC:?missing in .env}"
     GEOCLAIM_INLINE_LIMIT_BYTES: "${GEOCLAIM_INLINE_LIMIT_BYTES:?missing in .env}"
-    GEOCLAIM_STORE: "s3://${GEOCLAIM_BUCKET:?missing in .env}/${GEOCLAIM_STORE_PREFIX:?missing in .env}"
 
 x-consumer: &consumer
   <<: *geoclaim
@@ -210,6 +215,44 @@ services:
     command: ["consume", "--aoi=-170,-56,-30,72", "--group", "americas", "--sink", "gpkg:/out/americas.gpkg"]
     volumes:
       - out:/out
+
+  # Gives each of the six areas of the sample a topic with only its own events.
+  router:
+    <<: *consumer
+    profiles: ["router"]
+    command: ["consume", "--aoi", "/data/areas.geojson", "--sink", "kafka:region.{area}", "--regional-partitions", "1"]
+    volumes:
+      - ./cli/sample:/data:ro
+    healthcheck:
+      # The lag is known once the router feeds that topic.
+      test:
+        - CMD-SHELL
+        - geoclaim status --topic region.central-chile --report json | grep -q '"router":{[^}]*"lag":[0-9]'
+      interval: 15s
+      timeout: 15s
+      retries: 10
+
+  # Its area lies within the routed one. Its dead letters have a topic of their own, so that a redrive
+  # cannot send them to the source.
+  consumer-chile:
+    <<: *consumer
+    profiles: ["router"]
+    command: ["consume", "--aoi=-71.5,-34,-70.5,-33", "--group", "chile", "--sink", "gpkg:/out/chile.gpkg"]
+    environment:
+      <<: *servers
+      GEOCLAIM_TOPIC: region.central-chile
+    depends_on:
+      router:
+        condition: service_healthy
+    volumes:
+      - out:/out
+
+  # Has its own topic and consumers, so the copies above get no synthetic features.
+  load:
+    <<: *geoclaim
+    profiles: ["load"]
+    command: ["load", "--regions", "4", "--rate", "100", "--duration", "30s", "--check"]
+    environment: *servers
 
   # A dataset needs none of the servers above: its store is a directory behind a web server.
   push:

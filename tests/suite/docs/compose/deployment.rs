@@ -1,4 +1,5 @@
-//! Runs the services of `docker-compose.yml` as processes. Only addresses, paths and the names of groups change.
+//! Runs the services of `docker-compose.yml` as processes. Only addresses, paths, the names of groups
+//! and the duration of the load test change.
 
 use std::{
     cell::RefCell,
@@ -99,10 +100,12 @@ impl ComposeDeployment {
             "postgres://geoclaim@postgis/geoclaim" => self.postgres.url(&self.database),
             "http://web" => format!("http://{}", self.web_address),
             // Other tests use these groups at the same broker.
-            "europe" | "americas" => format!("compose-{value}"),
+            "europe" | "americas" | "chile" => format!("compose-{value}"),
             "0.0.0.0:9464" => "127.0.0.1:0".into(),
+            "30s" if service == "load" => "1s".into(),
             _ => {
-                let is_place = value.contains([':', '/']) && !value.starts_with("s3://");
+                let is_name = value.starts_with("s3://") || value.starts_with("kafka:region.");
+                let is_place = value.contains([':', '/']) && !is_name;
                 assert!(!is_place, "{service}: nothing local stands for {value}");
                 value.into()
             }
@@ -152,6 +155,20 @@ impl ComposeDeployment {
             binary::path().parent().unwrap().display().to_string(),
         ));
         binary::start_program(Path::new(words[0]), &words[1..], &env, None)
+    }
+
+    /// Runs the health check of a service once.
+    pub(super) fn is_healthy(&self, service: &str) -> bool {
+        let check = Vec::from_iter(texts(&self.services[service]["healthcheck"]["test"]));
+        assert_eq!(check[0], "CMD-SHELL");
+        let folders = format!(
+            "{}:/usr/bin:/bin",
+            binary::path().parent().unwrap().display()
+        );
+        let mut env = self.environment(service);
+        env.push(("PATH".into(), folders));
+        let mut shell = binary::start_program(Path::new("/bin/sh"), &["-c", check[1]], &env, None);
+        shell.wait().code() == 0
     }
 
     /// Creates the bucket, and the topics with the settings that the service `init` passes to `rpk`.

@@ -45,16 +45,22 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
     assert_passes(compose.start("producer"));
     assert_has_swept(&sweep, 1);
     pull_the_dataset(&compose);
-    compose.assert_all_started();
+    let router = route_the_sample(&compose);
 
     compose.run_on_host(0, &format!("{LOAD} --topic geoclaim-features"));
     let audit = compose.run_on_host(0, "audit").stdout;
-    assert!(!audit.contains(".dead-letters"), "{audit}");
+    assert!(!audit.contains("geoclaim-features.dead-letters"), "{audit}");
     // Without a topic, the load test has its own, in the same store.
-    compose.run_on_host(0, LOAD);
+    let load = compose.start("load").wait();
+    let report = format!("{}{}", load.stdout, load.stderr);
+    assert_eq!(load.code(), 0, "{report}");
+    assert_eq!(report.matches(", verified").count(), 4, "{report}");
+    compose.assert_all_started();
     sweep.write(b"\n");
     assert_has_swept(&sweep, 2);
     compose.run_on_host(0, "audit --all");
+    router.signal("TERM");
+    assert_passes(router);
 
     for (service, consumer) in consumers {
         consumer.wait_until("its copy equals the state", || {
@@ -95,6 +101,25 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
         "{}",
         ended.stderr
     );
+}
+
+/// Runs the profile `router`, and returns the router, which is still running.
+fn route_the_sample(compose: &ComposeDeployment) -> RunningProcess {
+    assert!(!compose.is_healthy("router"));
+    let router = compose.start("router");
+    router.wait_until("the router is healthy", || compose.is_healthy("router"));
+    let consumer = compose.start("consumer-chile");
+    consumer.wait_until("the copy has its feature", || {
+        let run = compose
+            .start_with_options_of("consumer-chile", "verify")
+            .wait();
+        format!("{}{}", run.stdout, run.stderr).contains("the copy is equal: 1 feature")
+    });
+    consumer.signal("TERM");
+    assert_passes(consumer);
+    let copy = compose.volume("out").join("chile.gpkg");
+    assert_eq!(feature_ids(&copy), ["CHL"]);
+    router
 }
 
 fn pull_the_dataset(compose: &ComposeDeployment) {
