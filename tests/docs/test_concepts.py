@@ -6,14 +6,15 @@ import pytest
 
 from guides import ROOT, blocks, shell
 
-PAGES = ["streams", "event-ids", "handlers", "state", "patches"]
+STREAMS = ["streams", "event-ids", "handlers", "state", "patches"]
+DATASETS = ["datasets", "databases", "changes", "history", "damage", "selection", "geometries", "copies"]
 
 
 def follow(program, name):
     return shell(program, "".join(blocks(f"concepts/{name}.md", "sh")))
 
 
-@pytest.mark.parametrize("name", PAGES)
+@pytest.mark.parametrize("name", STREAMS + DATASETS)
 def test_an_example_prints_what_its_page_shows(program, name):
     page = (ROOT / f"docs/concepts/{name}.md").read_text("utf-8")
     # Output is a block of text directly after its commands.

@@ -87,21 +87,6 @@ fn the_commands_of_the_guide_work() {
 }
 
 #[test]
-fn the_examples_of_the_pages_on_datasets_work() {
-    for (name, result) in [
-        ("datasets", "countries has release 1: 1 added"),
-        ("selection", "countries has release 1"),
-        ("history", "countries has release 3"),
-    ] {
-        let text = run(
-            &blocks(&page(&format!("docs/concepts/{name}.md")), "sh"),
-            &[],
-        );
-        assert!(text.contains(result), "{text}");
-    }
-}
-
-#[test]
 fn the_reference_is_current() {
     let written = binary::run(&["reference"], &[], b"").stdout;
     assert!(
