@@ -74,6 +74,7 @@ pub(crate) fn option(setting: Setting) -> &'static str {
         Setting::GeometryColumns => "--geometry-columns",
         Setting::InputEncoding => "--input-encoding",
         Setting::DecimalMark => "--decimal-mark",
+        Setting::MemberIds => "--id member",
         Setting::IdColumns => "--id-columns",
         Setting::TableIdRule => "--table-id TABLE=RULE",
         Setting::TextColumns => "--text-columns",

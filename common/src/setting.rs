@@ -174,6 +174,8 @@ settings! {
     ExpectFeatures = "expect_features",
     /// Number of partitions of the topics that a router creates.
     RegionalPartitions = "regional_partitions",
+    /// Whether the members `id` of GeoJSON are known to be the ids.
+    MemberIds = "IdRule::Member",
 }
 
 /// Text before the first name.

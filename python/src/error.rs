@@ -15,6 +15,7 @@ pub(crate) fn with_arguments(text: &str) -> String {
     let (sentence, settings) = Setting::split(text);
     let argument = |setting: Setting| match setting {
         Setting::IdRule => Some("id=, or id_rule= of push"),
+        Setting::MemberIds => Some("id_rule=\"member\""),
         Setting::IdColumns => Some("id="),
         Setting::TableIdRule => Some("table_id="),
         Setting::Crs => Some("crs= of push"),

@@ -53,30 +53,19 @@ impl BatchTaker for UntouchedGeometries<'_> {
     }
 }
 
-/// Returns the first id that comes twice.
-fn repeated(ids: &SortedBatches) -> Result<Option<String>, Fault> {
-    for rows in ids.all() {
-        // The rows with one id are in one batch.
-        let rows = rows?;
-        if let Some(row) = (1..rows.len()).find(|row| rows.id(*row) == rows.id(row - 1)) {
-            return Ok(Some(rows.id(row).to_owned()));
-        }
-    }
-    Ok(None)
-}
-
-/// Refuses an id with several changes, because nothing says which one is the last.
+/// Refuses an upsert whose id has another change, because nothing says which one is the last.
 fn check_ids(upserts: &SortedBatches, deleted: &SortedBatches) -> Result<(), Fault> {
     let refusal = |id: &str, place: &str| {
         Err(Fault::malformed(format!(
             "cannot push the changes: the id {id:?} is {place}; keep only the last change of each id"
         )))
     };
-    if let Some(id) = repeated(upserts)? {
-        return refusal(&id, "twice among the upserts");
-    }
-    if let Some(id) = repeated(deleted)? {
-        return refusal(&id, "twice among the deleted ids");
+    for rows in upserts.all() {
+        // The rows with one id are in one batch.
+        let rows = rows?;
+        if let Some(row) = (1..rows.len()).find(|row| rows.id(*row) == rows.id(row - 1)) {
+            return refusal(rows.id(row), "twice among the upserts");
+        }
     }
     let mut upserts = BatchCursor::new(upserts.all())?;
     let mut deleted = BatchCursor::new(deleted.all())?;
@@ -111,11 +100,13 @@ impl StagedTable {
     }
 
     /// Takes its rows as upserts to a table, and becomes the result. `deleted` is sorted by id. Reads only the index.
+    /// `on_deletion` gets the rank of each deleted id that the table has.
     pub(crate) fn apply_to(
         &mut self,
         (files, table): (&ReleaseFiles, &ReleasedTable),
         deleted: &SortedBatches,
         worker: &Worker,
+        mut on_deletion: impl FnMut(u8),
     ) -> Result<TableComparison, Fault> {
         check_ids(&self.keys, deleted)?;
         let mut comparer = Comparer::new(self, worker)?;
@@ -125,6 +116,10 @@ impl StagedTable {
         files.scan(table, worker).each_head(|old| {
             let digest = old.digest.unwrap_or_default();
             if deleted.seek(old.id)?.is_some() || comparer.has_row(old.id)? {
+                while let Some(deletion) = deleted.seek(old.id)? {
+                    on_deletion(deletion.rank);
+                    deleted.advance()?;
+                }
                 replaced.push(digest);
                 return comparer.meet(old);
             }

@@ -7,17 +7,17 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{
-    Fault, FaultKind, Spool,
-    values::{Cell, CellType},
-};
+use geoclaim_common::{Fault, FaultKind, Spool, envelope::check_id, limits, values::Cell};
 use geoclaim_geometry::geojson::BodyCrs;
 
-use super::{EarlierData, InputRole, InputRun, Source};
+use super::{
+    EarlierData, IdColumns, IdOrigin, IdPlace, IdSpelling, InputRole, InputRun, Source,
+    csv::reader, id_values::is_word,
+};
 use crate::{
-    identity::{IdRule, number_id},
+    identity::IdRule,
     read::{CrsRule, DAMAGED, InputNotes},
-    table::{TableFacts, TypedBatches},
+    table::{SourceKey, TableFacts, TypedBatches},
 };
 
 /// Usual names of a column with whole ids. An export has one of the first two.
@@ -26,61 +26,26 @@ const USUAL_NAMES: [&str; 3] = ["_feature_id", "feature_id", "id"];
 /// Separators of the columns in a text.
 const SEPARATORS: [u8; 4] = *b",;\t|";
 
-/// Size of the start of a text that has its first line, in bytes.
-const START_BYTES: u64 = 1 << 20;
+/// A separator that no text has, so that each line is one value.
+const NO_SEPARATOR: u8 = 0;
 
-/// What the ids of a table are, as far as that decides how they are spelled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IdSpelling {
-    /// Whole numbers.
-    Integer,
-    /// UUIDs in lower case.
-    Uuid,
-    /// Any text.
-    Text,
+/// Maximum size of a header, and of a line of a plain list, in bytes.
+const LINE_BYTES: u64 = 1 << 20;
+
+/// Maximum size of a row with several columns, which can have a geometry, in bytes.
+const ROW_BYTES: u64 = 30 << 20;
+
+/// Reads one list.
+struct IdReader<'a> {
+    table: &'a IdColumns,
+    /// The columns that the job names for the ids.
+    named: &'a [String],
+    origin: IdOrigin,
+    /// Receives each id. Returns `false` if it wants no more.
+    take: &'a mut dyn FnMut(String) -> bool,
 }
 
-/// What a reader of ids knows about their table.
-#[derive(Clone, Debug)]
-pub struct IdColumns {
-    /// The columns that the ids are made from; none if they have no name.
-    pub key: Vec<String>,
-    /// The type of each value in an id; `Null` if it is unknown.
-    pub kinds: Vec<CellType>,
-    /// All columns of the table.
-    pub all: Vec<String>,
-    /// What the ids are.
-    pub spelling: IdSpelling,
-}
-
-/// Receiver of ids. Returns `false` if it wants no more.
-type TakeId<'a> = &'a mut dyn FnMut(String) -> bool;
-
-/// Returns whether a text has no part of a number.
-pub(super) fn is_word(text: &str) -> bool {
-    text.starts_with(char::is_alphabetic) && !text.contains(|it: char| it.is_ascii_digit())
-}
-
-impl IdSpelling {
-    /// Returns an id as the table has it.
-    pub fn respelled(self, id: String) -> String {
-        let usual = match self {
-            Self::Integer => number_id(id.clone())
-                .parse::<i128>()
-                .ok()
-                .map(|number| number.to_string()),
-            Self::Uuid => uuid::Uuid::try_parse(&id).ok().map(|it| it.to_string()),
-            Self::Text => None,
-        };
-        usual.unwrap_or(id)
-    }
-}
-
-impl IdColumns {
-    fn has(&self, name: &str) -> bool {
-        self.all.iter().any(|own| own.eq_ignore_ascii_case(name))
-    }
-
+impl IdReader<'_> {
     /// Returns the indices of the columns with the ids among some names.
     fn find(&self, names: &[impl AsRef<str>]) -> Option<Vec<usize>> {
         let place = |wanted: &str| {
@@ -88,40 +53,53 @@ impl IdColumns {
             let exact = names.clone().position(|name| name == wanted);
             exact.or_else(|| names.position(|name| name.eq_ignore_ascii_case(wanted)))
         };
-        let key: Option<Vec<_>> = self.key.iter().map(|name| place(name)).collect();
-        key.filter(|it| !it.is_empty()).or_else(|| {
+        let places = |key: &[String]| {
+            let places: Option<Vec<_>> = key.iter().map(|name| place(name)).collect();
+            places.filter(|it| !it.is_empty())
+        };
+        places(self.named).or(places(&self.table.key)).or_else(|| {
             // A column that the table has beside its key has other values.
-            let is_free = |name: &&str| !self.has(name);
+            let is_free = |name: &&str| !self.table.has(name);
             let usual = USUAL_NAMES.into_iter().filter(is_free).find_map(place);
             usual.map(|at| vec![at])
         })
     }
 
-    fn lacking(&self, names: &[impl AsRef<str>]) -> io::Error {
-        let wanted = match &self.key[..] {
-            [] => "the column \"feature_id\"".to_owned(),
-            [only] => format!("the column {only:?}"),
-            several => format!("the columns {several:?}"),
+    /// Does the same for a header, and notes the choice. `is_alone` says that the file has one column.
+    fn choose(&mut self, names: &[String], is_alone: bool) -> io::Result<Vec<usize>> {
+        let only = (is_alone && !self.table.has(&names[0])).then(|| vec![0]);
+        let Some(places) = self.find(names).or(only) else {
+            let wanted = match &self.table.key[..] {
+                [] => "the column \"feature_id\"".to_owned(),
+                [only] => format!("the column {only:?}"),
+                several => format!("the columns {several:?}"),
+            };
+            let names = Vec::from_iter(names.iter().take(40).map(|it| format!("{it:.80}")));
+            return Err(io::Error::other(format!(
+                "it has the columns {names:?}, and none is known to have the ids; give it {wanted}"
+            )));
         };
-        let names = Vec::from_iter(names.iter().take(40).map(AsRef::as_ref));
-        io::Error::other(format!(
-            "it has the columns {names:?}, and none is known to have the ids; give it {wanted}"
-        ))
+        self.origin.name = Vec::from_iter(places.iter().map(|at| &*names[*at])).join(",");
+        self.origin.place = if is_alone {
+            IdPlace::OnlyColumn
+        } else {
+            IdPlace::Columns
+        };
+        Ok(places)
     }
 
-    /// Returns the id for the values in a row or a line; they are `None` if one is missing.
-    fn id_at(&self, values: Option<Vec<Cell<'_>>>, unit: &str, number: u64) -> io::Result<String> {
-        let values = values.ok_or_else(|| without_id(unit, number))?;
-        let id = self.id_of(&values);
-        id.map_err(|why| io::Error::other(format!("{unit} {number}: {why}")))
+    /// Passes on the id for the values in a row or a line; they are `None` if one is invalid.
+    fn pass(&mut self, values: Option<Vec<Cell<'_>>>, unit: &str, number: u64) -> io::Result<bool> {
+        let most = limits::FEATURE_ID_BYTES;
+        let id = values
+            .ok_or_else(|| format!("it has no valid id of 1 to {most} bytes; correct or remove it"))
+            .and_then(|values| self.table.id_of(&values))
+            .map_err(|why| io::Error::other(format!("{unit} {number}: {why}")))?;
+        self.origin.add(&id);
+        Ok((self.take)(id))
     }
 
-    fn read_table(
-        &self,
-        table: &TableFacts,
-        batches: TypedBatches,
-        take: TakeId<'_>,
-    ) -> io::Result<()> {
+    fn read_table(&mut self, table: &TableFacts, batches: TypedBatches) -> io::Result<()> {
         let is_bare = table.other_columns.iter().all(String::is_empty);
         let mut number = 0;
         for batch in batches {
@@ -129,15 +107,16 @@ impl IdColumns {
             if rows.is_empty() {
                 continue;
             }
-            let names = Vec::from_iter(rows.columns.iter().map(|column| &column.name));
-            let only = (is_bare && names.len() == 1 && !self.has(names[0])).then(|| vec![0]);
-            let places = self.find(&names).or(only);
-            let places = places.ok_or_else(|| self.lacking(&names))?;
+            let names = Vec::from_iter(rows.columns.iter().map(|column| column.name.clone()));
+            let places = self.choose(&names, is_bare && names.len() == 1)?;
+            // A layer is numbered only by the key that it was asked for, if it was asked for one.
+            if table.is_numbered && !self.table.key.is_empty() {
+                self.origin.place = IdPlace::RowKey;
+            }
             for row in 0..rows.len() {
                 number += 1;
                 let value = |at: &usize| Some(rows.cell(*at, row)).filter(|it| !it.is_null());
-                let values = places.iter().map(value).collect();
-                if !take(self.id_at(values, "row", number)?) {
+                if !self.pass(places.iter().map(value).collect(), "row", number)? {
                     return Ok(());
                 }
             }
@@ -145,37 +124,31 @@ impl IdColumns {
         Ok(())
     }
 
-    /// Returns the separator of a text with this first line, and the places of the ids if the line is a header.
-    fn layout(&self, line: &str) -> io::Result<(u8, Option<Vec<usize>>)> {
-        let cells = |separator| {
-            let first = records(line.as_bytes(), separator).next();
+    /// Returns the separator and the names in the first line of a text, if that is a header.
+    fn header(&self, line: &str) -> Option<(u8, Vec<String>)> {
+        let split = |separator| {
+            let first = reader(line.as_bytes(), separator).into_records().next();
             let first = first.and_then(Result::ok).unwrap_or_default();
-            Vec::from_iter(first.iter().map(str::to_owned))
+            let names = Vec::from_iter(first.iter().map(|it| it.trim().to_owned()));
+            (separator, names)
         };
-        let split = SEPARATORS.map(|separator| (separator, cells(separator)));
-        let mut several = split.iter().filter(|(_, names)| names.len() > 1);
-        let header = several
-            .clone()
-            .find_map(|(separator, names)| Some((*separator, Some(self.find(names)?))));
-        if let Some(header) = header {
-            return Ok(header);
-        }
-        if let Some((_, names)) = several.find(|(separator, _)| *separator != b'|') {
-            return Err(self.lacking(names));
-        }
-        // No text has this separator, so each line is one value.
-        let only = cells(0);
-        if self.find(&only).is_none() && only.iter().any(|name| self.has(name)) {
-            return Err(self.lacking(&only));
-        }
-        let is_header = self.find(&only).is_some()
-            || (self.spelling == IdSpelling::Integer && only.iter().any(|it| is_word(it)));
-        Ok((0, is_header.then(|| vec![0])))
+        let is_name = |name: &String| {
+            self.find(&[name]).is_some()
+                || self.table.has(name)
+                || SourceKey::is_surrogate(name)
+                || (self.table.spelling == IdSpelling::Integer && is_word(name))
+        };
+        let all = SEPARATORS.map(split).into_iter();
+        let mut several = all.filter(|(_, names)| names.len() > 1);
+        let known = several.clone().find(|it| self.find(&it.1).is_some());
+        known
+            .or_else(|| several.find(|(separator, _)| *separator != b'|'))
+            .or_else(|| Some(split(NO_SEPARATOR)).filter(|it| it.1.iter().any(is_name)))
     }
 
-    fn read_text(&self, mut text: impl Read, take: TakeId<'_>) -> io::Result<()> {
+    fn read_text(&mut self, mut text: impl Read) -> io::Result<()> {
         let mut start = Vec::new();
-        text.by_ref().take(START_BYTES).read_to_end(&mut start)?;
+        text.by_ref().take(LINE_BYTES).read_to_end(&mut start)?;
         let start = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&start);
         let decoded = String::from_utf8_lossy(start);
         let line = decoded.trim_start().split(['\r', '\n']).next();
@@ -189,62 +162,68 @@ impl IdColumns {
                 "it is no list of ids; give CSV, Parquet, or a text with one id in each line",
             ));
         }
-        let (separator, header) = self.layout(line)?;
-        let mut is_header = header.is_some();
-        let places = header.unwrap_or_else(|| vec![0]);
-        for record in records(start.chain(text), separator) {
-            let record =
-                record.map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))?;
-            if record
-                .iter()
-                .all(|cell| cell.is_empty() || cell == "\u{1a}")
-                || std::mem::take(&mut is_header)
-            {
+        let (separator, names) = self.header(line).unwrap_or((NO_SEPARATOR, Vec::new()));
+        let places = match names.len() {
+            0 => vec![0],
+            columns => self.choose(&names, columns == 1)?,
+        };
+        let mut is_header = !names.is_empty();
+        let most = match separator {
+            NO_SEPARATOR => LINE_BYTES,
+            _ => ROW_BYTES,
+        };
+        let mut reader = reader(start.chain(text).take(most), separator);
+        let mut record = csv::StringRecord::new();
+        loop {
+            let read = reader.read_record(&mut record);
+            let line = record.position().map_or(0, csv::Position::line);
+            if reader.get_ref().limit() == 0 {
+                return Err(io::Error::other(format!(
+                    "line {line} has more than {most} bytes; check its quotes, and give only one id in each line"
+                )));
+            }
+            reader.get_mut().set_limit(most);
+            if !read.map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))? {
+                return Ok(());
+            }
+            let is_empty = record.iter().all(|it| matches!(it.trim(), "" | "\u{1a}"));
+            if is_empty || std::mem::take(&mut is_header) {
                 continue;
             }
-            // After a stray quote, all further lines would be one value.
             let value = |at: &usize| {
-                let cell = record.get(*at);
-                let cell = cell.filter(|it| !it.is_empty() && !it.contains(['\r', '\n']))?;
-                Some(Cell::Text(cell.into()))
+                let cell = record.get(*at)?.trim();
+                check_id("", cell, limits::FEATURE_ID_BYTES).ok()?;
+                // After a stray quote, all further lines would be one value.
+                (!cell.contains(['\r', '\n'])).then(|| Cell::Text(cell.into()))
             };
-            let values: Option<Vec<_>> = places.iter().map(value).collect();
-            let line = record.position().map_or(0, csv::Position::line);
-            if !take(self.id_at(values, "line", line)?) {
-                break;
+            if !self.pass(places.iter().map(value).collect(), "line", line)? {
+                return Ok(());
             }
         }
-        Ok(())
     }
 }
 
-fn records<R: Read>(text: R, separator: u8) -> csv::StringRecordsIntoIter<R> {
-    let mut builder = csv::ReaderBuilder::new();
-    builder.delimiter(separator).has_headers(false);
-    builder.flexible(true).trim(csv::Trim::All);
-    builder.from_reader(text).into_records()
-}
-
-fn without_id(unit: &str, number: u64) -> io::Error {
-    io::Error::other(format!(
-        "{unit} {number} has no valid id; correct or remove it"
-    ))
-}
-
 impl Source {
-    /// Passes each id of a list to `visit`. Blocks.
+    /// Passes each id of a list to `visit`, and returns where they were. Prefers the columns that
+    /// are `named` to the key. Blocks.
     ///
     /// # Errors
     /// Returns an error if the source is no list of ids, and the first error of `visit`.
     #[doc(hidden)]
     pub fn each_id(
         mut self,
-        columns: &IdColumns,
+        table: &IdColumns,
+        named: &[String],
         spool: &Spool,
         mut visit: impl FnMut(String) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+    ) -> Result<IdOrigin, Fault> {
         self.refusal().cloned().map_or(Ok(()), Err)?;
-        self.run = InputRun::new(IdRule::of_columns(&columns.key), None);
+        let key = if named.is_empty() {
+            &table.key[..]
+        } else {
+            named
+        };
+        self.run = InputRun::new(IdRule::of_columns(key), None);
         self.run.wants_batches = true;
         self.run.takes_any_system = true;
         self.run.earlier = Arc::new(EarlierData {
@@ -257,29 +236,38 @@ impl Source {
         let source = self.in_own_crs();
         let opening = source.opening(InputNotes::default(), rule, u64::MAX, spool.clone());
         let mut visited = Ok(());
-        let read = catch_unwind(AssertUnwindSafe(|| {
-            let mut take = |id| {
+        let mut list = IdReader {
+            table,
+            named,
+            origin: IdOrigin::default(),
+            take: &mut |id| {
                 visited = visit(id);
                 visited.is_ok()
-            };
+            },
+        };
+        list.origin.file.clone_from(&opening.name);
+        let read = catch_unwind(AssertUnwindSafe(|| {
             let opened = (source.open)(&opening)?;
             match opened.table.zip(opened.batches) {
-                Some((table, batches)) => columns.read_table(&table, batches, &mut take),
-                None => columns.read_text(opened.text, &mut take),
+                Some((table, batches)) => list.read_table(&table, batches),
+                None => list.read_text(opened.text),
             }
         }));
+        let origin = list.origin;
         let read = read.unwrap_or_else(|_| Err(io::Error::other(DAMAGED)));
         read.map_err(|error| {
             let fault = error.get_ref().and_then(|it| it.downcast_ref::<Fault>());
             let detail = format!("cannot read the deleted ids in {}: {error}", opening.name);
             Fault::new(fault.map_or(FaultKind::Malformed, |it| it.kind), detail)
         })?;
-        visited
+        visited.map(|()| origin)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use geoclaim_common::values::CellType;
+
     use super::*;
 
     fn ids(key: &[&str], text: &str) -> Result<String, String> {
@@ -290,10 +278,16 @@ mod tests {
             spelling: IdSpelling::Text,
         };
         let mut all = Vec::new();
-        let read = columns.read_text(text.as_bytes(), &mut |id| {
-            all.push(id);
-            true
-        });
+        let mut list = IdReader {
+            table: &columns,
+            named: &[],
+            origin: IdOrigin::default(),
+            take: &mut |id| {
+                all.push(id);
+                true
+            },
+        };
+        let read = list.read_text(text.as_bytes());
         read.map(|()| all.join(" ")).map_err(|it| it.to_string())
     }
 
@@ -310,6 +304,17 @@ mod tests {
     fn a_column_of_the_table_is_not_taken_for_its_key() {
         let error = ids(&["toid"], "id,name\n1,a\n").unwrap_err();
         assert!(error.contains("give it the column \"toid\""), "{error}");
+    }
+
+    #[test]
+    fn a_line_is_bounded_and_a_list_is_not() {
+        let id = "a".repeat(512);
+        let all = ids(&["toid"], &format!("{id}\n").repeat(2_500)).unwrap();
+        assert_eq!(all.split(' ').count(), 2_500);
+        let error = ids(&["toid"], &format!("b\n{id}a")).unwrap_err();
+        assert!(error.starts_with("line 2: it has no valid id"), "{error}");
+        let error = ids(&["toid"], &format!("b\n{}", id.repeat(2_500))).unwrap_err();
+        assert!(error.starts_with("line 2 has more than"), "{error}");
     }
 
     #[test]

@@ -3,8 +3,51 @@
 
 use geoclaim_common::values::{Cell, CellType, JsonWriter, Spelling, TimeKind};
 
-use super::id_list::{IdColumns, IdSpelling, is_word};
-use crate::identity::joined_id;
+use crate::identity::{joined_id, number_id};
+
+/// What the ids of a table are, as far as that decides how they are spelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdSpelling {
+    /// Whole numbers.
+    Integer,
+    /// UUIDs in lower case.
+    Uuid,
+    /// Any text.
+    Text,
+}
+
+/// What a reader of ids knows about their table.
+#[derive(Clone, Debug)]
+pub struct IdColumns {
+    /// The columns that the ids are made from; none if they have no name.
+    pub key: Vec<String>,
+    /// The type of each value in an id; `Null` if it is unknown.
+    pub kinds: Vec<CellType>,
+    /// All columns of the table.
+    pub all: Vec<String>,
+    /// What the ids are.
+    pub spelling: IdSpelling,
+}
+
+/// Returns whether a text has no part of a number.
+pub(super) fn is_word(text: &str) -> bool {
+    text.starts_with(char::is_alphabetic) && !text.contains(|it: char| it.is_ascii_digit())
+}
+
+impl IdSpelling {
+    /// Returns an id as the table has it.
+    pub fn respelled(self, id: String) -> String {
+        let usual = match self {
+            Self::Integer => number_id(id.clone())
+                .parse::<i128>()
+                .ok()
+                .map(|number| number.to_string()),
+            Self::Uuid => uuid::Uuid::try_parse(&id).ok().map(|it| it.to_string()),
+            Self::Text => None,
+        };
+        usual.unwrap_or(id)
+    }
+}
 
 fn shown(value: &Cell<'_>) -> String {
     JsonWriter::new(Spelling::Parquet).text(value)
@@ -108,6 +151,10 @@ fn typed(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
 }
 
 impl IdColumns {
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.all.iter().any(|own| own.eq_ignore_ascii_case(name))
+    }
+
     /// Returns whether one key can give several ids, as `1.5` and `1.50` do, because the ids keep the spelling of
     /// their source.
     pub fn has_free_spelling(&self) -> bool {

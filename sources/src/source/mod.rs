@@ -14,6 +14,7 @@ mod gdal;
 mod gpkg;
 mod id_copies;
 mod id_list;
+mod id_origin;
 mod id_values;
 mod layer_ids;
 mod layers;
@@ -52,7 +53,9 @@ pub use database::is_database;
 #[doc(hidden)]
 pub use id_copies::IdCopies;
 #[doc(hidden)]
-pub use id_list::{IdColumns, IdSpelling};
+pub use id_origin::{IdOrigin, IdPlace};
+#[doc(hidden)]
+pub use id_values::{IdColumns, IdSpelling};
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
 #[doc(hidden)]
 pub use run::InputRun;

@@ -45,7 +45,7 @@ pub(super) fn described(source: &IdSource) -> String {
     }
 }
 
-fn tell(notices: &NoticeList, table: &str, cause: String) {
+pub(super) fn tell(notices: &NoticeList, table: &str, cause: String) {
     notices.give(Notice::UnexpectedIds {
         table: table.to_owned(),
         cause,

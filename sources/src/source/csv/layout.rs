@@ -323,7 +323,7 @@ fn names_of(header: &[String]) -> Vec<String> {
     names
 }
 
-pub(super) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<R> {
+pub(in crate::source) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<R> {
     let mut builder = csv::ReaderBuilder::new();
     builder
         .delimiter(separator)

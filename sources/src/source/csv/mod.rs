@@ -34,7 +34,7 @@ use columns::{CsvColumn, TableTypes};
 pub(super) use file::CsvText;
 use file::SurveyedFile;
 use geometry::GeometryPlace;
-pub(super) use layout::CsvLayout;
+pub(super) use layout::{CsvLayout, reader};
 use records::CsvRecords;
 use rows::CsvRowReading;
 pub(super) use table::{CsvCandidate, CsvProbe, TablePart};

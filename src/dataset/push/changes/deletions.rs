@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use geoclaim_common::{Fault, values::Cell};
-use geoclaim_producer::source::IdColumns;
+use geoclaim_producer::source::{IdColumns, IdOrigin};
 use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
 use serde_json::Value;
 
@@ -28,35 +28,18 @@ fn listed_id(item: &Value, columns: &IdColumns) -> Result<String, Fault> {
     id.map_err(|why| Fault::malformed(format!("cannot delete the id {item}: {why}")))
 }
 
-fn each_id(
-    lists: Vec<DeletedIds>,
-    columns: &IdColumns,
-    worker: &Worker,
-    mut visit: impl FnMut(String) -> Result<(), Fault>,
-) -> Result<(), Fault> {
-    for list in lists {
-        match list {
-            DeletedIds::File(source) => source.each_id(columns, worker.spool(), &mut visit)?,
-            DeletedIds::Listed(_, items) => items
-                .iter()
-                .try_for_each(|item| visit(listed_id(item, columns)?))?,
-        }
-    }
-    Ok(())
-}
-
 /// Replaces each id by the one that the table has for the same values of its key.
 fn as_stored(
-    ids: Vec<String>,
+    ids: Vec<(String, u8)>,
     columns: &IdColumns,
     (files, table): (&ReleaseFiles, &ReleasedTable),
     worker: &Worker,
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<(String, u8)>, Fault> {
     if ids.is_empty() {
         return Ok(ids);
     }
     let mut stored: HashMap<String, Option<String>> =
-        ids.iter().map(|id| (id.clone(), None)).collect();
+        ids.iter().map(|(id, _)| (id.clone(), None)).collect();
     files.scan(table, worker).each_head(|old| {
         let usual = columns.id_of(&[Cell::Text(old.id.into())]);
         let Some(found) = usual.ok().and_then(|id| stored.get_mut(&id)) else {
@@ -70,41 +53,80 @@ fn as_stored(
         })
     })?;
     let own = |id: String| stored.get(&id).cloned().flatten().unwrap_or(id);
-    Ok(ids.into_iter().map(own).collect())
+    Ok(ids.into_iter().map(|(id, rank)| (own(id), rank)).collect())
 }
 
-/// Reads the deleted ids of a table, and sorts them.
+/// Reads the deleted ids of a table, and sorts them. The rank of each is the index of its list,
+/// and the last rank stands for all further lists. Also returns the origin of each list.
 pub(super) fn sorted_ids(
     lists: Vec<DeletedIds>,
     columns: &IdColumns,
+    named: &[String],
     table: (&ReleaseFiles, &ReleasedTable),
     worker: &Worker,
-) -> Result<SortedBatches, Fault> {
+) -> Result<(SortedBatches, Vec<IdOrigin>), Fault> {
     worker.begin("deleted ids read");
     let mut sorter = RowSort::of_heads(by_id, worker.spool());
     let mut heads = HeadBuilder::default();
-    let mut add = |id: String| {
+    let mut add = |id: String, rank: u8| -> Result<(), Fault> {
         heads.push(RowHead {
             id: &id,
+            rank,
             ..RowHead::default()
         });
         if heads.len() == BATCH_ROWS {
             sorter.push(std::mem::take(&mut heads).with_nulls(&Default::default()))?;
         }
-        worker.count()
+        Ok(())
     };
-    if columns.has_free_spelling() {
-        let mut ids = Vec::new();
-        each_id(lists, columns, worker, |id| {
-            ids.push(id);
+    let mut unspelled = Vec::new();
+    let mut origins = Vec::new();
+    for list in lists {
+        let rank = origins.len().try_into().unwrap_or(u8::MAX);
+        let mut visit = |id: String| -> Result<(), Fault> {
+            if columns.has_free_spelling() {
+                unspelled.push((id, rank));
+            } else {
+                add(id, rank)?;
+            }
             worker.count()
-        })?;
-        let ids = as_stored(ids, columns, table, worker)?;
-        worker.begin("deleted ids read");
-        ids.into_iter().try_for_each(&mut add)?;
-    } else {
-        each_id(lists, columns, worker, &mut add)?;
+        };
+        origins.push(match list {
+            DeletedIds::File(source) => source.each_id(columns, named, worker.spool(), visit)?,
+            DeletedIds::Listed(_, items) => {
+                let mut origin = IdOrigin::default();
+                origin.file += "the list";
+                for item in &items {
+                    let id = listed_id(item, columns)?;
+                    origin.add(&id);
+                    visit(id)?;
+                }
+                origin
+            }
+        });
+    }
+    for (id, rank) in as_stored(unspelled, columns, table, worker)? {
+        add(id, rank)?;
     }
     sorter.push(heads.with_nulls(&Default::default()))?;
-    sorter.finish()
+    Ok((sorter.finish()?, origins))
+}
+
+/// Returns the number of different ids.
+pub(super) fn count_distinct(ids: &SortedBatches) -> Result<u64, Fault> {
+    ids.all().try_fold(0, |count, rows| {
+        // The rows with one id are in one batch.
+        let rows = rows?;
+        let is_new = |row: &usize| *row == 0 || rows.id(*row) != rows.id(row - 1);
+        Ok(count + (0..rows.len()).filter(is_new).count() as u64)
+    })
+}
+
+/// Returns the warning for the first list that has ids, but none that the table has.
+pub(super) fn unknown_list(lists: &[IdOrigin], have_known_ids: &[bool]) -> Option<String> {
+    let mut unknown = lists.iter().zip(have_known_ids).filter(|it| !*it.1);
+    let (file, id) = unknown.find_map(|(it, _)| Some((&it.file, it.first.as_ref()?)))?;
+    Some(format!(
+        "{file} deletes nothing, because the table has none of its ids, such as \"{id:.80}\"; check that they are written as in the table, and that no title is above them"
+    ))
 }

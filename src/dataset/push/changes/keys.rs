@@ -1,5 +1,7 @@
 //! Makes sure that upserts and deletions identify their rows as the table does, although they come in another format.
 
+use std::collections::BTreeSet;
+
 use geoclaim_common::{
     Fault, FaultKind, Setting,
     message::without_advice,
@@ -9,14 +11,19 @@ use geoclaim_common::{
 use geoclaim_producer::{
     IdRule,
     publish::table::SourceFacts,
-    source::{IdColumns, IdSpelling},
+    source::{IdColumns, IdOrigin, IdPlace, IdSpelling},
 };
-use geoclaim_table::TableKey;
+use geoclaim_table::{RowHead, TableKey, Unfit};
 
 use super::needs_whole_table;
 use crate::{
     NoteKind,
-    dataset::push::{examine::StagedInput, ids::described, tables::InputTable},
+    dataset::push::{
+        examine::StagedInput,
+        ids::{described, tell},
+        tables::InputTable,
+    },
+    notice::NoticeList,
     release::{IdSource, ReleasedTable},
 };
 
@@ -51,8 +58,11 @@ pub(super) fn with_advice_for_ids(table: &ReleasedTable, fault: Fault) -> Fault 
     Fault::malformed(detail).about(Setting::IdColumns)
 }
 
-/// Returns the rule that finds the ids of a table in its upserts.
-pub(super) fn rule_of_upserts(table: &ReleasedTable, input: &InputTable) -> Result<IdRule, Fault> {
+/// Returns the rule that finds the ids of a table in its upserts, and the one that the job names for it.
+pub(super) fn rules_of_changes(
+    table: &ReleasedTable,
+    input: &InputTable,
+) -> Result<(IdRule, Option<IdRule>), Fault> {
     let remembered = table.rules.id_rule();
     let is_numbered = matches!(
         table.id_source(),
@@ -70,68 +80,96 @@ pub(super) fn rule_of_upserts(table: &ReleasedTable, input: &InputTable) -> Resu
     } else {
         remembered.clone()
     };
-    // Ids that are in no column of the table can come in an added one.
-    let is_added = |given: &IdRule| {
-        rule == IdRule::Member
-            && !given.columns().is_empty()
-            && given.columns().iter().all(|it| !columns.contains(it))
+    let Some(given) = input.id_rule.clone().or(input.general_id_rule.clone()) else {
+        return Ok((rule, None));
     };
-    match (&input.id_rule, &input.general_id_rule) {
-        (Some(given), _) if is_added(given) => Ok(given.clone()),
-        (Some(given), _) if *given != rule && *given != remembered => {
-            Err(other_ids(table, "the push names another source"))
-        }
-        (None, Some(general)) if is_added(general) => Ok(general.clone()),
-        _ => Ok(rule),
+    let names = given.columns();
+    let is_added = !names.is_empty() && names.iter().all(|it| !columns.contains(it));
+    // Ids that are in no column of the table can come in an added one, and deleted ids always can.
+    if is_added && rule == IdRule::Member {
+        Ok((given.clone(), Some(given)))
+    } else if given == rule || given == remembered || is_added {
+        Ok((rule, Some(given)))
+    } else if input.id_rule.is_none() {
+        Ok((rule, None))
+    } else {
+        Err(other_ids(table, "the push names another source"))
     }
 }
 
-/// Returns whether the ids of a source are the numbers from 1 on, which most programs give the rows of a new layer.
-fn is_numbered_anew(source: &SourceFacts, upserts: &StagedInput) -> Result<bool, Fault> {
-    let mut next = 1_u64;
+/// Returns where a source of upserts has its ids. Reads its rows as long as the ids count them.
+fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<IdOrigin, Fault> {
+    let mut origin = IdOrigin {
+        file: source.name.clone(),
+        name: name.to_owned(),
+        ..IdOrigin::default()
+    };
     let batches = upserts.rows.batches.iter();
     for batch in batches.filter(|batch| batch.source().name == source.name) {
         let rows = upserts.rows.read(batch)?;
-        for row in 0..rows.len() {
-            if rows.id(row).parse() != Ok(next) {
-                return Ok(false);
+        if origin.first.is_none() && !rows.is_empty() {
+            origin.place = match source.schema {
+                None => IdPlace::Members(rows.head(0).flags & RowHead::NUMBER_ID == 0),
+                Some(_) if source.spelling == Spelling::Layer => IdPlace::RowKey,
+                Some(_) => IdPlace::Columns,
+            };
+            for (at, column) in rows.columns.iter().enumerate().take(3) {
+                let value = Unfit::of(at, &rows.cell(at, 0)).value;
+                origin.values.push(format!("{} = {value}", column.name));
             }
-            next += 1;
+        }
+        (0..rows.len()).for_each(|row| origin.add(rows.id(row)));
+        if origin.count.is_none() {
+            break;
         }
     }
-    Ok(true)
+    Ok(origin)
 }
 
-/// Refuses upserts whose format has given them other ids than those of the table.
-pub(super) fn check_sources(
+/// Refuses row numbers in files of upserts or deletions, and warns once of each name that is a guess.
+pub(super) fn check_origins(
+    origins: &[IdOrigin],
+    (table, columns): (&str, &IdColumns),
+    given: Option<&IdRule>,
+    notices: &NoticeList,
+) -> Result<(), Fault> {
+    let mut names = BTreeSet::new();
+    for origin in origins {
+        if let Some(warning) = origin.check(columns, given)?
+            && names.insert(&origin.name)
+        {
+            tell(notices, table, warning);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the origins of the upserts whose format has given them their ids. Refuses those that
+/// cannot be the ids of the table.
+pub(super) fn origins_of_upserts(
     table: &ReleasedTable,
     rule: &IdRule,
     upserts: &StagedInput,
-) -> Result<(), Fault> {
-    if *rule != IdRule::Member {
-        return Ok(());
-    }
+) -> Result<Vec<IdOrigin>, Fault> {
     let columns = table.column_names();
     let is_prefixed = upserts
         .notes
         .iter()
         .any(|it| it.kind == NoteKind::PrefixedIds);
-    for source in upserts
-        .facts
-        .sources
-        .iter()
-        .filter(|it| !it.key.is_exported)
-    {
+    let mut origins = Vec::new();
+    let sources = upserts.facts.sources.iter();
+    for source in sources.filter(|it| !it.key.is_exported) {
+        if *rule != IdRule::Member {
+            // The key of a layer can have the name of the column with the ids.
+            let own = source.schema.as_ref().and_then(|it| it.id_column.clone());
+            if source.spelling == Spelling::Layer && rule.columns() == own.as_slice() {
+                origins.push(origin_of(source, &rule.columns().join(","), upserts)?);
+            }
+            continue;
+        }
         if source.key.is_positional || is_prefixed {
             let cause = format!("those of {} are only row numbers", source.name);
             return Err(other_ids(table, &cause));
-        }
-        if source.spelling == Spelling::Layer && is_numbered_anew(source, upserts)? {
-            let detail = format!(
-                "cannot push the changes: the rows of {} have the ids 1, 2, 3 and so on, as if they were numbered anew; nothing was sent; write it with the ids of the table, as ogr2ogr -preserve_fid does, or, if it has them, name its key",
-                source.name
-            );
-            return Err(Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns));
         }
         if let Some(name) = source.key.columns.iter().find(|it| columns.contains(it)) {
             let cause = format!(
@@ -140,8 +178,13 @@ pub(super) fn check_sources(
             );
             return Err(other_ids(table, &cause));
         }
+        let name = match &source.key.columns[..] {
+            [] => "id".to_owned(),
+            names => names.join(","),
+        };
+        origins.push(origin_of(source, &name, upserts)?);
     }
-    Ok(())
+    Ok(origins)
 }
 
 /// Returns what the ids of a table are.
@@ -182,7 +225,7 @@ pub(super) fn id_columns(table: &ReleasedTable, rule: &IdRule) -> IdColumns {
         IdSpelling::Text => vec![key.first().and_then(kind_of).unwrap_or(CellType::Text)],
     };
     IdColumns {
-        key,
+        key: key_of(table),
         kinds,
         all: table.column_names(),
         spelling,

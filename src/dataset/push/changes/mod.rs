@@ -61,7 +61,7 @@ impl PushJob {
     /// All other rows, the other tables and the descriptions stay. There may be no source, and each may be empty.
     ///
     /// The rows get the types of the table. A value that would change, a missing or unknown column, another CRS, and an
-    /// id that comes twice are refused. Of several tables, [`Self::tables`] or [`Source::in_table`] names the one that
+    /// upsert whose id comes twice are refused. Of several tables, [`Self::tables`] or [`Source::in_table`] names the one that
     /// changes. Otherwise, files and layers go by their names.
     ///
     /// ```
@@ -86,7 +86,8 @@ impl PushJob {
     }
 
     /// Deletes the features whose ids these sources list, and implies [`Self::changes`]. A source is a table with the
-    /// columns of the key, or with a column `feature_id` or `id`; or a text with one id in each line. Ids that the table
+    /// columns of the key, or with a column `feature_id`, or with the one that [`Self::id_property`] names;
+    /// or a text with one id in each line. Ids that the table
     /// lacks are counted in [`Pushed::unknown_deletions`](super::Pushed::unknown_deletions).
     pub fn deleted(self, sources: impl IntoIterator<Item = Source>) -> Self {
         let file = |source: Source| DeletedIds::File(source.or_blank().into());
@@ -215,7 +216,7 @@ impl PushJob {
             });
         }
         check_changeable(old, &input)?;
-        let rule = keys::rule_of_upserts(old, &input)?;
+        let (rule, given) = keys::rules_of_changes(old, &input)?;
         input.id_rule = Some(rule.clone());
         input.general_id_rule = None;
         let read = self.read(input, &draft.rules, before, notices, worker);
@@ -223,17 +224,25 @@ impl PushJob {
         // Upserts are new data, so their notes repeat no earlier ones.
         self.tell_notes(&old.name, &upserts.notes, Default::default(), notices);
         ids.check_key(&upserts.table, &upserts.facts, notices)?;
-        keys::check_sources(old, &rule, &upserts)?;
+        let columns = keys::id_columns(old, &rule);
+        let origins = keys::origins_of_upserts(old, &rule, &upserts)?;
+        keys::check_origins(&origins, (&old.name, &columns), given.as_ref(), notices)?;
         let allows_other_kinds = self.guards.allows_schema_change;
         let (shape, mut staged) = fit::fitted(&upserts, (old, &rule), allows_other_kinds, worker)
             .map_err(|problem| self.told(problem))?;
         draft.notes.append(&mut upserts.notes);
         let has_upserts = staged.tally.features > 0;
         let released = (&before.files, old);
-        let deleted =
-            deletions::sorted_ids(deleted, &keys::id_columns(old, &rule), released, worker)?;
-        let comparison = staged.apply_to(released, &deleted, worker)?;
-        let unknown = deleted.rows - comparison.counts.deleted;
+        let named = given.as_ref().map_or(&[][..], |rule| rule.columns());
+        let (deleted, lists) = deletions::sorted_ids(deleted, &columns, named, released, worker)?;
+        keys::check_origins(&lists, (&old.name, &columns), given.as_ref(), notices)?;
+        let mut have_known_ids = [false; 1 << u8::BITS];
+        let on_deletion = |list: u8| have_known_ids[usize::from(list)] = true;
+        let comparison = staged.apply_to(released, &deleted, worker, on_deletion)?;
+        if let Some(warning) = deletions::unknown_list(&lists, &have_known_ids) {
+            super::ids::tell(notices, &old.name, warning);
+        }
+        let unknown = deletions::count_distinct(&deleted)? - comparison.counts.deleted;
         draft.unknown_deletions.insert(old.name.clone(), unknown);
         let mut table = old.upgraded();
         table.tally = staged.tally;
