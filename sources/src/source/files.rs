@@ -285,7 +285,7 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
             // Before a topic is created.
             let text =
                 File::open(&file).and_then(|it| text::plain(it, options, limits::BODY_BYTES));
-            CsvLayout::of(text.map_err(|error| error.to_string())?, options)?;
+            CsvLayout::of(text.map_err(|error| error.to_string())?, options, "id")?;
             Ok(of_text(name, file))
         }
         Remedy::Gdal => {

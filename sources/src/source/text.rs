@@ -49,12 +49,18 @@ fn is_csv(mut text: PlainText, opening: &Opening) -> io::Result<(bool, PlainText
         }
         return Ok((false, Box::new(NO_FEATURES)));
     }
-    if !matches!(first, None | Some(b'{' | b'[' | 0x1e)) {
+    let is_json = matches!(first, None | Some(b'{' | b'[' | 0x1e));
+    if !is_json {
         text.by_ref()
             .take(START_BYTES as u64)
             .read_to_end(&mut start)?;
     }
-    let is_csv = OtherFormat::of(&start).is_some_and(|it| it.remedy == Remedy::Csv);
+    // One column has no separator. A single line is more likely the message of a failed download.
+    let is_column = opening.run.wants_batches
+        && !is_json
+        && !start.contains(&0)
+        && start.trim_ascii().iter().any(|it| b"\r\n".contains(it));
+    let is_csv = OtherFormat::of(&start).map_or(is_column, |it| it.remedy == Remedy::Csv);
     Ok((is_csv, Box::new(io::Cursor::new(start).chain(text))))
 }
 

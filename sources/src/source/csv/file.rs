@@ -43,7 +43,9 @@ impl SurveyedFile {
                 .geometry_columns
                 .clone_from(&run.earlier.geometry_columns);
         }
-        let layout = CsvLayout::of((text.reopen)()?, &options).map_err(io::Error::other)?;
+        let earlier = run.earlier.columns.first().map_or("id", |it| &*it.name);
+        let known = run.id_rule.columns().first().map_or(earlier, |it| &**it);
+        let layout = CsvLayout::of((text.reopen)()?, &options, known).map_err(io::Error::other)?;
         let mut described = declared::beside(name);
         // Ids from content must stay those that were made without that file.
         if described.len() != layout.names.len() || run.id_rule == IdRule::Content {

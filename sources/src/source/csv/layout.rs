@@ -51,8 +51,12 @@ struct CsvSample {
 }
 
 impl CsvLayout {
-    /// Finds the layout of a text in UTF-8.
-    pub(in crate::source) fn of(text: impl Read, options: &FileOptions) -> Result<Self, String> {
+    /// Finds the layout of a text in UTF-8. `known` is a name that its header is likely to have.
+    pub(in crate::source) fn of(
+        text: impl Read,
+        options: &FileOptions,
+        known: &str,
+    ) -> Result<Self, String> {
         let mut start = Vec::new();
         let read = text.take(SAMPLE_BYTES).read_to_end(&mut start);
         read.map_err(|error| error.to_string())?;
@@ -68,7 +72,7 @@ impl CsvLayout {
         // A wrong separator splits the header into fewer names. Of equals, the last counts.
         let found = samples.iter().filter_map(find).max_by_key(columns);
         let takes_plain = options.is_for_push && options.geometry_columns.is_empty();
-        let plain = || takes_plain.then(|| Self::without_geometry(&samples))?;
+        let plain = || takes_plain.then(|| Self::without_geometry(&samples, known))?;
         found.or_else(|| plain().map(Ok)).unwrap_or_else(|| {
             let headers = samples.iter().filter_map(CsvSample::widest);
             let names = headers.max_by_key(|names| names.len()).unwrap_or_default();
@@ -83,13 +87,14 @@ impl CsvLayout {
         })
     }
 
-    fn without_geometry(samples: &[CsvSample]) -> Option<Self> {
+    fn without_geometry(samples: &[CsvSample], known: &str) -> Option<Self> {
         let width = |layout: &Self| layout.names.len();
         // Under a sign that only the values have, the true header looks like a title.
-        let first_header = samples.iter().filter_map(CsvSample::confirmed_start).min();
+        let starts = samples.iter().filter_map(|it| it.confirmed_start(known));
+        let first_header = starts.min();
         let even = samples
             .iter()
-            .filter_map(CsvSample::plain_layout)
+            .filter_map(|it| it.plain_layout(known))
             .filter(|layout| first_header.is_none_or(|start| layout.start <= start))
             .max_by_key(width);
         if even.as_ref().is_some_and(|layout| width(layout) > 1) {
@@ -173,20 +178,20 @@ impl CsvSample {
 
     /// Returns the layout of a table without geometry whose rows are as wide as its header. That is
     /// the first row, unless a row of names follows narrower ones.
-    fn plain_layout(&self) -> Option<CsvLayout> {
+    fn plain_layout(&self, known: &str) -> Option<CsvLayout> {
         let is_even = |index: usize| {
             mostly(&self.below(index), |cells| {
                 cells.len() == self.rows[index].1.len()
             })
         };
-        let index = (0..self.rows.len())
-            .rfind(|index| (*index == 0 || self.follows_titles(*index)) && is_even(*index))?;
+        let is_header = |index: usize| index == 0 || self.follows_titles(index, known);
+        let index = (0..self.rows.len()).rfind(|index| is_header(*index) && is_even(*index))?;
         Some(self.plain_layout_from(index))
     }
 
     /// Returns where the header of that layout is, if it has several names and the next row is as wide.
-    fn confirmed_start(&self) -> Option<(u64, u64)> {
-        let layout = self.plain_layout()?;
+    fn confirmed_start(&self, known: &str) -> Option<(u64, u64)> {
+        let layout = self.plain_layout(known)?;
         let (_, next) = self.rows.iter().find(|(start, _)| *start > layout.start)?;
         (next.len() > 1 && next.len() == layout.names.len()).then_some(layout.start)
     }
@@ -199,16 +204,18 @@ impl CsvSample {
     }
 
     /// Returns whether a row has names, and all rows above it look like titles.
-    fn follows_titles(&self, index: usize) -> bool {
+    fn follows_titles(&self, index: usize, known: &str) -> bool {
         let (_, header) = &self.rows[index];
         let below = self.below(index);
         let is_number = |cell: &String| is_coordinate(cell);
         let is_year = |cell: &String| matches!(cell.trim().parse(), Ok(1_800..2_200_u16));
         let has_names = header.iter().all(|cell| !is_number(cell) || is_year(cell))
             && header.iter().any(|cell| cell.contains(char::is_alphabetic));
+        let is_known = |cell: &String| cell.trim().eq_ignore_ascii_case(known);
         // A spreadsheet fills a title with empty cells. A header can end with such cells too.
         let is_title = |above: &[String]| {
             filled(above) < filled(header)
+                && (header.iter().any(is_known) || !above.iter().any(is_known))
                 && (filled(above) == 1
                     || above.len() < header.len()
                     || mostly(&below, |cells| cells.iter().any(is_number)))
