@@ -43,6 +43,7 @@ use exported::Restoration;
 use geometry_column::GeometryColumn;
 use group::{DecodedRows, FileContext, GroupOutput, RowConversion};
 use group_bytes::SharedFile;
+pub(crate) use pandas::DASK_INDEX;
 pub(crate) use remote::files_in_bucket;
 pub use remote::{RemoteFile, RemoteReader, remote_files};
 
@@ -74,6 +75,8 @@ pub(crate) struct ParquetReading<'a> {
     pub(crate) needs_geometry: bool,
     /// Columns that the user has named for the ids.
     pub(crate) id_columns: &'a [String],
+    /// Whether the unnamed index of Dask is a column.
+    pub(crate) keeps_dask_index: bool,
     /// Returns whether a file with this note is read as the table that was exported.
     pub(crate) takes_export: &'a dyn Fn(&ExportNote) -> bool,
     /// Gets a repeated name and its replacement, and can refuse the file.
@@ -140,6 +143,7 @@ impl ParquetFeatures {
             wraps_longitudes: false,
             needs_geometry: true,
             id_columns: &[],
+            keeps_dask_index: false,
             takes_export: &|_| false,
             on_renamed: &|_, _| Ok(()),
             path_columns: &Default::default(),
@@ -221,9 +225,10 @@ impl ParquetFeatures {
             }
         };
         columns.retain(|FileColumn { column: it, .. }| {
-            let is_index =
-                pandas::is_unnamed_index(&it.name) && !reading.id_columns.contains(&it.name);
-            !is_index && Some(&*it.name) != column.covering_root()
+            let is_index = pandas::is_unnamed_index(&it.name)
+                || (it.name == DASK_INDEX && !reading.keeps_dask_index);
+            (!is_index || reading.id_columns.contains(&it.name))
+                && Some(&*it.name) != column.covering_root()
         });
         if let Some(note) = &export {
             for own in &mut columns {

@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+/// Name that Dask gives to an index without one.
+pub(crate) const DASK_INDEX: &str = "__null_dask_index__";
+
 /// The metadata `pandas` of a file.
 #[derive(Debug, Default)]
 pub(super) struct PandasMetadata(Value);

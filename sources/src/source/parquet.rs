@@ -10,7 +10,7 @@ use parquet::file::reader::ChunkReader;
 use super::{EarlierKey, FileOptions, InputRole, OpenedText, Opening, Source};
 use crate::{
     identity::IdRule,
-    parquet::{ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
+    parquet::{DASK_INDEX, ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
     read::{NO_FEATURES, NoteKind, with_conversion},
     table::{TableFacts, TableOutput},
 };
@@ -29,6 +29,15 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
 }
 
 impl Opening {
+    /// Returns whether the dataset has a column, the options name it, or the ids of a stream depend on it.
+    fn needs_column(&self, name: &str) -> bool {
+        let choice = self.choice.iter();
+        let mut named = choice.flat_map(|it| it.kept.iter().flatten().chain(&it.dropped));
+        named.any(|it| it == name)
+            || self.run.earlier.columns.iter().any(|it| it.name == name)
+            || (self.run.is_stream && self.run.id_rule == IdRule::Content)
+    }
+
     /// Returns whether a push reads an export as the table that it was made from. It is a file like any other if the
     /// options or the dataset have a use for its added column, or want other ids.
     fn takes_export(&self, note: &ExportNote) -> bool {
@@ -121,6 +130,7 @@ impl Source {
                 carries_system: rule.takes_any,
                 needs_geometry: !opening.run.wants_batches,
                 id_columns: opening.run.id_rule.columns(),
+                keeps_dask_index: opening.needs_column(DASK_INDEX),
                 takes_export: &|note| opening.takes_export(note),
                 on_renamed: &|name, new| opening.note_renamed(name, new),
                 path_columns: &opening.path_columns,
