@@ -166,14 +166,16 @@ pub(super) fn header_of(answer: &Response, name: HeaderName) -> Option<&str> {
     answer.headers().get(name)?.to_str().ok()
 }
 
-/// Returns the encoding of an answer. Some S3 servers also name that of the upload, which they have undone.
+/// The compressions of HTTP.
+const ENCODINGS: [&str; 6] = ["br", "compress", "deflate", "gzip", "x-gzip", "zstd"];
+
+/// Returns the encoding of an answer. Some servers also name a charset, or `aws-chunked`, which they have undone.
 pub(super) fn encoding_of(answer: &Response) -> String {
     let all = header_of(answer, header::CONTENT_ENCODING)
         .unwrap_or_default()
         .to_lowercase();
     let applied = all.split(',').map(str::trim);
-    let applied =
-        Vec::from_iter(applied.filter(|it| !matches!(*it, "" | "identity" | "aws-chunked")));
+    let applied = Vec::from_iter(applied.filter(|it| ENCODINGS.contains(it)));
     if applied.is_empty() {
         return "identity".to_owned();
     }
