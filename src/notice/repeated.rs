@@ -30,6 +30,7 @@ impl InputSameness {
             | NoteKind::UndefinedSystem => self.schema,
             NoteKind::BeyondPole
             | NoteKind::Curves
+            | NoteKind::CutCharacter
             | NoteKind::LikeDegrees
             | NoteKind::ListOfProperties
             | NoteKind::MendedGeometry

@@ -83,6 +83,10 @@ pub enum NoteKind {
     UndefinedCode,
     /// Tables with columns whose values or files differ in their types.
     MixedTypes,
+    /// ArcGIS layers that send heights without declaring them, so that these are left out.
+    UndeclaredHeights,
+    /// ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
+    CutCharacter,
 }
 
 impl From<Flaw> for NoteKind {
@@ -153,6 +157,8 @@ impl fmt::Display for InputNote {
             NoteKind::SubtypeDomain => format!("the coded values or the range of the field {first} are left out, because they depend on the subtype of a row; the cells keep their codes"),
             NoteKind::UndefinedCode => format!("geoclaim has no definition of the CRS {first}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address"),
             NoteKind::MixedTypes => first,
+            NoteKind::UndeclaredHeights => format!("the heights (Z) in {first} are left out, because the layer does not declare them; to keep them, push a file that its portal exports"),
+            NoteKind::CutCharacter => format!("a text in {first} has half of a character, which is replaced by U+FFFD"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         })
     }

@@ -122,6 +122,6 @@ async fn read(
         return Err(ReadingEnd::edited(cause));
     }
     let system = download.system.or_else(|| query.layer.system());
-    let finished = staged.finish(system.as_ref(), listing.has_repeated_ids());
+    let finished = staged.finish(system.as_ref(), listing.has_repeated_ids(), download.flaws);
     Ok(finished.map_err(unwritten)?)
 }

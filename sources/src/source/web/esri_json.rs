@@ -1,6 +1,6 @@
 //! The JSON that ArcGIS servers really write: with a bare `NaN`, raw control characters, and integers such as `6.4E7`.
 
-use std::{fmt, io::Write as _};
+use std::{ffi::CString, fmt, io::Write as _};
 
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
@@ -50,6 +50,16 @@ fn bare_word(text: &[u8]) -> Option<(&'static str, &'static str)> {
     }
     let mut words = BARE_WORDS.into_iter();
     words.find(|(word, _)| text.starts_with(word.as_bytes()))
+}
+
+/// Parses a value. Half of a surrogate pair in a text becomes U+FFFD.
+pub(super) fn lossy_value(json: &str) -> Option<Value> {
+    json.parse().ok().or_else(|| {
+        // As bytes, such a half is accepted, and takes three that are no UTF-8.
+        let bytes: CString = serde_json::from_str(json).ok()?;
+        let text = bytes.to_string_lossy();
+        Some(text.replace("\u{fffd}\u{fffd}\u{fffd}", "\u{fffd}").into())
+    })
 }
 
 /// Returns an integer, also if it has decimals or quotes.

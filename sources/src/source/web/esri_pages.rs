@@ -16,12 +16,13 @@ use serde_json::{Map, Value, value::RawValue};
 use super::{
     esri_geometry::EsriShape,
     esri_ids::IdListing,
-    esri_json::integer,
+    esri_json::{integer, lossy_value},
     esri_layer::{EsriField, EsriSystem},
     esri_query::{LayerQuery, ReadingEnd},
     page_size::PageSize,
     staging::{StagedLayer, attribute},
 };
+use crate::read::NoteKind;
 
 /// Maximum number of ids for a server that refuses a POST.
 const GET_ROWS: usize = 100;
@@ -86,6 +87,8 @@ pub(super) struct RowDownload<'a> {
     pub(super) system: Option<EsriSystem>,
     /// Whether a row so far has had a geometry, also an empty one.
     pub(super) has_geometries: bool,
+    /// What was changed in some rows, with the object id of the first one.
+    pub(super) flaws: BTreeMap<NoteKind, i64>,
 }
 
 impl<'a> RowDownload<'a> {
@@ -99,6 +102,7 @@ impl<'a> RowDownload<'a> {
             rows: 0,
             system: None,
             has_geometries: false,
+            flaws: BTreeMap::new(),
         }
     }
 
@@ -230,6 +234,9 @@ impl<'a> RowDownload<'a> {
         for feature in &page.features {
             let attributes = self.attributes_of(feature)?;
             let id = self.take_id(&attributes, ids)?;
+            if shape.is_some_and(|it| it.lists_heights && !it.kind.has_heights) {
+                self.flaws.entry(NoteKind::UndeclaredHeights).or_insert(id);
+            }
             self.has_geometries |= feature.geometry.is_some();
             let geometry = shape.zip(feature.geometry);
             let geometry = geometry.map_or(Ok(None), |(shape, json)| shape.read(json));
@@ -255,19 +262,22 @@ impl<'a> RowDownload<'a> {
         Ok(())
     }
 
-    fn attributes_of(&self, feature: &EsriFeature<'_>) -> Result<Map<String, Value>, Fault> {
+    fn attributes_of(&mut self, feature: &EsriFeature<'_>) -> Result<Map<String, Value>, Fault> {
         let json = feature.attributes.get();
-        serde_json::from_str(json).map_err(|error| {
-            // Its id can be read although a text has half a character.
+        serde_json::from_str(json).or_else(|error| {
+            // The width of a field can cut a character in half.
             let members: BTreeMap<String, &RawValue> =
                 serde_json::from_str(json).unwrap_or_default();
-            let parsed = |(name, json): (String, &RawValue)| Some((name, json.get().parse().ok()?));
-            match self.id_in(&members.into_iter().filter_map(parsed).collect()) {
-                Ok(id) => self
-                    .query
-                    .unreadable(id, &format!("one of its values is invalid ({error})")),
-                Err(fault) => fault,
+            let count = members.len();
+            let parsed = |(name, json): (String, &RawValue)| Some((name, lossy_value(json.get())?));
+            let attributes = Map::from_iter(members.into_iter().filter_map(parsed));
+            let id = self.id_in(&attributes)?;
+            if attributes.len() < count {
+                let cause = format!("one of its values is invalid ({error})");
+                return Err(self.query.unreadable(id, &cause));
             }
+            self.flaws.entry(NoteKind::CutCharacter).or_insert(id);
+            Ok(attributes)
         })
     }
 

@@ -1,7 +1,7 @@
 //! What the GeoPackage of an ArcGIS layer does not show, and what its reader must be told or refused.
 #![cfg_attr(not(feature = "http"), allow(dead_code))]
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::Setting;
 
@@ -46,6 +46,8 @@ pub(super) struct ServiceLayer {
     /// Fields that the file lacks.
     pub(super) left_out: Vec<String>,
     pub(super) notes: Vec<ServiceNote>,
+    /// What was changed in some rows, with the object id of the first one.
+    pub(super) flaws: BTreeMap<NoteKind, i64>,
 }
 
 impl ServiceLayer {
@@ -79,6 +81,9 @@ impl ServiceLayer {
         }
         for field in &self.left_out {
             notes.add(NoteKind::FieldLeftOut, format_args!("{field:?} of {name}"));
+        }
+        for (kind, id) in &self.flaws {
+            notes.add(*kind, format_args!("{name} (see the object id {id})"));
         }
         let is_chosen = |field: &str| {
             opening

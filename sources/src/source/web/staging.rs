@@ -2,7 +2,10 @@
 //!
 //! Only the last row shows the types of the columns. So the rows arrive in a table without types, and then move.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use geoclaim_geometry::wkb::{GeometryTree, GpkgEnvelope, GpkgHeader};
 use rusqlite::{
@@ -258,6 +261,7 @@ impl<'a> StagedLayer<'a> {
         mut self,
         system: Option<&EsriSystem>,
         has_repeated_ids: bool,
+        flaws: BTreeMap<NoteKind, i64>,
     ) -> Result<ServiceLayer> {
         // As a column of nulls, a field that was never sent would pass the guard against lost columns.
         let is_empty = self.rows == 0;
@@ -294,6 +298,7 @@ impl<'a> StagedLayer<'a> {
             former_codes: system.map(EsriSystem::former_codes).unwrap_or_default(),
             undefined_code,
             subtype_domains,
+            flaws,
             notes: self.columns.iter().flat_map(StagedColumn::notes).collect(),
             left_out: self.left_out.iter().cloned().collect(),
         };
