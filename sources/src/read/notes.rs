@@ -122,9 +122,11 @@ impl fmt::Display for InputNote {
             1 => "1 feature".to_owned(),
             _ => format!("{count} features"),
         };
+        // Settings are recognised only at the end of a text.
+        let (sentence, settings) = detail.split_at(Setting::split(detail).0.len());
         let first = match count {
             1 => detail.clone(),
-            _ => format!("{detail} (and {} more)", count - 1),
+            _ => format!("{sentence} (and {} more){settings}", count - 1),
         };
         if let Some(table) = &self.table {
             write!(f, "in the table {table:?}: ")?;
