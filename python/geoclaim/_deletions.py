@@ -9,7 +9,7 @@ from typing import Any, Iterable, Mapping, Union
 
 from ._arrow import stream_of
 from ._errors import ConfigurationError, InputError
-from ._inputs import ArrowData, FilePath, path_of
+from ._inputs import ArrowData, FilePath, path_of, refuse_dask
 from ._json import is_of
 
 Deleted = Union[FilePath, ArrowData, int, Iterable[Union[FilePath, int]]]
@@ -42,6 +42,7 @@ def _is_path(item: object) -> bool:
 
 def _deletion_of(deleted: Any) -> tuple[list[str | float], object]:
     """Returns ids, or else paths or an Arrow stream."""
+    refuse_dask(deleted)
     if is_empty(deleted):
         return [], None
     if isinstance(deleted, (str, os.PathLike)):

@@ -122,8 +122,15 @@ def returning_data_of(data: Any, *, keeps_system: bool) -> object | None:
     return None
 
 
+def refuse_dask(data: object) -> None:
+    """Refuses a Dask frame, which would count as the list of its column names."""
+    if is_of(data, "dask.dataframe", "DataFrame"):
+        raise InputError("cannot read a Dask frame: it is lazy; call compute(), or give the folder that to_parquet() writes")
+
+
 def data_of(data: Any, id_name: str | None, *, is_whole: bool, keeps_system: bool = False) -> tuple[object, str | None]:
     """Returns the data for the native library, and the property with the ids. `is_whole` says that it is the whole dataset."""
+    refuse_dask(data)
     if isinstance(data, Batch) and (data.left or data.deleted):
         raise InputError("cannot publish the batch: it has removals; publish its upserts, and pass the other ids to delete")
     if is_of(data, "geopandas", "GeoSeries"):

@@ -118,7 +118,8 @@ impl PythonInput {
             Self::Arrow(batches) => {
                 let control = control.clone();
                 let file = blocking(move || spooled(batches, directory, &control)).await?;
-                return Ok((vec![Source::parquet(&file, options.within)], Some(file)));
+                let source = Source::of_frame(file.path(), options.within);
+                return Ok((vec![source], Some(file)));
             }
         };
         options.download_directory = Some(directory);

@@ -342,6 +342,7 @@ impl SourceBodies {
             Arc::make_mut(choice).drops_id = true;
             table.key = SourceKey {
                 object_ids: table.key.object_ids.take(),
+                is_frame: table.key.is_frame,
                 ..SourceKey::default()
             };
         }

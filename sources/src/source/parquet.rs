@@ -96,6 +96,20 @@ impl Source {
         ))
     }
 
+    /// Creates a source from the temporary GeoParquet file of a frame or of Arrow data.
+    #[doc(hidden)]
+    pub fn of_frame(path: &Path, within: Option<Bbox>) -> Self {
+        let open = Self::of_parquet_file(path, within).open;
+        let source = Self::opened_by("the data".to_owned(), move |opening| {
+            let mut opened = open(opening)?;
+            if let Some(table) = &mut opened.table {
+                table.key.is_frame = !table.geometries.lists_kinds;
+            }
+            Ok(opened)
+        });
+        Self { within, ..source }
+    }
+
     pub(super) fn of_parquet_file(path: &Path, within: Option<Bbox>) -> Self {
         let (name, path) = (path.display().to_string(), path.to_owned());
         Self::of_parquet(name, move || std::fs::File::open(&path), within)

@@ -27,6 +27,9 @@ pub struct SourceKey {
     pub(crate) object_ids: Option<Arc<ObjectIds>>,
     /// Whether the table is an export of geoclaim, whose rows bring their ids.
     pub is_exported: bool,
+    /// Whether the table is a frame or Arrow data, which cannot declare a geometry type.
+    #[doc(hidden)]
+    pub is_frame: bool,
 }
 
 impl SourceKey {

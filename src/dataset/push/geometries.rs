@@ -27,7 +27,8 @@ pub(super) fn type_rule(facts: &InputFacts) -> Option<GeometryTypeRule> {
         let is_exact = declared.is_none_or(|kind| found.all(|own| own.base == kind.base));
         return is_exact.then_some(GeometryTypeRule::Listed);
     }
-    let is_inferred = declared.is_none() && !sources.iter().all(|it| it.has_types);
+    let is_inferred =
+        declared.is_none() && sources.iter().any(|it| !it.has_types || it.key.is_frame);
     is_inferred.then_some(GeometryTypeRule::Inferred)
 }
 
@@ -100,7 +101,7 @@ impl ShapeFacts<'_> {
                 let several = straight.multi().unwrap_or(straight);
                 [kind.base, straight, several].into_iter().find(holds)
             }
-            _ if self.has_types() => None,
+            _ if self.has_types() && !self.sources.iter().any(|it| it.key.is_frame) => None,
             (_, Some(before))
                 if found.is_empty() || (before.geometry_type.is_none() && !self.infers_anew) =>
             {
