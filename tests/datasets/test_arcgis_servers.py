@@ -128,11 +128,20 @@ def test_an_answer_that_is_too_long_is_dropped_for_smaller_ones(program, portal,
     assert list(map(len, pages(portal)))[:2] == [25, 6]
 
 
+def test_a_cut_character_and_undeclared_heights_give_warnings(program, portal, file):
+    with_geometries(portal, "Point", [{"x": 8, "y": 47, "z": 400}] * 2)
+    portal.features[1]["attributes"]["name"] = "Oak \U0001f333\ud83c"
+    portal.on_page = lambda _, page: answer(page | {"hasZ": True})
+    program.run("push", portal.layer_url, "--quiet", *STORE).says("U+FFFD", "object id 1", "heights (Z)")
+    program.pull(file, *STORE)
+    assert "Oak \U0001f333\ufffd" in read_by_gdal(file)
+
+
 # What is wrong with the row 15, and the command that meets it.
 FLAWS = {
     "error": ({}, "push"),
     "other type": ({"geometry": {"rings": []}}, "push"),
-    "half a character": ({"attributes": tree(15)["attributes"] | {"name": "\ud83c"}}, "push"),
+    "invalid value": ({"attributes": tree(15)["attributes"] | {"name": ["\ud83c"]}}, "push"),
     "beyond the pole": ({"geometry": {"x": 8, "y": 95}}, "push"),
     "in a stream": ({"geometry": {"x": 8, "y": 95}}, "publish"),
 }

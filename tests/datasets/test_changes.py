@@ -187,7 +187,6 @@ def test_upserts_must_be_whole_rows_of_the_table(table):
 
 def test_an_id_has_only_one_change(table):
     table.refuses(parquet("twice.parquet", [row(3), row(3)])).says('"3"', "twice among the upserts")
-    table.refuses("--deleted", text("ids.txt", "3\n4\n3\n")).says('"3"', "twice among the deleted")
     table.refuses(parquet("one.parquet", [row(30)]), "--deleted", text("ids.txt", "30\n")).says('"30"', "both")
 
 

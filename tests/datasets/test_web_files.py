@@ -204,6 +204,14 @@ def test_a_cut_file_is_downloaded_again_or_refused(program, server, file, framin
     assert_released(program, file, 10)
 
 
+def test_a_charset_is_no_compression(program, server, file):
+    server.headers = {"Content-Encoding": "br"}
+    refusal(program, server.address).says("encoding br")
+    server.headers = {"Content-Encoding": "UTF-8"}
+    program.push(server.address, *STORE)
+    assert_released(program, file, 10)
+
+
 def test_a_compressed_answer_is_unpacked(program, server, file):
     server.body, server.headers = gzip.compress(converted("trees.gpkg")), {"Content-Encoding": "gzip"}
     whole, server.body = server.body, server.body[:-20]

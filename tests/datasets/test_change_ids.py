@@ -1,0 +1,126 @@
+"""Where `push --changes` finds its ids, in the files that usual programs write with their defaults."""
+
+import os
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import duckdb
+import geopandas
+import pytest
+
+from program import PROGRAM, Program, changes, tool
+
+STORE = ["--store=store", "--dataset=t"]
+
+
+def text(path, content):
+    Path(path).write_text(content)
+    return path
+
+
+def push(program, *options, code=0):
+    return program.run("push", "--changes", "--quiet", *options, *STORE, code=code)
+
+
+def names(program):
+    program.pull("copy.gpkg", *STORE)
+    with closing(sqlite3.connect("copy.gpkg")) as copy:
+        return "".join(name for (name,) in copy.execute("SELECT name FROM t ORDER BY lower(name)"))
+
+
+@pytest.fixture
+def wells(program):
+    """A to F, whose ids are the `fid`s 1 to 6."""
+    frame = geopandas.GeoDataFrame({"name": list("ABCDEF")}, geometry=geopandas.points_from_xy(range(6), [47] * 6), crs=4326)
+    frame.to_file("wells.gpkg")
+    program.push("wells.gpkg", *STORE)
+    return frame
+
+
+@pytest.fixture
+def roads(program):
+    program.push(text("roads.csv", "road_id,name\n1,A\n2,B\n31,C\n32,D\n33,E\n34,F\n"), "--id-property=road_id", *STORE)
+
+
+def test_the_row_numbers_of_geopandas_are_no_ids(program, wells):
+    wells[4:].to_file("some.gpkg")
+    wells[4:].to_file("some.shp")
+    text("some.geojson", wells[4:].reset_index(drop=True).to_json())
+    for option in ["some.gpkg", "--deleted=some.gpkg", "some.geojson"]:
+        push(program, option, code=1).says("numbered anew", "--id-columns")
+    push(program, "--deleted=some.shp", code=1).says('the column "fid"')
+    push(program, text("d.geojson", wells[3:4].to_json()), "--dry-run").says("warning", '"D"', 'feature "3"', "--id member")
+    kept = geopandas.read_file("wells.gpkg", fid_as_index=True)
+    assert not push(program, text("a.geojson", kept[:1].assign(name="a").to_json()), "--id=member").said
+    kept[4:].to_file("kept.gpkg")
+    assert not push(program, "--deleted=kept.gpkg").said
+    assert names(program) == "aBCD"
+
+
+def test_a_remembered_fid_does_not_vouch_for_a_later_file(program, wells):
+    program.push("wells.gpkg", "--id-property=fid", "--allow-schema-change", *STORE)
+    wells[4:].to_file("some.gpkg")
+    for option in ["some.gpkg", "--deleted=some.gpkg"]:
+        push(program, option, code=1).says("numbered anew")
+
+
+def test_members_are_the_key_of_geojson_unless_they_are_a_new_index(dataset):
+    feature = '{"type":"Feature","id":%s,"properties":{"name":"a","size":1},"geometry":{"type":"Point","coordinates":[8,47]}}'
+    options = ["--changes", "--quiet", "--allow-schema-change", *dataset.place.writing]
+    dataset.program.run("push", text("a.geojson", feature % '"0"'), *options, code=1).says("numbered anew", "--id member")
+    assert changes(dataset.program.push(text("b.geojson", feature % 1), *options)) == (1, 0, 0)
+
+
+def test_ogr2ogr_keeps_the_key_only_in_a_geopackage(program, wells):
+    for name, chosen in {"a.gpkg": "A", "e.gpkg": "E", "f.geojson": "F", "f.csv": "F"}.items():
+        tool("ogr2ogr", name, "wells.gpkg", "-where", f"name = '{chosen}'")
+    push(program, "f.geojson", code=1).says("no id", "--id-columns")
+    push(program, "--deleted=f.csv", code=1).says('the column "fid"')
+    assert not push(program, "--deleted=e.gpkg").said
+    push(program, "--deleted=a.gpkg", code=1).says("numbered anew")
+    assert not push(program, "--deleted=a.gpkg", "--id-columns=fid").said
+    assert names(program) == "BCDF"
+
+
+@pytest.mark.parametrize("ending", ["csv", "parquet"])
+def test_the_serial_number_of_a_log_from_duckdb_is_no_id(program, roads, ending):
+    def written(query):
+        duckdb.sql(f"COPY ({query}) TO 'log.{ending}'")
+        return f"--deleted=log.{ending}"
+
+    log = written("SELECT row_number() OVER () AS id, range AS road FROM range(31, 33)")
+    push(program, log, code=1).says("numbered anew", "--id-columns")
+    assert not push(program, text("upserts.csv", "road_id,name\n1,a\n"), log, "--id-columns=road").said
+    push(program, written("SELECT 33 AS id, 'gone' AS why")).says("warning", '"road_id"', 'feature "33"')
+    assert not push(program, written("SELECT 1 AS id, 2 AS road_id")).said
+    assert names(program) == "aF"
+
+
+def test_a_single_column_of_another_name_is_a_guess(program, roads):
+    push(program, "--deleted", text("a.csv", "OBJECTID\n1\n"), code=1).says('"OBJECTID"', "numbered anew")
+    push(program, "--deleted", text("b.csv", "Not Found")).says("warning", '"Not Found"', "no rows")
+    push(program, "--deleted", text("c.csv", "id\n1\n")).says("warning", 'feature "1"')
+    assert not push(program, "--deleted", text("d.csv", "gone\n2\n"), "--id-property=gone").said
+    assert not push(program, "--deleted", text("quiet.csv", ""), "--id-property=gone").said
+    assert names(program) == "CDEF"
+
+
+def test_each_list_without_a_known_id_is_a_warning_and_a_repeated_id_is_none(program):
+    program.push(text("all.csv", "ref,name\nr1,A\nr2,B\nr3,C\nr4,D\n"), "--id-property=ref", *STORE)
+    titled = text("titled.csv", "# Closed in May\nref,reason\nr2,merged\n")
+    push(program, "--deleted", text("a.txt", "r1\n"), "--deleted", titled).says("titled.csv deletes nothing", "# Closed in May")
+    run = push(program, "--deleted", text("a.txt", "r3\nr9\nr3\n"), "--deleted", text("b.txt", "r9\nr3\n"), "--report=json")
+    assert (run.said, run.reports[0]["deleted"], run.reports[0]["unknown_deletions"]) == ("", 1, 1)
+    assert names(program) == "BD"
+
+
+@pytest.mark.program("prlimit")
+def test_a_line_of_2_gib_is_refused_in_1_gib_of_memory(program, roads):
+    capped = Program(program.folder, "prlimit")
+    for start in ["31\n", "road_id,why\n31,", "31 " * 400_000]:
+        os.truncate(text("long.txt", start), 2 << 30)
+        run = capped.run(f"--data={1 << 30}", PROGRAM, "push", "--changes", "--deleted=long.txt", *STORE, code=1)
+        assert len(run.says("has more than").said) < 1_000
+    os.remove("long.txt")
+    assert len(push(program, "--deleted", text("wide.txt", "31 " * 200_000), code=1).says("512 bytes").said) < 1_000
