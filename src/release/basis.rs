@@ -25,12 +25,6 @@ pub(crate) enum Basis {
     Topic(Box<PublishSettings>),
 }
 
-/// Returns the digest that a number of 64 bits stands for.
-pub(crate) fn digest_of_number(number: i64) -> RowDigest {
-    let bytes = number.to_le_bytes();
-    std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
-}
-
 /// Returns the digest of a feature in a topic. One half stands for its bytes, and the other for its values.
 pub(crate) fn digest_of_entry(content: Option<i64>, values: Option<i64>) -> RowDigest {
     let halves = [content, values].map(|it| it.unwrap_or(0).to_le_bytes());

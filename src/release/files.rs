@@ -208,13 +208,6 @@ impl ReleaseFiles {
         Ok(all)
     }
 
-    /// Returns a release and all kept ones before it, also those before a gap. Needs the right to list.
-    #[cfg_attr(not(feature = "gpkg"), allow(dead_code))]
-    pub(crate) async fn whole_history(&self, latest: Release) -> Result<Vec<Release>, Fault> {
-        let sizes = self.sizes().await?;
-        Ok(self.lineage(&latest, Some(&sizes), false).await?.releases)
-    }
-
     /// Returns whether a pointer names a release from which the one with this digest descends. A cache can have
     /// such a pointer. Any other one is that of a store that was restored.
     pub(crate) async fn is_stale(

@@ -9,6 +9,22 @@ use geoclaim_table::Rows;
 
 use super::{claims::large_bytes, manifest::ReleasedTable, place::box_of};
 
+/// What a row is to a release. It is the rank of the row.
+#[derive(Clone, Copy)]
+pub(super) enum RowRole {
+    Unchanged,
+    Changed,
+    /// The feature is no longer at the place of this row, but at that of another.
+    Moved,
+    Deleted,
+}
+
+impl RowRole {
+    pub(super) fn is_in(roles: &[Self], rows: &Rows, row: usize) -> bool {
+        roles.iter().any(|it| *it as u8 == rows.ranks.value(row))
+    }
+}
+
 /// A row that a table cannot hold.
 pub(super) struct UnfitRow {
     pub(super) row: usize,

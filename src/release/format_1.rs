@@ -10,10 +10,9 @@ use geoclaim_geometry::geojson::ScanOptions;
 use geoclaim_table::{HeadBuilder, RowHead, Rows, arrow_array::builder::StringBuilder};
 
 use super::{
-    basis::digest_of_number,
     claims::damaged_feature,
     files::ReleaseFiles,
-    from_geojson::{feature_head, scan_feature, typed, untyped},
+    from_geojson::{digest_of_number, feature_head, scan_feature, typed, untyped},
     lazy::{LazyBatch, LazyBatches},
     manifest::{ChangeSet, ReleaseTally, ReleasedTable},
     place::widened,

@@ -13,11 +13,17 @@ use geoclaim_common::{
 use geoclaim_consumer::sink::wkb_of_body;
 use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, MemberRanges, ScanError, ScanOptions};
 use geoclaim_table::{
-    ColumnBuilder, HeadBuilder, JsonColumns, RowHead, Rows, TableShape, Unfit,
+    ColumnBuilder, HeadBuilder, JsonColumns, RowDigest, RowHead, Rows, TableShape, Unfit,
     arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
 };
 
 use super::manifest::spelling_of;
+
+/// Returns the digest that a number of 64 bits stands for.
+pub(crate) fn digest_of_number(number: i64) -> RowDigest {
+    let bytes = number.to_le_bytes();
+    std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
+}
 
 /// Checks a body, and returns its members and its WKB.
 pub(crate) fn scan_feature(

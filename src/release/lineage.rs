@@ -46,6 +46,13 @@ pub(super) struct ManifestHead {
 }
 
 impl ReleaseFiles {
+    /// Returns a release and all kept ones before it, also those before a gap. Needs the right to list.
+    #[cfg_attr(not(feature = "gpkg"), allow(dead_code))]
+    pub(crate) async fn whole_history(&self, latest: Release) -> Result<Vec<Release>, Fault> {
+        let sizes = self.sizes().await?;
+        Ok(self.lineage(&latest, Some(&sizes), false).await?.releases)
+    }
+
     /// Returns the release in `N.json` with its text. A file that is not the manifest of that number is none.
     pub(crate) async fn commit_at(&self, number: u64) -> Result<Option<(Release, Bytes)>, Fault> {
         let key = self.0.key(number);

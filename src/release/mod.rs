@@ -94,7 +94,7 @@ mod upserts;
 mod write;
 
 pub(crate) use announced::{Announced, ReleaseAhead};
-pub(crate) use basis::{Basis, digest_of_entry, digest_of_number};
+pub(crate) use basis::{Basis, digest_of_entry};
 pub(crate) use chain::ChainLimit;
 pub use choice::ReleaseChoice;
 pub(crate) use claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim, fetch_body};
@@ -105,7 +105,9 @@ pub use date::ReleaseDate;
 pub(crate) use files::{
     DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, datasets, no_dataset, released,
 };
-pub(crate) use from_geojson::{feature_head, scan_feature, spelled, typed, untyped, with_spelled};
+pub(crate) use from_geojson::{
+    digest_of_number, feature_head, scan_feature, spelled, typed, untyped, with_spelled,
+};
 pub(crate) use inventory::{Inventory, Scrutiny};
 pub(crate) use lazy::{BatchTaker, LazyBatch};
 pub(crate) use lineage::{Lineage, ManifestMend};

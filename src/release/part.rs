@@ -40,6 +40,9 @@ pub(super) const MOST_ROWS: usize = 1 << 17;
 /// Most bytes of a part after its decompression.
 pub(super) const MOST_BYTES: usize = 1 << 30;
 
+/// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
+pub(super) const LONG_ROW_BYTES: usize = 1 << 20;
+
 /// Names of the last columns. Each gets underscores before it while a column of the table has its name.
 const OWN: [&str; 7] = [
     "geometry",

@@ -10,10 +10,10 @@ use geoclaim_producer::{Problem, publish::table::SourceFacts};
 use geoclaim_table::{BatchCursor, RowSort, Rows, SortedBatches, by_id};
 
 use super::{
-    fit::RowFitter,
+    fit::{RowFitter, RowRole},
     numbers::{number_of, numbered},
+    part::LONG_ROW_BYTES,
     place::{by_place, edges_of, joined},
-    write::{LONG_ROW_BYTES, RowRole},
 };
 
 /// Where a batch comes from.

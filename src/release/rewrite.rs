@@ -11,13 +11,13 @@ use super::{
     claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim},
     compare::{DELETED, TableComparison},
     files::ReleaseFiles,
-    fit::RowFitter,
+    fit::{RowFitter, RowRole},
     links::Ancestors,
     manifest::{Release, ReleasedTable},
     numbers::number_of,
     staged::{RowProblem, StagedBatch, StagedTable},
     unstaged::{LargeForm, each_left_out, each_placed},
-    write::{RowRole, TableWriter},
+    write::TableWriter,
 };
 use crate::{
     base::worker::{OrderedWork, Worker},

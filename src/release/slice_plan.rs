@@ -12,10 +12,10 @@ use geoclaim_table::Rows;
 use super::{
     claims::GeometryClaim,
     manifest::ReleasedTable,
+    part::LONG_ROW_BYTES,
     place::edges_of,
     scan::TableScan,
     slice::{PartPosition, SliceBounds, SliceKey, TableSlice, place_of_single, sorted_count},
-    write::LONG_ROW_BYTES,
 };
 use crate::parts::{
     manifest::PartFile,

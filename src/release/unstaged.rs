@@ -6,12 +6,11 @@ use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_table::{HeadBuilder, RowHead, Rows};
 
 use super::{
-    fit::{RowFitter, UnfitRow},
+    fit::{RowFitter, RowRole, UnfitRow},
     lazy::{BatchTaker, LazyBatch},
     placed::PlacedRows,
     sieve::{KnownRows, RowSieve},
     staged::{RowProblem, StagedTable},
-    write::RowRole,
 };
 use crate::base::worker::{OrderedWork, Worker};
 

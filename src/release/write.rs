@@ -15,9 +15,10 @@ use super::{
     chain::ChainLimit,
     claims::{BodyStorage, GeometryClaim, large_bytes},
     files::ReleaseFiles,
+    fit::RowRole,
     large::LargeRows,
     manifest::{Base, ChangeSet, ReleasedTable},
-    part,
+    part::{self, LONG_ROW_BYTES},
     place::{by_place, edges_of, joined},
     shelf::GeometryShelf,
 };
@@ -30,25 +31,6 @@ use crate::{
         uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
     },
 };
-
-/// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
-pub(super) const LONG_ROW_BYTES: usize = 1 << 20;
-
-/// What a row is to a release. It is the rank of the row.
-#[derive(Clone, Copy)]
-pub(super) enum RowRole {
-    Unchanged,
-    Changed,
-    /// The feature is no longer at the place of this row, but at that of another.
-    Moved,
-    Deleted,
-}
-
-impl RowRole {
-    fn is_in(roles: &[Self], rows: &Rows, row: usize) -> bool {
-        roles.iter().any(|it| *it as u8 == rows.ranks.value(row))
-    }
-}
 
 /// Collects the rows for a list of parts.
 struct PartList {
