@@ -1,0 +1,163 @@
+//! The place of a row: its box, and the order of the parts. Also its geometry as GeoJSON can hold it.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use geoclaim_common::Fault;
+use geoclaim_geometry::{
+    extent::{LongEdges, MeasureOptions, measure_wkb},
+    system::WGS_84,
+    wkb::{self, ArcEdges, straight},
+};
+use geoclaim_producer::PublishSettings;
+use geoclaim_table::{Rows, arrow_array::BinaryArray, by_id};
+
+use super::manifest::ReleasedTable;
+use crate::parts::place::key_of_box;
+
+/// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
+const DEGREE: f64 = 131_072.0;
+
+/// Largest coordinate of a box that is taken for degrees in that order.
+pub(crate) const LARGEST_DEGREES: f64 = 181.0;
+
+/// Width and height up to which the box of any geometry is precise enough, in degrees.
+const SMALL_DEGREES: f32 = 0.1;
+
+/// The same for a geometry that fills half of its box.
+const FILLED_DEGREES: f32 = 3.0;
+
+/// Returns rows for an output, with their geometries as GeoJSON can hold them.
+pub(crate) fn straight_rows(rows: Rows, shape: &geoclaim_table::TableShape) -> Result<Rows, Fault> {
+    if shape.is_straight() {
+        return Ok(rows);
+    }
+    let geometry = |row: usize| {
+        let straight = rows
+            .geometry(row)
+            .map(|it| straight(it, shape.edges.as_deref(), ArcEdges::FromLesserEnd))
+            .transpose();
+        straight.map_err(|why| {
+            Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
+        })
+    };
+    let geometries = (0..rows.len())
+        .map(geometry)
+        .collect::<Result<BinaryArray, _>>()?;
+    Ok(Rows { geometries, ..rows })
+}
+
+/// Returns the GeoJSON feature that has only this geometry.
+pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, String> {
+    let mut text = wkb::to_geojson(wkb)?.geojson;
+    text.insert_str(0, r#"{"type":"Feature","properties":null,"geometry":"#);
+    text.push('}');
+    Ok(text.into())
+}
+
+/// Returns the box of a geometry of a table, unless that is empty. `options` has its reference system.
+pub(crate) fn box_of(
+    geometry: &[u8],
+    table: &ReleasedTable,
+    options: &MeasureOptions,
+) -> Result<Option<[f32; 4]>, String> {
+    let Some(planar @ [west, south, east, north]) = wkb::bounds(geometry).flatten() else {
+        return Ok(None);
+    };
+    let shape = &table.schema;
+    let edges = shape.edges.as_deref();
+    // Otherwise an edge can cross the antimeridian, or a position can lie on it or on a pole.
+    let is_simple =
+        east - west < 180.0 && west > -180.0 && east < 180.0 && south > -90.0 && north < 90.0;
+    if edges.is_none() && (table.has_own_boxes || (is_simple && shape.system.epsg == WGS_84)) {
+        return Ok(Some(widened(planar)));
+    }
+    let straight = straight(geometry, edges, ArcEdges::FromStart)?;
+    if table.has_own_boxes {
+        let [west, south, east, north] = wkb::bounds(&straight).flatten().unwrap_or(planar);
+        let crosses = west < -180.0 || east > 180.0;
+        return Ok(Some(widened(if crosses {
+            [west.min(-180.0), south, east.max(180.0), north]
+        } else {
+            [west, south, east, north]
+        })));
+    }
+    // An arc reaches farther than the edges that replace it.
+    let around = match edges {
+        None => wkb::around_arcs(geometry)?,
+        Some(_) => None,
+    };
+    // The tangents of an arc at the rim of its system can leave that.
+    let extent = match around.map(|around| measure_wkb(&around, options)) {
+        Some(Ok(extent)) => extent,
+        _ => measure_wkb(&straight, options).map_err(|error| error.problem)?,
+    };
+    Ok(extent.map(|extent| widened(extent.bbox.to_array())))
+}
+
+/// Returns the box of single precision around a box, which takes half the space in a part.
+pub(crate) fn widened(exact: [f64; 4]) -> [f32; 4] {
+    let mut edges = std::array::from_fn(|at| match exact[at] as f32 {
+        near if at < 2 && f64::from(near) > exact[at] => near.next_down(),
+        near if at >= 2 && f64::from(near) < exact[at] => near.next_up(),
+        near => near,
+    });
+    // The two ends of a box across the antimeridian have passed each other.
+    if exact[0] > exact[2] && edges[0] <= edges[2] {
+        edges[0] = -180.0;
+        edges[2] = 180.0;
+    }
+    edges
+}
+
+/// Returns the box of a row in double precision.
+pub(crate) fn edges_of(rows: &Rows, row: usize) -> Option<[f64; 4]> {
+    rows.bbox(row).map(|it| it.map(f64::from))
+}
+
+/// Returns the box of a row for its order. One in other units than degrees is shrunk, and moved into their range.
+pub(crate) fn ordering_box(rows: &Rows, row: usize) -> Option<[f64; 4]> {
+    edges_of(rows, row).map(ordering_edges)
+}
+
+/// Does the same for a box.
+pub(crate) fn ordering_edges(edges: [f64; 4]) -> [f64; 4] {
+    if edges.iter().all(|it| it.abs() <= LARGEST_DEGREES) {
+        return edges;
+    }
+    let turns = [0, 1].map(|axis| (edges[axis] / DEGREE / 360.0).round());
+    std::array::from_fn(|at| edges[at] / DEGREE - 360.0 * turns[at % 2])
+}
+
+/// Sorts by the class of the box, then along a Hilbert curve.
+pub(crate) fn by_place(rows: &Rows, row: usize) -> u128 {
+    u128::from(key_of_box(ordering_box(rows, row)).cast_unsigned()) << 64 | by_id(rows, row) >> 64
+}
+
+/// Returns the planar box around two boxes.
+pub(crate) fn joined(all: Option<[f64; 4]>, new: Option<[f64; 4]>) -> Option<[f64; 4]> {
+    crate::parts::place::enlarged(all, 0, new).or(all)
+}
+
+/// Returns whether the box of a geometry says nearly as much as a cover would, which is slow to make and to check.
+pub(crate) fn is_compact(geometry: &[u8], [west, south, east, north]: [f32; 4]) -> bool {
+    let size = (east - west).max(north - south);
+    let fills_half = || {
+        let [west, south, east, north] = wkb::bounds(geometry).flatten()?;
+        Some(2.0 * wkb::area(geometry)? >= (east - west) * (north - south))
+    };
+    west <= east
+        && (size <= SMALL_DEGREES || (size <= FILLED_DEGREES && fills_half() == Some(true)))
+}
+
+/// Returns the settings that give a geometry this box again. Only a push is told that long edges cross the antimeridian.
+pub(crate) fn for_box(
+    settings: &PublishSettings,
+    bbox: Option<[f32; 4]>,
+) -> Cow<'_, PublishSettings> {
+    let mut settings = Cow::Borrowed(settings);
+    if bbox.is_some_and(|[west, _, east, _]| west > east) {
+        settings.to_mut().measure.long_edges = LongEdges::Cross;
+    }
+    settings
+}

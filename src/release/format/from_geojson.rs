@@ -1,0 +1,159 @@
+//! The way from GeoJSON features to rows: for input, for the releases of format 1, and for the state of a stream.
+//!
+//! The types of GeoJSON are known only after its last feature. Until then, rows are *untyped*: their only column
+//! has their properties as JSON.
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use geoclaim_common::{
+    schema::{ColumnType, SchemaColumn},
+    values::{BinaryText, Cell, CellType, Column, JsonWriter, members},
+};
+use geoclaim_consumer::sink::wkb_of_body;
+use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, MemberRanges, ScanError, ScanOptions};
+use geoclaim_table::{
+    ColumnBuilder, HeadBuilder, JsonColumns, RowDigest, RowHead, Rows, TableShape, Unfit,
+    arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
+};
+
+use super::manifest::spelling_of;
+
+/// Returns the digest that a number of 64 bits stands for.
+pub(crate) fn digest_of_number(number: i64) -> RowDigest {
+    let bytes = number.to_le_bytes();
+    std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
+}
+
+/// Checks a body, and returns its members and its WKB.
+pub(crate) fn scan_feature(
+    body: &[u8],
+    options: ScanOptions,
+    crs: BodyCrs,
+) -> Result<(MemberRanges, Option<Bytes>), ScanError> {
+    wkb_of_body(body, &ScanOptions { crs, ..options })
+}
+
+/// Returns the flags of the row of a feature, and the members that the row has in no other place.
+pub(crate) fn feature_head(id: &str, body: &[u8], found: &MemberRanges) -> (u8, Option<String>) {
+    let own_id = found.id.clone().map(|at| &body[at]);
+    let is_number = own_id == Some(id.as_bytes()) && id.parse::<f64>().is_ok();
+    let flags = match own_id {
+        None => RowHead::LACKS_ID,
+        Some(_) if is_number => RowHead::NUMBER_ID,
+        Some(_) => 0,
+    };
+    if found.kind != GeoJsonType::Feature {
+        return (flags, None);
+    }
+    let is_of_row =
+        |json: &[u8]| geoclaim_geometry::geojson::scalar_text(json).is_some_and(|it| it == id);
+    let mut known = [
+        found.id.clone().filter(|_| own_id.is_some_and(is_of_row)),
+        found.properties.clone(),
+        found.geometry.clone(),
+    ];
+    known.sort_unstable_by_key(|at| at.as_ref().map(|it| it.start));
+    let known = known.iter().flatten();
+    let starts = [0].into_iter().chain(known.clone().map(|it| it.end));
+    let ends = known.clone().map(|it| it.start).chain([body.len()]);
+    let between = starts.zip(ends).map(|(start, end)| &body[start..end]);
+    // Most features have only these members and `type`, and are not parsed again.
+    if between.clone().flatten().filter(|it| **it == b':').count() <= known.count() + 1 {
+        return (flags, None);
+    }
+    let outline = Vec::from_iter(between).join(&b"null"[..]);
+    let outline = String::from_utf8_lossy(&outline);
+    let object = outline.trim_start_matches('\u{feff}');
+    (flags, chosen_members(object, |name| name != "type"))
+}
+
+/// Returns a JSON object with only the chosen members that are not null; `None` if it has none.
+pub(crate) fn chosen_members(object: &str, is_chosen: impl Fn(&str) -> bool) -> Option<String> {
+    let mut chosen = Vec::new();
+    for (name, value) in members(object)? {
+        if is_chosen(&name) && value.get() != "null" {
+            chosen.push(format!("{}:{value}", serde_json::Value::from(&*name)));
+        }
+    }
+    (!chosen.is_empty()).then(|| format!("{{{}}}", chosen.join(",")))
+}
+
+/// Returns untyped rows.
+pub(crate) fn untyped(heads: HeadBuilder, properties: StringArray) -> Rows {
+    static COLUMNS: LazyLock<Arc<[Column]>> =
+        LazyLock::new(|| [Column::new("", CellType::Json)].into());
+    heads.finish(Arc::clone(&COLUMNS), vec![Arc::new(properties)])
+}
+
+/// Returns untyped rows with a second column, which has the geometries that GeoJSON gives them.
+pub(crate) fn with_spelled(mut rows: Rows, spelled: BinaryArray) -> Rows {
+    rows.columns = [rows.columns[0].clone(), Column::new("", CellType::Binary)].into();
+    rows.cells.push(Arc::new(spelled));
+    rows
+}
+
+/// Returns that column.
+pub(crate) fn spelled(rows: &Rows) -> Option<BinaryArray> {
+    Some(rows.cells.get(1)?.as_binary().clone())
+}
+
+/// Gives untyped rows these columns. Also returns the first row with a value that does not fit, and has become null.
+pub(crate) fn typed(
+    rows: &Rows,
+    columns: &Arc<[Column]>,
+    binary: BinaryText,
+) -> (Rows, Option<(usize, Unfit)>) {
+    let mut builder = JsonColumns::new(columns, binary);
+    let mut unfit = None;
+    let mut flags = rows.flags.values().to_vec();
+    for (row, properties) in rows.cells[0].as_string::<i32>().iter().enumerate() {
+        if let Err(found) = builder.push(properties) {
+            unfit.get_or_insert((row, found));
+        }
+        flags[row] |= if builder.has_met_null {
+            0
+        } else {
+            RowHead::OMITS_NULLS
+        };
+    }
+    let rows = Rows {
+        columns: Arc::clone(columns),
+        cells: builder.finish(),
+        flags: flags.into(),
+        ..rows.clone()
+    };
+    (rows, unfit)
+}
+
+/// Returns rows with the values that a release of format 1 with some shape would have given back. The columns
+/// that are `guessed` have had other types there than they have now.
+pub(crate) fn as_format_1(rows: &Rows, shape: &TableShape, guessed: &[String]) -> Rows {
+    let mut columns = Vec::new();
+    let mut cells = Vec::new();
+    for (at, column) in rows.columns.iter().enumerate() {
+        let own = SchemaColumn::new(&column.name, ColumnType::of(&column.kind));
+        let was_text = |it: &SchemaColumn| it.name == own.name && it.kind == ColumnType::Text;
+        let mut loose = own.loosely_typed();
+        if guessed.contains(&own.name) && shape.columns.iter().any(was_text) {
+            loose.kind = CellType::Text;
+        }
+        cells.push(through_json(rows, at, &loose.kind, shape));
+        columns.push(loose);
+    }
+    Rows {
+        columns: columns.into(),
+        cells,
+        ..rows.clone()
+    }
+}
+
+fn through_json(rows: &Rows, column: usize, kind: &CellType, shape: &TableShape) -> ArrayRef {
+    let mut builder = ColumnBuilder::new(kind);
+    let mut writer = JsonWriter::new(spelling_of(shape));
+    for row in 0..rows.len() {
+        let json = writer.text(&rows.cell(column, row));
+        builder.push(Cell::of_json(&json, kind, shape.binary).unwrap_or(Cell::Null));
+    }
+    builder.finish()
+}

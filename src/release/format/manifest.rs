@@ -1,0 +1,535 @@
+//! Manifest of a release.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Setting, Timestamp,
+    schema::SchemaColumn,
+    values::{BinaryText, Column, Spelling},
+};
+use geoclaim_consumer::areas::AreaSet;
+use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
+use geoclaim_table::{
+    RowDigest, Rows, TableShape,
+    description::{self, About, TableDescription},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    links::Ancestors,
+    rules::{DatasetRules, InputRules},
+};
+use crate::parts::snapshots::MANIFEST_BYTES;
+
+/// Version of the manifest and its files.
+const FORMAT: u32 = 2;
+
+/// Version of the pointer. It stays, so that an earlier program reaches the manifest, and asks for an upgrade.
+const POINTER_FORMAT: u32 = 1;
+
+/// Number of checksums. They are short enough for any reader of JSON.
+const CHECKSUMS: u64 = 1 << 53;
+
+/// Description of a release. Other files are named by their SHA-256.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Release {
+    /// SHA-256 of the manifest itself. Unlike the number, it does not repeat after a restore.
+    pub(crate) digest: String,
+    /// Random id, which stays when the store is moved.
+    pub(crate) dataset: String,
+    pub(crate) number: u64,
+    /// Manifest of the release before.
+    pub(crate) parent: Option<String>,
+    pub(crate) ancestors: Ancestors,
+    /// Time of writing, in milliseconds since 1970.
+    pub(crate) written_ms: i64,
+    /// Date that the publisher has given, in the same unit. Retention ignores it.
+    pub(crate) date_ms: Option<i64>,
+    pub(crate) message: String,
+    pub(crate) about: About,
+    pub(crate) rules: DatasetRules,
+    /// At least one. Each has another name.
+    pub(crate) tables: Vec<ReleasedTable>,
+}
+
+/// A release as its file has it. In format 1, the members of its only table stand beside these.
+#[derive(Serialize, Deserialize)]
+struct StoredRelease {
+    format: u32,
+    dataset: String,
+    number: u64,
+    parent: Option<String>,
+    #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
+    ancestors: Ancestors,
+    written_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    date_ms: Option<i64>,
+    message: String,
+    #[serde(default, skip_serializing_if = "About::is_empty")]
+    about: About,
+    #[serde(default, skip_serializing_if = "DatasetRules::is_empty")]
+    dataset_rules: DatasetRules,
+    #[serde(default)]
+    tables: Vec<ReleasedTable>,
+}
+
+/// A table of a release.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ReleasedTable {
+    /// Whether its parts have envelopes instead of typed columns.
+    #[serde(skip)]
+    pub(crate) is_format_1: bool,
+    /// Empty if the whole input is this table. It then goes by the name of its dataset.
+    #[serde(default)]
+    pub(crate) name: String,
+    pub(crate) schema: TableShape,
+    /// File with its descriptions, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) description: Option<String>,
+    /// Whether a rollback or a sweep has taken its rows from a release of format 1.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_from_format_1: bool,
+    pub(crate) rules: InputRules,
+    pub(crate) tally: ReleaseTally,
+    /// Tally of the same features in a release of format 1, which a topic may have noted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_tally: Option<ReleaseTally>,
+    /// Whether the boxes of its rows and parts are in its own system, which cannot be transformed to WGS 84.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_own_boxes: bool,
+    /// Box around all features in WGS 84, unless the table has its own boxes.
+    pub(crate) extent: Option<[f64; 4]>,
+    /// Length of the large bodies, before compression.
+    #[serde(default)]
+    pub(crate) body_bytes: u64,
+    pub(crate) counts: ReleaseCounts,
+    pub(crate) base: Base,
+    /// The last change sets without a gap, the oldest first. Those up to the base are only a shorter
+    /// way for a copy, and a sweep can have deleted them.
+    pub(crate) changes: Vec<ChangeSet>,
+}
+
+/// Number of features, and a checksum of their ids and values that ignores their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReleaseTally {
+    pub(crate) features: u64,
+    checksum: u64,
+}
+
+/// How a release differs from the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReleaseCounts {
+    pub(crate) added: u64,
+    pub(crate) changed: u64,
+    pub(crate) deleted: u64,
+}
+
+/// All features of one release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Base {
+    /// Number of that release.
+    pub(crate) number: u64,
+    /// List of the parts, in spatial order.
+    pub(crate) parts: String,
+    /// List of the parts of the index, in the order of the ids.
+    pub(crate) index: String,
+}
+
+/// The rows that lead from one release to the next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ChangeSet {
+    /// Number of the later release.
+    pub(crate) number: u64,
+    /// What the table was before: its [version](ReleasedTable::version), or without one the manifest of the earlier release.
+    pub(crate) parent: String,
+    /// List of the parts, in spatial order.
+    pub(crate) parts: String,
+    pub(crate) rows: u64,
+}
+
+/// A file with the version of its format.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    format: u32,
+    #[serde(flatten)]
+    content: T,
+}
+
+/// Returns the text of a pointer.
+pub(crate) fn encode_pointer(content: &impl Serialize) -> Vec<u8> {
+    let format = POINTER_FORMAT;
+    serde_json::to_vec(&Versioned { format, content }).unwrap_or_default()
+}
+
+fn needs_upgrade(cause: &str) -> Fault {
+    Fault::configuration(format!(
+        "cannot read the dataset: {cause}; upgrade geoclaim"
+    ))
+}
+
+/// Reads a pointer or a manifest. `damaged` makes the fault for a cause.
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(
+    text: &[u8],
+    damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
+) -> Result<T, Fault> {
+    #[derive(Deserialize)]
+    struct Version {
+        format: u32,
+    }
+    match serde_json::from_slice(text)
+        .map_err(|why| damaged(&format_args!("it is no file of a release ({why})")))?
+    {
+        Version { format: 1..=FORMAT } => serde_json::from_slice(text).map_err(|why| damaged(&why)),
+        Version { format } => Err(needs_upgrade(&format!(
+            "it has format {format}, and this geoclaim reads formats up to {FORMAT}"
+        ))),
+    }
+}
+
+/// Returns how GeoJSON has the values of a table.
+pub(crate) fn spelling_of(shape: &TableShape) -> Spelling {
+    match shape.binary {
+        BinaryText::Base64 => Spelling::Plain,
+        BinaryText::Hexadecimal => Spelling::Layer,
+    }
+}
+
+impl Release {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let stored = StoredRelease {
+            format: FORMAT,
+            dataset: self.dataset.clone(),
+            number: self.number,
+            parent: self.parent.clone(),
+            ancestors: self.ancestors.clone(),
+            written_ms: self.written_ms,
+            date_ms: self.date_ms,
+            message: self.message.clone(),
+            about: self.about.clone(),
+            dataset_rules: self.rules.clone(),
+            tables: self.tables.clone(),
+        };
+        serde_json::to_vec(&stored).unwrap_or_default()
+    }
+
+    /// Reads the manifest with a digest. `damaged` makes the fault for a cause.
+    pub(crate) fn decode(
+        text: &[u8],
+        digest: String,
+        damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
+    ) -> Result<Self, Fault> {
+        let mut stored: StoredRelease = decode(text, &damaged)?;
+        if stored.format == 1 {
+            stored.tables = vec![ReleasedTable {
+                is_format_1: true,
+                ..decode(text, &damaged)?
+            }];
+        }
+        let names = BTreeSet::from_iter(stored.tables.iter().map(|it| &*it.name));
+        if names.is_empty() {
+            return Err(damaged(&"it has no table"));
+        }
+        if names.len() < stored.tables.len() || (names.len() > 1 && names.contains("")) {
+            return Err(damaged(&"its tables lack names of their own"));
+        }
+        let mut columns = stored.tables.iter().flat_map(|it| it.columns().to_vec());
+        if let Some(column) = columns.find(|it| !it.kind.is_valid()) {
+            return Err(damaged(&format_args!(
+                "the type of the column {:?} is impossible",
+                column.name
+            )));
+        }
+        Ok(Self {
+            digest,
+            dataset: stored.dataset,
+            number: stored.number,
+            parent: stored.parent,
+            ancestors: stored.ancestors,
+            written_ms: stored.written_ms,
+            date_ms: stored.date_ms,
+            message: stored.message,
+            about: stored.about,
+            rules: stored.dataset_rules,
+            tables: stored.tables,
+        })
+    }
+
+    /// Returns the date that readers see and search by: the given one, or else the time of writing.
+    pub(crate) fn date(&self) -> Timestamp {
+        Timestamp::from_millis(self.date_ms.unwrap_or(self.written_ms))
+    }
+
+    /// Returns the table of a dataset that has only one, as each one with a topic has.
+    pub(crate) fn first_table(&self) -> &ReleasedTable {
+        &self.tables[0]
+    }
+
+    pub(crate) fn table(&self, name: &str) -> Option<&ReleasedTable> {
+        self.tables.iter().find(|it| it.name == name)
+    }
+
+    /// Returns whether the next release is the first one in the present format.
+    pub(crate) fn is_before_upgrade(&self) -> bool {
+        self.first_table().is_format_1
+    }
+
+    pub(crate) fn has_names(&self) -> bool {
+        !self.first_table().name.is_empty()
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.tables.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns one of its tables as the [parent](ChangeSet::parent) of the next change set.
+    pub(crate) fn parent<'a>(&self, table: &'a ReleasedTable) -> (&'a ReleasedTable, String) {
+        (
+            table,
+            table.version().unwrap_or_else(|| self.digest.clone()),
+        )
+    }
+
+    /// Returns the line with which the description of a layer names this release.
+    pub(crate) fn stamp(&self, dataset: &str) -> String {
+        description::stamp(dataset, self.number, &self.date().to_rfc3339())
+    }
+}
+
+impl ReleasedTable {
+    /// Returns its name as a field of the log, which leaves out `None`.
+    pub(crate) fn logged_name(&self) -> Option<&str> {
+        Some(&*self.name).filter(|name| !name.is_empty())
+    }
+
+    /// Creates a table without features and files.
+    pub(crate) fn new(schema: TableShape, rules: InputRules) -> Self {
+        Self {
+            is_format_1: false,
+            has_own_boxes: schema.system.check_transformable().is_err(),
+            name: String::new(),
+            schema,
+            description: None,
+            is_from_format_1: false,
+            rules,
+            tally: ReleaseTally::default(),
+            earlier_tally: None,
+            extent: None,
+            body_bytes: 0,
+            counts: ReleaseCounts::default(),
+            base: Base::default(),
+            changes: Vec::new(),
+        }
+    }
+
+    /// Returns the columns with the types that its rows have. Format 1 has not recorded the units of times.
+    pub(crate) fn columns(&self) -> Arc<[Column]> {
+        let typed = if self.is_format_1 {
+            SchemaColumn::loosely_typed
+        } else {
+            SchemaColumn::typed
+        };
+        self.schema.columns.iter().map(typed).collect()
+    }
+
+    /// Returns a table of the present format with the same shape and rules, and without features and files.
+    pub(crate) fn upgraded(&self) -> Self {
+        let mut table = Self::new(self.schema.clone(), self.rules.clone());
+        table.schema.columns = self
+            .columns()
+            .iter()
+            .cloned()
+            .map(SchemaColumn::of)
+            .collect();
+        for (column, own) in table.schema.columns.iter_mut().zip(&self.schema.columns) {
+            column.is_padded = own.is_padded;
+        }
+        table.name.clone_from(&self.name);
+        table.description.clone_from(&self.description);
+        table.has_own_boxes = self.has_own_boxes;
+        table.is_from_format_1 = self.has_values_of_format_1();
+        table
+    }
+
+    /// Returns the table for a later release that leaves it alone.
+    pub(crate) fn unchanged(&self) -> Self {
+        Self {
+            counts: ReleaseCounts::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Lets a result hold the parts of projected features that are cut at the antimeridian: any in
+    /// WGS 84, and those at a pole in any degrees.
+    pub(crate) fn make_room_for_cuts(&self, result: &mut TableShape) {
+        let crosses = self
+            .extent
+            .is_some_and(|[west, _, east, _]| east - west == 360.0);
+        let meets_pole = self
+            .extent
+            .is_some_and(|[_, south, _, north]| south == -90.0 || north == 90.0);
+        let system = &self.schema.system;
+        if (crosses && result.system.epsg == WGS_84 && system.epsg != WGS_84)
+            || (crosses && meets_pole && system.is_projected() && !result.system.is_projected())
+        {
+            result.allow_parts();
+        }
+    }
+
+    /// Returns the form of some areas that its rows are compared with; `None` if it is taken whole.
+    pub(crate) fn areas_for(
+        &self,
+        areas: Option<&Arc<AreaSet>>,
+    ) -> Result<Option<Arc<AreaSet>>, Fault> {
+        areas
+            .filter(|_| !self.schema.lacks_geometry)
+            .map(|it| it.for_table(&self.schema.system, self.has_own_boxes))
+            .transpose()
+    }
+
+    /// Returns whether its digests and claims compare with those of another table.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn has_format_of(&self, other: &Self) -> bool {
+        self.is_format_1 == other.is_format_1
+    }
+
+    /// Returns whether its format records less than that of another table. The values of that one
+    /// must then be compared in the terms of this one.
+    #[cfg(feature = "parquet")]
+    pub(crate) fn records_less_than(&self, other: &Self) -> bool {
+        self.is_format_1 && !other.is_format_1
+    }
+
+    /// Returns whether the body of a large feature has its values, and not only its geometry.
+    pub(crate) fn has_values_in_bodies(&self) -> bool {
+        self.is_format_1
+    }
+
+    /// Returns whether it has an index with the digests and the bounding boxes of typed rows.
+    pub(crate) fn has_row_index(&self) -> bool {
+        !self.is_format_1
+    }
+
+    /// Returns whether its rows have only what format 1 could record.
+    pub(crate) fn has_values_of_format_1(&self) -> bool {
+        self.is_format_1 || self.is_from_format_1
+    }
+
+    /// Returns whether it has the shape and the rules of another table, as far as its format records them. The name of
+    /// the geometry column and the widths count only `with_details`, because the same table has others in each format.
+    pub(crate) fn describes(&self, other: &Self, with_details: bool) -> bool {
+        let is_same = if self.has_values_of_format_1() {
+            let mut recorded = other.schema.of_copy().straight();
+            recorded.system = ReferenceSystem::of_code(recorded.system.epsg);
+            // Empty geometries and arcs have had no say in these.
+            if recorded.geometry_type.is_none() || !other.schema.is_straight() {
+                recorded
+                    .geometry_type
+                    .clone_from(&self.schema.geometry_type);
+                recorded.heights = self.schema.heights;
+            }
+            self.schema.of_copy() == recorded
+        } else if with_details {
+            self.schema == other.schema
+        } else {
+            self.schema.without_details() == other.schema.without_details()
+        };
+        is_same && self.rules.is_like(&other.rules)
+    }
+
+    /// Returns the tally that its features have had in format 1, if they have not changed since.
+    pub(crate) fn tally_of_format_1(&self) -> Option<ReleaseTally> {
+        self.is_format_1
+            .then_some(self.tally)
+            .or(self.earlier_tally)
+    }
+
+    /// Returns whether its features are those with this tally.
+    pub(crate) fn has_tally(&self, tally: Option<ReleaseTally>) -> bool {
+        tally.is_some_and(|it| it == self.tally || Some(it) == self.earlier_tally)
+    }
+
+    /// Returns a digest that changes with the files of a named table. Such a table gets no change set from a release
+    /// that leaves it alone.
+    pub(crate) fn version(&self) -> Option<String> {
+        let sets = self.since_base().iter().map(|it| &*it.parts);
+        let lists = String::from_iter(std::iter::once(&*self.base.parts).chain(sets));
+        (!self.name.is_empty()).then(|| Digest::of(lists.as_bytes()).to_string())
+    }
+
+    /// Names the file for some descriptions, and returns its text; `None` if they are empty.
+    pub(crate) fn describe(
+        &mut self,
+        description: &TableDescription,
+    ) -> Result<Option<Vec<u8>>, Fault> {
+        let text =
+            (!description.is_empty()).then(|| serde_json::to_vec(description).unwrap_or_default());
+        if text
+            .as_ref()
+            .is_some_and(|it| it.len() as u64 > MANIFEST_BYTES)
+        {
+            return Err(Fault::malformed(format!(
+                "cannot push the descriptions of a table: they have more than {MANIFEST_BYTES} bytes; remove its largest styles"
+            )));
+        }
+        self.description = text.as_ref().map(|it| Digest::of(it).to_string());
+        Ok(text)
+    }
+
+    /// Returns the change sets that lead from one [state](ChangeSet::parent) to the present one, `now`, if it has them.
+    pub(crate) fn since(&self, earlier: &str, now: &str) -> Option<&[ChangeSet]> {
+        if earlier == now {
+            return Some(&[]);
+        }
+        let first = self.changes.iter().rposition(|it| it.parent == earlier)?;
+        Some(&self.changes[first..])
+    }
+
+    /// Returns the change sets after the base.
+    pub(crate) fn since_base(&self) -> &[ChangeSet] {
+        &self.changes[self
+            .changes
+            .partition_point(|it| it.number <= self.base.number)..]
+    }
+}
+
+impl ReleaseTally {
+    /// Returns the tally of the rows that have a digest.
+    pub(crate) fn of(rows: &Rows) -> Self {
+        let mut tally = Self::default();
+        (0..rows.len())
+            .filter_map(|row| rows.digest(row))
+            .for_each(|it| tally.add(it));
+        tally
+    }
+
+    pub(crate) fn add(&mut self, digest: RowDigest) {
+        let checksum = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
+        self.merge(Self {
+            features: 1,
+            checksum,
+        });
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.features += other.features;
+        self.checksum = self.checksum.wrapping_add(other.checksum) % CHECKSUMS;
+    }
+
+    /// Checks that the rows of a release add up to what its manifest says.
+    pub(crate) fn check(self, expected: Self) -> Result<(), Fault> {
+        if self == expected {
+            return Ok(());
+        }
+        let detail = format!(
+            "cannot read the release: its parts have {} features, and differ from the {} of its manifest; let the publisher push all features again",
+            self.features, expected.features
+        );
+        Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
+    }
+}
+
+impl ReleaseCounts {
+    pub(crate) fn sum(self) -> u64 {
+        self.added + self.changed + self.deleted
+    }
+}

@@ -1,0 +1,378 @@
+//! A part of a release: GeoParquet with one row group.
+//!
+//! It has the columns of the table, and then those of [`OWN`]. A part of the index has only the latter.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bytes::Bytes;
+use geoclaim_common::values::{Cell, CellType, Column};
+use geoclaim_geometry::{
+    system::WGS_84,
+    wkb::{self, GeometryKind, WkbType},
+};
+use geoclaim_table::{
+    RowDigest, Rows, TableKey, TableShape,
+    arrow_array::{
+        Array as _, ArrayRef, Float32Array, RecordBatch, StringArray, StructArray, UInt8Array,
+        builder::StringBuilder, cast::AsArray as _, new_null_array, types::Float32Type,
+    },
+    arrow_schema::{DataType, Field, Schema},
+};
+use parquet::{
+    arrow::{
+        ArrowWriter, ProjectionMask,
+        arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder},
+        arrow_writer::ArrowWriterOptions,
+    },
+    basic::{Compression, Encoding, ZstdLevel},
+    errors::{ParquetError, Result},
+    file::{
+        metadata::{KeyValue, ParquetMetaData},
+        properties::{EnabledStatistics, WriterProperties},
+    },
+    schema::types::ColumnPath,
+};
+use serde_json::json;
+
+/// Most rows of a part.
+pub(crate) const MOST_ROWS: usize = 1 << 17;
+
+/// Most bytes of a part after its decompression.
+pub(crate) const MOST_BYTES: usize = 1 << 30;
+
+/// Size from which the values of a row are a part of their own, in bytes. Only a copy near it then downloads them.
+pub(crate) const LONG_ROW_BYTES: usize = 1 << 20;
+
+/// Names of the last columns. Each gets underscores before it while a column of the table has its name.
+const OWN: [&str; 7] = [
+    "geometry",
+    "geoclaim_id",
+    "geoclaim_digest",
+    "geoclaim_flags",
+    "geoclaim_box",
+    "geoclaim_claim",
+    "geoclaim_members",
+];
+
+const EDGES: [&str; 4] = ["xmin", "ymin", "xmax", "ymax"];
+
+/// Key of the metadata that names the column with the ids, if `geoclaim_id` is null.
+const ID_COLUMN: &str = "geoclaim.id_column";
+
+fn own_types() -> [CellType; 7] {
+    let edges = EDGES.map(|it| Column::new(it, CellType::Float32));
+    [
+        CellType::Binary,
+        CellType::Text,
+        CellType::FixedBinary(size_of::<RowDigest>() as u16),
+        CellType::Uint8,
+        CellType::Struct(edges.into()),
+        CellType::Text,
+        CellType::Text,
+    ]
+}
+
+/// Returns a name that no column has, in any case.
+pub(crate) fn free_name(name: &str, columns: &[Column]) -> String {
+    let mut name = name.to_owned();
+    while columns.iter().any(|it| it.name.eq_ignore_ascii_case(&name)) {
+        name.insert(0, '_');
+    }
+    name
+}
+
+/// Returns the number of the Parquet columns that store some columns of a table.
+pub(crate) fn leaf_count(columns: &[Column]) -> u64 {
+    columns.iter().map(|column| leaves_of(&column.kind)).sum()
+}
+
+fn leaves_of(kind: &CellType) -> u64 {
+    match kind {
+        CellType::List(item) => leaves_of(item),
+        CellType::Struct(fields) => leaf_count(fields),
+        CellType::Map(entry) => entry.iter().map(leaves_of).sum(),
+        _ => 1,
+    }
+}
+
+/// Returns the values of a column as ids, if they are texts or whole numbers.
+fn ids_in(array: &ArrayRef, kind: &CellType) -> Option<StringArray> {
+    if array.null_count() > 0 {
+        return None;
+    }
+    if *kind == CellType::Text {
+        return Some(array.as_string().clone());
+    }
+    let mut ids = StringBuilder::with_capacity(array.len(), 8 * array.len());
+    for row in 0..array.len() {
+        match Cell::at(array, kind, row) {
+            Cell::Whole(number) => ids.append_value(number.to_string()),
+            Cell::Text(text) => ids.append_value(text),
+            _ => return None,
+        }
+    }
+    Some(ids.finish())
+}
+
+fn boxes_of(rows: &Rows, kind: &CellType) -> Result<ArrayRef> {
+    let boxes = Vec::from_iter((0..rows.len()).map(|row| rows.bbox(row)));
+    let edge = |at: usize| {
+        Arc::new(Float32Array::from_iter(
+            boxes.iter().map(|it| Some((*it)?[at])),
+        )) as ArrayRef
+    };
+    let DataType::Struct(fields) = kind.arrow() else {
+        return Err(unexpected());
+    };
+    Ok(Arc::new(StructArray::try_new(
+        fields,
+        (0..4).map(edge).collect(),
+        rows.boxes.nulls().cloned(),
+    )?))
+}
+
+/// Returns the metadata of GeoParquet, unless the rows have curves or measures, which that does not allow. It names no
+/// covering, because a row without a geometry can have a box.
+fn geo(rows: &Rows, shape: &TableShape, name: &str) -> Option<String> {
+    if shape.lacks_geometry {
+        return None;
+    }
+    let kinds = BTreeSet::from_iter(
+        rows.geometries
+            .iter()
+            .flatten()
+            .filter_map(GeometryKind::of),
+    );
+    let may_have_arcs = |kind: &GeometryKind| {
+        kind.base == WkbType::GeometryCollection && !shape.extended_types.is_empty()
+    };
+    if kinds
+        .iter()
+        .any(|it| *it != it.straight() || may_have_arcs(it))
+    {
+        return None;
+    }
+    let types = Vec::from_iter(kinds.iter().map(ToString::to_string));
+    let mut column = json!({"encoding": "WKB", "geometry_types": types});
+    if shape.system.epsg != WGS_84 || !shape.system.is_plain() {
+        column["crs"] = shape.system.projjson().into();
+    }
+    if shape.edges.is_some() {
+        column["edges"] = "spherical".into();
+    }
+    Some(json!({"version": "1.1.0", "primary_column": name, "columns": {name: column}}).to_string())
+}
+
+/// Returns the part with these rows of a table; without its shape, that of an index.
+pub(crate) fn encode(rows: &Rows, shape: Option<&TableShape>) -> Result<Bytes> {
+    let names = OWN.map(|it| free_name(it, &rows.columns));
+    let types = own_types();
+    let mut metadata = Vec::from_iter(
+        shape
+            .and_then(|it| geo(rows, it, &names[0]))
+            .map(|it| KeyValue::new("geo".to_owned(), it)),
+    );
+    let mut ids: ArrayRef = Arc::new(rows.ids.clone());
+    if let Some(TableKey::Column(key)) = shape.map(|it| &it.key)
+        && let Some(at) = rows.columns.iter().position(|it| it.name == *key)
+        && ids_in(&rows.cells[at], &rows.columns[at].kind).is_some_and(|it| it == rows.ids)
+    {
+        metadata.push(KeyValue::new(ID_COLUMN.to_owned(), key.clone()));
+        ids = new_null_array(&DataType::Utf8, rows.len());
+    }
+    let own: [ArrayRef; 7] = [
+        Arc::new(rows.geometries.clone()),
+        ids,
+        Arc::new(rows.digests.clone()),
+        Arc::new(rows.flags.clone()),
+        boxes_of(rows, &types[4])?,
+        Arc::new(rows.claims.clone()),
+        Arc::new(rows.members.clone()),
+    ];
+    let fields = rows.columns.iter().map(Column::field);
+    let fields = fields.chain(
+        names
+            .iter()
+            .zip(&types)
+            .map(|(name, kind)| kind.field(name)),
+    );
+    let schema = Arc::new(Schema::new(Vec::from_iter(fields)));
+    let batch = RecordBatch::try_new(Arc::clone(&schema), [&rows.cells[..], &own].concat())?;
+
+    let options = ArrowWriterOptions::new().with_skip_arrow_metadata(true);
+    let options = options.with_properties(properties(&names, metadata)?);
+    let mut writer = ArrowWriter::try_new_with_options(Vec::new(), schema, options)?;
+    writer.write(&batch)?;
+    writer.into_inner().map(Bytes::from)
+}
+
+fn properties(names: &[String; 7], metadata: Vec<KeyValue>) -> Result<WriterProperties> {
+    // Without dictionaries, the footer says how much memory the rows need.
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
+        .set_dictionary_enabled(false)
+        .set_offset_index_disabled(true)
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_created_by("geoclaim".to_owned())
+        .set_key_value_metadata(Some(metadata))
+        .set_column_compression(names[2].as_str().into(), Compression::UNCOMPRESSED);
+    for edge in EDGES {
+        // With these statistics, other programs skip the parts outside a box.
+        let path = ColumnPath::new(vec![names[4].clone(), edge.to_owned()]);
+        properties = properties
+            .set_column_statistics_enabled(path.clone(), EnabledStatistics::Chunk)
+            .set_column_encoding(path, Encoding::BYTE_STREAM_SPLIT);
+    }
+    Ok(properties.build())
+}
+
+fn unexpected() -> ParquetError {
+    ParquetError::General("it has other columns or values than a part".into())
+}
+
+/// Checks what a file declares, before Arrow allocates that. Returns the number of its rows.
+pub(crate) fn check_sizes(metadata: &ParquetMetaData) -> Result<usize> {
+    let [group] = metadata.row_groups() else {
+        return Err(unexpected());
+    };
+    let mut bytes = 0_u64;
+    for column in group.columns() {
+        let is_expanding = |it| {
+            ![
+                Encoding::PLAIN,
+                Encoding::RLE,
+                Encoding::BYTE_STREAM_SPLIT,
+                Encoding::DELTA_BINARY_PACKED,
+            ]
+            .contains(&it)
+        };
+        if column.dictionary_page_offset().is_some() || column.encodings().any(is_expanding) {
+            return Err(unexpected());
+        }
+        // A null needs the room of a value.
+        let width = u64::try_from(column.column_descr().type_length())
+            .unwrap_or(0)
+            .max(4);
+        let of_values = column.num_values().unsigned_abs().saturating_mul(width);
+        bytes = bytes.saturating_add(of_values.max(column.uncompressed_size().unsigned_abs()));
+    }
+    let rows = usize::try_from(group.num_rows())?;
+    if rows > MOST_ROWS || bytes > MOST_BYTES as u64 {
+        return Err(ParquetError::General("it is larger than any part".into()));
+    }
+    Ok(rows)
+}
+
+/// Returns the columns of a table that a part has. An earlier part lacks later columns, and can have one as null.
+fn columns_in(fields: &[Arc<Field>], table: &[Column]) -> Result<Vec<Column>> {
+    let column = |(at, field): (usize, &Arc<Field>)| {
+        let same_place = table.get(at).filter(|it| it.name == *field.name());
+        let found = same_place.or_else(|| table.iter().find(|it| it.name == *field.name()));
+        match field.data_type() {
+            DataType::Null => Ok(Column::new(field.name(), CellType::Null)),
+            _ => found.cloned().ok_or_else(unexpected),
+        }
+    };
+    fields.iter().enumerate().map(column).collect()
+}
+
+/// Returns the name of the column with the ids, if `geoclaim_id` is null.
+fn id_column(metadata: &ParquetMetaData) -> Option<&str> {
+    let pairs = metadata.file_metadata().key_value_metadata()?;
+    let pair = pairs.iter().find(|it| it.key == ID_COLUMN)?;
+    pair.value.as_deref()
+}
+
+/// Returns whether [`decode`] reads a Parquet column of a part even if no columns are wanted.
+#[cfg(feature = "parquet")]
+pub(crate) fn is_in_heads(metadata: &ParquetMetaData, leaf: usize) -> bool {
+    let schema = metadata.file_metadata().schema_descr();
+    let roots = schema.root_schema().get_fields().len();
+    schema.get_column_root_idx(leaf) + OWN.len() > roots
+        || id_column(metadata) == Some(schema.get_column_root(leaf).name())
+}
+
+/// Returns the rows of a part of a table, with those of its columns that are `wanted`. Without any, they also
+/// lack their geometries.
+pub(crate) fn decode(
+    file: Bytes,
+    table: &[Column],
+    wanted: Option<&Arc<[Column]>>,
+) -> Result<Rows> {
+    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+    let found = ArrowReaderMetadata::load(&file, options)?;
+    let count = check_sizes(found.metadata())?;
+    let fields = found.schema().fields();
+    let first_own = fields.len().checked_sub(OWN.len()).ok_or_else(unexpected)?;
+    let mut columns = columns_in(&fields[..first_own], table)?;
+    columns.extend(
+        fields[first_own..]
+            .iter()
+            .zip(own_types())
+            .map(|(it, kind)| Column::new(it.name(), kind)),
+    );
+
+    let key = id_column(found.metadata());
+    let is_read =
+        |at: &usize| wanted.is_some() || *at > first_own || key == Some(&columns[*at].name);
+    let read = Vec::from_iter((0..columns.len()).filter(is_read));
+    let expected = Arc::new(Schema::new(Vec::from_iter(
+        columns.iter().map(Column::field),
+    )));
+    let options = ArrowReaderOptions::new().with_schema(expected);
+    let typed = ArrowReaderMetadata::try_new(Arc::clone(found.metadata()), options)?;
+    let mask = ProjectionMask::roots(typed.parquet_schema(), read.iter().copied());
+    let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, typed);
+    let batch = reader
+        .with_projection(mask)
+        .with_batch_size(count)
+        .build()?
+        .next();
+    let batch = batch.ok_or_else(unexpected)??;
+
+    let array = |at: usize| match read.binary_search(&at) {
+        Ok(place) => Arc::clone(batch.column(place)),
+        Err(_) => new_null_array(&columns[at].kind.arrow(), batch.num_rows()),
+    };
+    let ids = match columns.iter().position(|it| key == Some(&it.name)) {
+        Some(at) => ids_in(&array(at), &columns[at].kind),
+        None => ids_in(&array(first_own + 1), &CellType::Text),
+    };
+    let own = std::array::from_fn(|at| array(first_own + at));
+    let mut rows = of_own(ids.ok_or_else(unexpected)?, own)?;
+    if let Some(wanted) = wanted {
+        rows.cells = (0..first_own).map(array).collect();
+        rows.columns = columns[..first_own].into();
+        rows = rows.conformed(wanted).map_err(|_| unexpected())?;
+    }
+    Ok(rows)
+}
+
+fn of_own(
+    ids: StringArray,
+    [geometries, _, digests, flags, boxes, claims, members]: [ArrayRef; 7],
+) -> Result<Rows> {
+    let rows = Rows {
+        ranks: UInt8Array::from_value(0, ids.len()),
+        ids,
+        digests: digests.as_fixed_size_binary().clone(),
+        flags: flags.as_primitive().clone(),
+        geometries: geometries.as_binary().clone(),
+        boxes: digests.as_fixed_size_binary().clone(),
+        claims: claims.as_string().clone(),
+        members: members.as_string().clone(),
+        columns: Arc::default(),
+        cells: Vec::new(),
+    };
+    if (0..rows.len()).any(|row| {
+        rows.geometry(row)
+            .is_some_and(|it| wkb::bounds(it).is_none())
+    }) {
+        return Err(ParquetError::General("a geometry is no valid WKB".into()));
+    }
+    let edges: [&Float32Array; 4] =
+        std::array::from_fn(|at| boxes.as_struct().column(at).as_primitive::<Float32Type>());
+    Ok(rows.with_boxes(
+        (0..boxes.len()).map(|row| boxes.is_valid(row).then(|| edges.map(|it| it.value(row)))),
+    ))
+}

@@ -1,0 +1,135 @@
+//! Reads some rows of a release that lie near given places, with a limit on the download.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::Fault;
+use geoclaim_table::Rows;
+
+use super::table::TableScan;
+use crate::parts::{manifest::PartFile, near::is_near};
+
+/// When a reading of nearby rows stops.
+#[derive(Clone, Copy)]
+pub(crate) struct NearbyLimits {
+    /// Size of all parts together. It is never exceeded.
+    pub(crate) bytes: u64,
+    /// Number of rows from which on no further part is chosen.
+    pub(crate) rows: u64,
+}
+
+/// A part with a place.
+struct RankedPart {
+    file: PartFile,
+    bbox: [f64; 4],
+    /// 0 in the base, and then the number of its change set.
+    rank: u8,
+}
+
+/// Returns the square of the planar distance between two boxes, in degrees.
+fn distance(one: [f64; 4], other: [f64; 4]) -> f64 {
+    let gap = |axis: usize| {
+        let gaps = [one[axis] - other[axis + 2], other[axis] - one[axis + 2]];
+        // A box across the antimeridian counts as all longitudes.
+        let is_across = one[axis] > one[axis + 2] || other[axis] > other[axis + 2];
+        if is_across {
+            0.0
+        } else {
+            gaps[0].max(gaps[1]).max(0.0)
+        }
+    };
+    gap(0).powi(2) + gap(1).powi(2)
+}
+
+/// Returns a measure of the distance from a box to the nearest of some places.
+pub(crate) fn distance_to(places: &[[f64; 4]], edges: [f64; 4]) -> f64 {
+    let each = places.iter().map(|place| distance(*place, edges));
+    each.fold(f64::INFINITY, f64::min)
+}
+
+/// Returns the indexes of the parts whose rows are wanted, and of all that must be read for them:
+/// a later change set can replace a row, and then has a row at its place.
+fn choose(parts: &[RankedPart], places: &[[f64; 4]], limits: NearbyLimits) -> [BTreeSet<usize>; 2] {
+    let distances = parts.iter().map(|part| distance_to(places, part.bbox));
+    let mut order = Vec::from_iter(distances.enumerate());
+    order.sort_by(|a, b| a.1.total_cmp(&b.1));
+    let [mut wanted, mut read] = [BTreeSet::new(), BTreeSet::new()];
+    let (mut bytes, mut rows) = (0_u64, 0_u64);
+    for (at, _) in order {
+        let part = &parts[at];
+        let later = parts.partition_point(|it| it.rank <= part.rank)..parts.len();
+        let needed = later.filter(|it| distance(parts[*it].bbox, part.bbox) <= 0.0);
+        let needed = Vec::from_iter(needed.chain([at]).filter(|it| !read.contains(it)));
+        let sizes = needed.iter().map(|it| parts[*it].file.bytes);
+        let total = sizes.fold(bytes, u64::saturating_add);
+        if total <= limits.bytes && rows < limits.rows {
+            wanted.insert(at);
+            read.extend(needed);
+            bytes = total;
+            rows = rows.saturating_add(part.file.rows);
+        }
+    }
+    [wanted, read]
+}
+
+impl TableScan<'_> {
+    /// Returns the current rows of the parts that are nearest to some places, as far as their boxes
+    /// meet the areas. A table of format 1 gives none.
+    pub(crate) fn nearby(
+        &self,
+        places: &[[f64; 4]],
+        limits: NearbyLimits,
+    ) -> Result<Vec<Rows>, Fault> {
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut parts = Vec::new();
+        for (list, rank) in self.typed_lists()?.into_iter().zip(0..=u8::MAX) {
+            let near = list.into_iter().filter(|it| is_near(it.bbox, self.areas()));
+            parts.extend(
+                near.filter_map(|file| file.bbox.map(|bbox| RankedPart { file, bbox, rank })),
+            );
+        }
+        let [wanted, read] = choose(&parts, places, limits);
+        let read = Vec::from_iter(read);
+        let files = Vec::from_iter(read.iter().map(|at| parts[*at].file.clone()));
+        let merged = self.merge(files, |at, mut rows| {
+            // A row of another part can be outdated itself, so it only hides the earlier ones.
+            if !wanted.contains(&read[at]) {
+                rows = rows.without_digests();
+            }
+            rows.with_rank(parts[read[at]].rank)
+        })?;
+        merged.present().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_nearest_parts_come_with_their_later_changes_within_the_limit() {
+        let part = |rank, west: f64, east: f64| RankedPart {
+            file: PartFile {
+                bytes: 10,
+                rows: 1,
+                ..PartFile::default()
+            },
+            bbox: [west, 0.0, east, 1.0],
+            rank,
+        };
+        let parts = [
+            part(0, 0.0, 1.0),
+            part(0, 4.0, 5.0),
+            part(0, 8.0, 9.0),
+            part(1, 0.5, 4.5),
+        ];
+        let within = |bytes| {
+            let limits = NearbyLimits { bytes, rows: 1 };
+            choose(&parts, &[[5.0, 0.0, 5.0, 0.0]], limits).map(Vec::from_iter)
+        };
+        assert_eq!(within(20), [vec![1], vec![1, 3]]);
+        assert_eq!(within(19), [vec![3], vec![3]]);
+        assert!(within(9).iter().all(Vec::is_empty));
+    }
+}

@@ -1,0 +1,50 @@
+//! Reads a few current rows of a table, without reading all of it.
+
+use std::collections::HashSet;
+
+use geoclaim_common::Fault;
+use geoclaim_table::Rows;
+
+use super::{id_filter::SoughtFeatures, table::TableScan};
+use crate::parts::manifest::PartFile;
+
+/// Most parts in which rows are sought.
+const PARTS_TRIED: usize = 4;
+
+impl TableScan<'_> {
+    /// Returns up to `count` rows that the table has now. One of format 1 gives none.
+    pub(crate) fn sample(&self, count: usize) -> Result<Vec<Rows>, Fault> {
+        let lists = self.typed_lists()?;
+        let mut parts = Vec::from_iter(
+            (lists.iter().zip(1..)).flat_map(|(list, next)| list.iter().map(move |it| (it, next))),
+        );
+        // A part with one row can be very long.
+        parts.sort_by_key(|(part, next)| (*next, part.rows < count as u64));
+        let mut sample = Vec::new();
+        for (part, next) in parts.into_iter().take(PARTS_TRIED) {
+            let rows = self.unreplaced(part, &lists[next..])?;
+            for row in 0..rows.len().min(count - sample.len()) {
+                sample.push(rows.take(&[row as u32])?);
+            }
+            if sample.len() == count {
+                break;
+            }
+        }
+        Ok(sample)
+    }
+
+    /// Returns the features of a part that no `later` change set has changed or deleted.
+    fn unreplaced(&self, part: &PartFile, later: &[Vec<PartFile>]) -> Result<Rows, Fault> {
+        let rows = Result::<Vec<_>, _>::from_iter(self.read(vec![part.clone()]))?.remove(0);
+        let sought = SoughtFeatures::of(&rows);
+        // The first set that changes a feature has a row at its old place.
+        let near = later.iter().flatten().filter(|it| sought.may_be_in(it));
+        let mut replaced = HashSet::new();
+        for changes in self.clone().heads_only().read(near.cloned().collect()) {
+            let changes = changes?;
+            let ids = (0..changes.len()).map(|row| changes.id(row));
+            replaced.extend(ids.filter(|id| sought.has(id)).map(str::to_owned));
+        }
+        rows.retained(|row| rows.digest(row).is_some() && !replaced.contains(rows.id(row)))
+    }
+}
