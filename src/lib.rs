@@ -235,7 +235,7 @@ pub use geoclaim_table::description::About;
 pub use notice::{CopyGap, Notice, Shortfall};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 #[doc(hidden)]
-pub use {base::address::DatasetAddress, dataset::push::destination::PushArguments};
+pub use {base::address::DatasetAddress, dataset::push::input::arguments::PushArguments};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

@@ -1,77 +1,38 @@
 //! Job that makes a release of a dataset.
 //!
-//! `tables.rs` finds the tables of the input. For each, `input.rs` reads the rows into temporary files, `shape.rs` and
-//! `geometries.rs` find its shape, `describe.rs` its descriptions, and `examine.rs` counts its changes. `candidate.rs`
-//! takes all tables together, and `guards.rs` judges them. Only then does `write.rs` store anything. `announce.rs`
-//! brings the topic to the release, if there is one. `run.rs` takes these steps in the turn of the dataset, and
-//! `second_reading.rs` lets it start over.
+//! `input` finds the tables of the sources, and reads their rows into temporary files. `schema`
+//! finds the shape and the ids of each. `draft` counts their changes and takes all tables together,
+//! and `guards` judges them. Only then does `commit/write.rs` store anything. `announce.rs` brings
+//! the topic to the release, if there is one. `commit/run.rs` takes these steps in the turn of the
+//! dataset, and `input/restart.rs` lets it start over.
 //!
-//! A rollback takes its tables from `restore.rs`, and a push of changes from `changes`. Each draft passes `withhold.rs`
-//! and `expectations.rs`, and the ids of each input `ids.rs`.
+//! A rollback takes its tables from `draft/rollback.rs`, and a push of changes from `changes`. Each
+//! draft passes `draft/withhold.rs` and `guards/preconditions.rs`, and the ids of each input
+//! `schema/ids.rs`.
 
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod accept;
 mod announce;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
-mod candidate;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod changes;
-mod column_news;
-mod column_types;
-mod credentials;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod describe;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-pub(crate) mod destination;
+mod commit;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod draft;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
-mod examine;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod expectations;
-mod exported;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod geometries;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
 mod guards;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
-mod ids;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod input;
-mod long_integers;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod misfits;
-mod notes;
-mod opening;
+pub(crate) mod input;
 #[cfg(feature = "parquet")]
 mod preview;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
-mod recall;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod refusals;
-mod remembered_source;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod renamed;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod restore;
-mod run;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod second_reading;
-mod shape;
-mod survey;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod tables;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod withhold;
-#[warn(clippy::too_many_lines, clippy::match_bool)]
-mod write;
+mod schema;
 
 use std::{fmt, sync::Arc};
 
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use self::{describe::DescriptionRequest, guards::Guards, tables::TableRequest};
+use self::{
+    draft::metadata::DescriptionRequest, guards::limits::Guards, input::tables::TableRequest,
+};
 use crate::{
     Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
     Source, StateProgress,
@@ -112,8 +73,8 @@ pub struct PushJob {
     connection: Connection,
     /// The mutex makes the job `Sync`, which its futures need to be `Send`.
     sources: Mutex<Vec<Source>>,
-    addresses: Mutex<remembered_source::AddressFacts>,
-    second_reading: Mutex<second_reading::SecondReading>,
+    addresses: Mutex<input::conditional_download::AddressFacts>,
+    second_reading: Mutex<input::restart::SecondReading>,
     settings: PublishSettings,
     /// Of two for one table, the later one counts.
     id_rules: Vec<IdRule>,

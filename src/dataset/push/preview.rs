@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_producer::publish::table::unfit_problem;
 use geoclaim_table::{RowSort, SortedBatches};
 
-use super::{PushJob, Pushed, examine::ExaminedTable};
+use super::{PushJob, Pushed, draft::table::ExaminedTable};
 use crate::{
     ConsumeSettings, JobFuture, TableDiff,
     base::worker::Worker,

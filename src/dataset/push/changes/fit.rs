@@ -24,8 +24,8 @@ use super::{geometries::widen, keys::spelling_of, needs_whole_table, refusal};
 use crate::{
     base::worker::Worker,
     dataset::push::{
-        examine::StagedInput,
-        refusals::{OF_CHANGES, Refusals},
+        draft::table::StagedInput,
+        guards::refusals::{OF_CHANGES, Refusals},
     },
     release::{ReleasedTable, RowProblem, StagedTable, has_name},
 };

@@ -14,9 +14,9 @@ use super::refusal;
 use crate::{
     base::worker::Worker,
     dataset::push::{
-        examine::StagedInput,
-        shape::only,
-        survey::{RowSurvey, Surveyor},
+        draft::table::StagedInput,
+        input::statistics::{RowSurvey, Surveyor},
+        schema::shape::only,
     },
     release::{GeometryTypeRule, ReleaseFiles, ReleasedTable, StagedTable},
 };

@@ -19,9 +19,9 @@ use super::needs_whole_table;
 use crate::{
     NoteKind,
     dataset::push::{
-        examine::StagedInput,
-        ids::{described, tell},
-        tables::InputTable,
+        draft::table::StagedInput,
+        input::tables::InputTable,
+        schema::ids::{described, tell},
     },
     notice::NoticeList,
     release::{IdSource, ReleasedTable},

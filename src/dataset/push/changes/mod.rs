@@ -18,10 +18,12 @@ use serde_json::Value;
 use self::tables::TableChanges;
 use super::{
     PushJob,
-    draft::{ColumnRequest, ReleaseDraft},
-    examine::{ComparedRows, ExaminedTable, Predecessor},
-    refusals::{OF_CHANGES, Refusals},
-    tables::InputTable,
+    draft::{
+        release::{ColumnRequest, ReleaseDraft},
+        table::{ComparedRows, ExaminedTable, Predecessor},
+    },
+    guards::refusals::{OF_CHANGES, Refusals},
+    input::tables::InputTable,
 };
 use crate::{
     Source,
@@ -240,7 +242,7 @@ impl PushJob {
         let on_deletion = |list: u8| have_known_ids[usize::from(list)] = true;
         let comparison = staged.apply_to(released, &deleted, worker, on_deletion)?;
         if let Some(warning) = deletions::unknown_list(&lists, &have_known_ids) {
-            super::ids::tell(notices, &old.name, warning);
+            super::schema::ids::tell(notices, &old.name, warning);
         }
         let unknown = deletions::count_distinct(&deleted)? - comparison.counts.deleted;
         draft.unknown_deletions.insert(old.name.clone(), unknown);

@@ -9,7 +9,7 @@ use super::DeletedIds;
 use crate::{
     Notice, PushJob, Source,
     base::selection::{listed, needs_one_table},
-    dataset::push::tables::{InputTable, TableRequest, column_choices, with_columns},
+    dataset::push::input::tables::{InputTable, TableRequest, column_choices, with_columns},
     notice::NoticeList,
     release::Release,
 };

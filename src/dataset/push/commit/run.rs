@@ -1,0 +1,406 @@
+//! Run of a push: opens the store and the topic, takes the turn, and takes the steps in their order.
+
+use std::{collections::BTreeMap, iter, sync::Arc};
+
+use geoclaim_common::{
+    Clock as _, Fault, FaultKind, Setting,
+    clock::{Stopwatch, SystemClock},
+    encoding::LEVEL,
+    store,
+};
+use geoclaim_producer::IdRule;
+use geoclaim_table::TableKey;
+
+use super::open::lacks_topic;
+use crate::{
+    Notice,
+    base::{address::check_name, worker::Worker},
+    dataset::push::{
+        PushJob, Pushed,
+        announce::Announcer,
+        draft::{release::ReleaseDraft, table::ExaminedTable},
+        input::tables::several_with_topic,
+    },
+    maintenance::Upkeep,
+    notice::NoticeList,
+    release::{Announced, BodyStorage, Release, ReleaseFiles, check_folder, no_dataset},
+    site::DatasetSite,
+    state::CurrentState,
+};
+
+/// Maximum length of a message, in bytes.
+const MESSAGE_BYTES: usize = 4_096;
+
+impl PushJob {
+    pub(crate) async fn run(mut self) -> Result<Pushed, Fault> {
+        let started = Stopwatch::start();
+        let notices = NoticeList::new(self.connection.notice_handler());
+        self.prepare().await?;
+        if let Some(time) = self
+            .dataset_settings
+            .keep_releases
+            .and_then(|it| it.if_brief())
+        {
+            let dataset = self.connection.topic_name().to_owned();
+            notices.give(Notice::BriefRetention { dataset, time });
+        }
+        let pushed = match self.is_dry_run {
+            true => {
+                let job = Arc::new(self);
+                let mut tried = Box::pin(Arc::clone(&job).rehearse(&notices)).await;
+                if let Err(fault) = &tried
+                    && let Some(notices) = job.start_over(fault, &notices)
+                {
+                    tried = Box::pin(job.rehearse(&notices)).await;
+                }
+                tried?
+            }
+            false => self.push(&notices).await?,
+        };
+        Ok(Pushed {
+            notices: notices.all(),
+            seconds: started.elapsed().as_secs_f64(),
+            ..pushed
+        })
+    }
+
+    /// Checks and completes the settings.
+    pub(crate) async fn prepare(&mut self) -> Result<(), Fault> {
+        self.connection.place().validate()?;
+        check_name(self.connection.topic_name())?;
+        if let Some(directory) = crate::connection::directory_of(self.connection.store_url()) {
+            check_folder(&directory, self.connection.topic_name())?;
+        }
+        let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
+        self.prepare_changes()?;
+        if self.sources.get_mut().is_empty() && self.restored.is_none() && self.changes.is_none() {
+            return Err(cannot("there is no input; name a file"));
+        }
+        if self.message.len() > MESSAGE_BYTES {
+            return Err(cannot(&format!(
+                "the message has more than {MESSAGE_BYTES} bytes; shorten it"
+            )));
+        }
+        if let Some(date) = self.date {
+            date.check_past(SystemClock.now())?;
+        }
+        #[cfg(not(feature = "parquet"))]
+        if self
+            .dataset_settings
+            .download
+            .is_some_and(|it| it != crate::DownloadFormat::None)
+        {
+            return Err(crate::site::without_downloads());
+        }
+        self.check_input().await?;
+        self.settings.version_property = None;
+        self.geometry_level = self.settings.zstd_level.unwrap_or(self.geometry_level);
+        self.settings.zstd_level.get_or_insert(LEVEL);
+        #[cfg(feature = "kafka")]
+        if let Some(kafka) = self.connection.place().kafka() {
+            self.settings.delivery_timeout = Some(kafka.delivery_timeout()?);
+        }
+        self.settings.validate(None)?;
+        match CurrentState::has_lifecycle(&self.connection).await {
+            true => Err(cannot("a lifecycle rule of the bucket would delete the bodies; remove the rule, and let the sweep delete them").about(Setting::Store)),
+            false => Ok(()),
+        }
+    }
+
+    /// Does all that a push does before it stores anything.
+    async fn rehearse(self: Arc<Self>, notices: &NoticeList) -> Result<Pushed, Fault> {
+        let (job, files, before, candidate) = self.try_out(notices).await?;
+        candidate.refusal.clone().map_or(Ok(()), Err)?;
+        let pushed = job.report(&candidate, before.as_ref());
+        let progress = job.progress();
+        let prepare = move |worker: &Worker| {
+            job.prepare_rows(candidate.tables, &files, before.as_ref(), false, worker)
+                .map(drop)
+        };
+        if pushed.is_new {
+            Worker::run(&progress, prepare).await?;
+        }
+        Ok(pushed)
+    }
+
+    /// Examines the input, and writes nothing. Also returns the dataset and its latest release.
+    pub(crate) async fn try_out(
+        self: Arc<Self>,
+        notices: &NoticeList,
+    ) -> Result<(Arc<Self>, ReleaseFiles, Option<Release>, ReleaseDraft), Fault> {
+        let store = match self.connection.open_store(store::open_existing) {
+            Err(_) if !store::is_remote(self.connection.store_url())? => store::open("memory://")?,
+            store => store?,
+        };
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        let before = files.committed().await?;
+        self.check_date(before.as_ref())?;
+        let candidate = self.examine(&files, before.as_ref(), notices).await?;
+        Ok((self, files, before, candidate))
+    }
+
+    async fn push(self, notices: &NoticeList) -> Result<Pushed, Fault> {
+        let connection = self.connection.clone();
+        let (place, topic, url) = (
+            connection.place(),
+            connection.topic_name(),
+            connection.store_url(),
+        );
+        if self.restored.is_some() {
+            // Before anything is created.
+            let store = connection.open_store(store::open_existing)?;
+            if ReleaseFiles::of(&store, topic).committed().await?.is_none() {
+                return Err(no_dataset(url, Some(topic)));
+            }
+        }
+        self.check_parent_early().await?;
+        self.ask_addresses().await?;
+        let mut writer = None;
+        if !place.is_nowhere() {
+            let opened = writer.insert(
+                place
+                    .writer_of_new(topic, self.new_partitions, true)
+                    .await?,
+            );
+            self.settings.validate(opened.topic().max_record_bytes)?;
+        }
+        let store = connection.open_store(store::open)?;
+        let files = ReleaseFiles::of(&store, topic);
+        let turn = self.take_turn(&files, notices).await?;
+        let upkeep = Upkeep {
+            connection: connection.clone(),
+            store: Arc::clone(&store),
+            progress: self.progress.clone(),
+            notices: notices.clone(),
+        };
+        let work = async {
+            let announcer = match writer {
+                Some(writer) => Some(Arc::new(
+                    Announcer::open(upkeep, writer, self.settings.clone(), self.resends).await?,
+                )),
+                None if files.announced().await?.is_none() => None,
+                None => return Err(lacks_topic(topic)),
+            };
+            let given = self.dataset_settings;
+            let site = DatasetSite::new(&connection, &files, &self.settings.spool, notices);
+            let job = Arc::new(self);
+            let mut pushed = Arc::clone(&job)
+                .release(&files, announcer.as_ref(), notices)
+                .await?;
+            job.remember_addresses(&files, pushed.release).await;
+            let advice = format!("release {} is in the store", pushed.release);
+            // A push without news writes nothing.
+            let has_news = pushed.is_new || !files.has_settings(given).await;
+            let is_in_doubt = has_news
+                && files
+                    .change_settings(given)
+                    .await
+                    .map_err(|fault| fault.advising(&advice))?;
+            if is_in_doubt {
+                notices.give(Notice::RetentionUnknown {
+                    dataset: topic.to_owned(),
+                });
+            }
+            if let Some(announcer) = announcer {
+                announcer.upkeep.keep().await;
+            }
+            if connection.place().is_local() {
+                // The refresh meets the same failure, and reports it.
+                let _ = site.recognise_downloads().await;
+            }
+            #[cfg(feature = "gpkg")]
+            if let Err(fault) = crate::maintenance::clean_local_releases(&connection, &store).await
+            {
+                notices.give(Notice::NotCleaned {
+                    cause: fault.one_line(),
+                });
+            }
+            match Box::pin(site.refresh()).await {
+                Ok(None) => {}
+                Ok(Some(summary)) => {
+                    pushed.page = summary.page;
+                    pushed.downloads = summary.downloads;
+                }
+                Err(fault) => notices.give(Notice::SiteBehind {
+                    cause: fault.one_line(),
+                }),
+            }
+            Ok(pushed)
+        };
+        // Without optimisation, each level above would copy the large future onto its stack.
+        turn.during(Box::pin(work)).await
+    }
+
+    /// Finishes the work of the last writer, and then makes and announces a release if one is due.
+    async fn release(
+        self: Arc<Self>,
+        files: &ReleaseFiles,
+        announcer: Option<&Arc<Announcer>>,
+        notices: &NoticeList,
+    ) -> Result<Pushed, Fault> {
+        let (before, mut sent) = (files.recovered().await?, 0);
+        let mut unannounced = None;
+        if let Some((announcer, before)) = announcer.zip(before.as_ref()) {
+            if before.has_names() {
+                return Err(several_with_topic());
+            }
+            sent += match announcer.announce(before, None).await {
+                Err(fault)
+                    if fault.kind == FaultKind::Corrupt
+                        && (self.resends || self.restored.is_some()) =>
+                {
+                    0
+                }
+                // No envelope can be made of a row. The next release may lack it.
+                Err(fault) if fault.kind == FaultKind::Malformed => {
+                    unannounced = Some(fault);
+                    0
+                }
+                sent => sent?,
+            };
+        }
+        self.check_date(before.as_ref())?;
+        if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
+            tracing::info!(
+                release = pushed.release,
+                "the server reports no change of the input"
+            );
+            self.check_parent(before.as_ref())?;
+            self.check_features(pushed.features)?;
+            return unannounced.map_or(Ok(Pushed { sent, ..pushed }), Err);
+        }
+        let first = self.release_input(files, before.clone(), announcer, notices);
+        let mut made = Box::pin(first).await;
+        if let Err(fault) = &made
+            && let Some(notices) = self.start_over(fault, notices)
+        {
+            made = Box::pin(self.release_input(files, before, announcer, &notices)).await;
+        }
+        let mut pushed = made?;
+        pushed.sent += sent;
+        let unannounced = unannounced.filter(|_| !pushed.is_new);
+        unannounced.map_or(Ok(pushed), Err)
+    }
+
+    /// Reads the input, and makes and announces a release if one is due.
+    async fn release_input(
+        self: &Arc<Self>,
+        files: &ReleaseFiles,
+        before: Option<Release>,
+        announcer: Option<&Arc<Announcer>>,
+        notices: &NoticeList,
+    ) -> Result<Pushed, Fault> {
+        let candidate = self.examine(files, before.as_ref(), notices).await?;
+        candidate.refusal.clone().map_or(Ok(()), Err)?;
+        let mut pushed = self.report(&candidate, before.as_ref());
+        if !pushed.is_new {
+            tracing::info!(release = pushed.release, "found no changes");
+            return Ok(pushed);
+        }
+        let introduction = before.is_none().then(|| self.introduction(&candidate));
+        if announcer.is_some() && files.announced().await?.is_none() {
+            files.note_announced(&Announced::default()).await?;
+        }
+        #[cfg(feature = "gpkg")]
+        let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
+        let is_upgrade = before.as_ref().is_some_and(|it| it.is_before_upgrade());
+        let (job, own, has_topic) = (Arc::clone(self), files.clone(), announcer.is_some());
+        let storage = BodyStorage::new(&files.0.store, &self.settings, self.resends);
+        let shared = storage.clone();
+        let write =
+            move |worker: &Worker| job.write(candidate, (&own, before), &shared, has_topic, worker);
+        let ((), written) =
+            tokio::try_join!(storage.bar_old_sweeps(), Worker::run(&self.progress, write))?;
+        tracing::info!(bytes = written.bytes, "wrote the parts and bodies");
+        let release = files.commit(written.release).await?;
+        tracing::info!(
+            release = release.number,
+            features = pushed.features,
+            "published the release"
+        );
+        #[cfg(feature = "gpkg")]
+        drop(bodies);
+        written.warnings.into_iter().for_each(|it| notices.give(it));
+        if is_upgrade {
+            notices.give(Notice::upgraded(
+                self.connection.topic_name(),
+                release.number,
+            ));
+        }
+        introduction
+            .into_iter()
+            .flatten()
+            .for_each(|it| notices.give(it));
+        if let Some(announcer) = announcer {
+            let announced = announcer.announce(&release, written.events).await;
+            let advice = format!(
+                "release {} is in the store, and the next push announces it",
+                release.number
+            );
+            pushed.sent = announced.map_err(|fault| fault.advising(&advice))?;
+            tracing::info!(
+                envelopes = pushed.sent,
+                "announced the release in the topic"
+            );
+        }
+        pushed.bytes_stored = written.bytes;
+        Ok(pushed)
+    }
+
+    fn check_date(&self, latest: Option<&Release>) -> Result<(), Fault> {
+        let both = self.date.zip(latest);
+        both.map_or(Ok(()), |(date, latest)| date.check_after(latest))
+    }
+
+    /// Returns whether the ids of a table are the numbers of its rows, although no one has chosen these.
+    pub(super) fn has_numbered_ids(&self, examined: &ExaminedTable) -> bool {
+        let table = &examined.table;
+        let is_chosen =
+            self.id_rules.contains(&IdRule::Member) || table.rules.id_rule() != IdRule::Member;
+        matches!(table.schema.key, TableKey::Whole(_)) && examined.is_declared && !is_chosen
+    }
+
+    /// Tells of a first release, because a wrong name or a forgotten source of the ids is no error in it.
+    fn introduction(&self, candidate: &ReleaseDraft) -> Vec<Notice> {
+        let name = self.connection.topic_name().to_owned();
+        let mut by_key = BTreeMap::<_, Vec<String>>::new();
+        let tables = candidate.tables.iter();
+        for ExaminedTable { table, .. } in tables.filter(|it| self.has_numbered_ids(it)) {
+            if let TableKey::Whole(key) = &table.schema.key {
+                let name = Some(table.name.clone()).filter(|name| !name.is_empty());
+                by_key.entry(key.clone()).or_default().extend(name);
+            }
+        }
+        let numbered = by_key.into_iter();
+        let numbered = numbered.map(|(key, tables)| Notice::NumberedIds { key, tables });
+        iter::once(Notice::NewDataset { name })
+            .chain(numbered)
+            .collect()
+    }
+
+    /// Returns the refusal of an input that is not one table, unless the release is going to have named ones.
+    pub(crate) async fn check_input(&self) -> Result<(), Fault> {
+        let refusal = self
+            .sources
+            .lock()
+            .iter()
+            .find_map(|it| it.refusal().cloned());
+        let Some(refusal) = refusal.filter(|_| !self.names_tables()) else {
+            return Ok(());
+        };
+        let Ok(store) = self.connection.open_store(store::open_existing) else {
+            return Err(refusal);
+        };
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        match files.committed().await? {
+            Some(release) if release.has_names() => Ok(()),
+            Some(release)
+                if release.first_table().rules.names_geometry
+                    && refusal.settings().contains(&Setting::GeometryColumns) =>
+            {
+                Ok(())
+            }
+            _ => Err(refusal),
+        }
+    }
+}

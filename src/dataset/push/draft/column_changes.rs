@@ -1,0 +1,147 @@
+//! Tells what a release makes public and what it removes, and gives the options that undo this.
+
+use geoclaim_common::{Fault, Setting, platform::shell_word};
+
+use super::release::ReleaseDraft;
+use crate::{
+    Notice,
+    base::selection::listed,
+    dataset::{column_changes::column_changes, push::guards::refusals::of_table},
+    notice::NoticeList,
+    release::{InputRules, Release, ReleaseFiles, ReleasedTable, add_names, has_name},
+};
+
+/// Returns some columns of a table as the value of an option.
+fn option_value(table: &str, columns: &[String]) -> String {
+    let dot = if table.is_empty() { "" } else { "." };
+    let names = Vec::from_iter(columns.iter().map(|name| format!("{table}{dot}{name}")));
+    shell_word(&names.join(","))
+}
+
+/// Returns advice that releases some columns, and nothing else that the rules withhold.
+pub(super) fn advice_to_release(table: &str, mut rules: InputRules, columns: &[String]) -> String {
+    rules.dropped.retain(|it| !columns.contains(it));
+    let mut options = match rules.kept {
+        Some(mut kept) => {
+            kept.retain(|it| !rules.dropped.contains(it));
+            add_names(&mut kept, columns);
+            format!("--columns {}", option_value(table, &kept))
+        }
+        None if table.is_empty() => "--all-columns".to_owned(),
+        None => format!("--columns {}", shell_word(&format!("{table}.*"))),
+    };
+    if !rules.dropped.is_empty() {
+        options += &format!(" --drop-columns {}", option_value(table, &rules.dropped));
+    }
+    let names = listed(columns);
+    format!("to release {names}, push with this choice of columns:\n  {options}")
+}
+
+/// Returns the columns of a table that another one lacks.
+fn only_in(table: &ReleasedTable, other: Option<&ReleasedTable>) -> Vec<String> {
+    let others = other.map(ReleasedTable::column_names).unwrap_or_default();
+    let mut names = table.column_names();
+    names.retain(|it| !others.contains(it));
+    names
+}
+
+impl ReleaseDraft {
+    /// Returns advice for each table that loses columns as a side effect: of a rollback, or of a
+    /// list that adds others.
+    fn ways_back(&self, latest: &Release) -> Vec<String> {
+        let advice = |table: &ReleasedTable| {
+            let old = latest.table(&table.name)?;
+            let mut lost = only_in(old, Some(table));
+            lost.retain(|it| table.rules.withholds(it));
+            let mut rules = table.rules.clone();
+            rules.kept.clone_from(&old.rules.kept);
+            if let Some(request) = self.requests.get(&table.name) {
+                let gained = only_in(table, Some(old));
+                lost.retain(|it| !gained.is_empty() && !has_name(&request.dropped, it));
+                rules.kept.iter_mut().for_each(|it| add_names(it, &gained));
+            }
+            (!lost.is_empty()).then(|| advice_to_release(&table.name, rules, &lost))
+        };
+        Vec::from_iter(self.tables.iter().filter_map(|it| advice(&it.table)))
+    }
+
+    /// Adds that advice to the refusal of a changed schema.
+    pub(super) fn advised(&self, refusal: Fault, latest: &Release) -> Fault {
+        let mut ways = self.ways_back(latest);
+        if ways.is_empty() || !refusal.settings().contains(&Setting::SchemaChange) {
+            return refusal;
+        }
+        ways.push("or accept that copies lose these columns".to_owned());
+        refusal.advising(&ways.join("\n"))
+    }
+
+    /// Tells of each changed column, and warns of new ones in a table that withholds some.
+    pub(super) fn tell_of_columns(&self, latest: &Release, notices: &NoticeList) {
+        for table in self.tables.iter().map(|it| &it.table) {
+            let old = latest.table(&table.name);
+            let columns = only_in(table, old);
+            if let Some(rules) = latest.rules_of(&table.name)
+                && (rules.is_limited() || table.rules.is_limited())
+                && !columns.is_empty()
+            {
+                let option = option_value(&table.name, &columns);
+                notices.give(Notice::ColumnsReleased { columns, option });
+            }
+            let before = old.map_or(&[][..], |it| &it.schema.columns);
+            let is_exact = !old.is_some_and(ReleasedTable::has_values_of_format_1);
+            for change in column_changes(before, &table.schema.columns, is_exact) {
+                let change = of_table(&table.name, &change);
+                notices.give(Notice::ColumnChanged { change });
+            }
+        }
+        for advice in self.ways_back(latest) {
+            notices.give(Notice::ColumnsWithheld { advice });
+        }
+    }
+}
+
+/// Returns the warning that kept releases have something that only the `next` one withholds.
+pub(super) async fn still_released(
+    next: &Release,
+    latest: &Release,
+    files: &ReleaseFiles,
+) -> Result<Option<Notice>, Fault> {
+    let has_same_choice = |table: &ReleasedTable| {
+        let old = latest.rules_of(&table.name);
+        old.is_some_and(|it| it.kept == table.rules.kept && it.dropped == table.rules.dropped)
+    };
+    // An ordinary night reads no older manifest.
+    let is_same = next.rules.passed == latest.rules.passed && !next.withholds_from(latest);
+    if is_same && next.tables.iter().all(has_same_choice) {
+        return Ok(None);
+    }
+    let mut names = Vec::new();
+    let mut releases = Vec::new();
+    for older in files.history(latest.clone(), 0).await?.iter().rev() {
+        let known = latest.withheld_in(older);
+        let mut found = next.withheld_in(older);
+        found.retain(|it| !known.contains(it));
+        add_names(&mut names, &found);
+        releases.extend((!found.is_empty()).then_some(older.number));
+    }
+    Ok((!names.is_empty()).then_some(Notice::StillInOlderReleases { names, releases }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_keeps_the_other_columns_private() {
+        let mut rules = InputRules {
+            dropped: vec!["owner".to_owned(), "phone".to_owned()],
+            ..InputRules::default()
+        };
+        let phone = ["phone".to_owned()];
+        let advice = advice_to_release("", rules.clone(), &phone);
+        assert!(advice.ends_with("  --all-columns --drop-columns owner"));
+        rules.kept = Some(vec!["name".to_owned(), "owner".to_owned()]);
+        let advice = advice_to_release("a", rules, &phone);
+        assert!(advice.ends_with("  --columns a.name,a.phone --drop-columns a.owner"));
+    }
+}

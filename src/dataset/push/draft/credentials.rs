@@ -1,0 +1,69 @@
+//! Keeps credentials out of the descriptions that a release takes from a kept one, and tells of those of a source.
+
+use geoclaim_common::Fault;
+use geoclaim_table::description::About;
+
+use super::{
+    metadata::SourceDescription,
+    table::{ExaminedTable, Predecessor},
+};
+use crate::{Notice, base::worker::Worker, notice::NoticeList, release::DatasetRules};
+
+fn tell(examined: &ExaminedTable, notices: &NoticeList) {
+    notices.give(Notice::DescriptionLeftOut {
+        table: examined.table.name.clone(),
+        cause: "a part of an address or a connection in a style or in metadata can be a credential"
+            .to_owned(),
+    });
+}
+
+/// Tells which sources have lost credentials, once for each change of their descriptions.
+pub(super) fn tell_of_sources(
+    tables: &[ExaminedTable],
+    sources: Vec<SourceDescription>,
+    before: &Predecessor,
+    notices: &NoticeList,
+) {
+    for (examined, mut source) in tables.iter().zip(sources) {
+        let earlier = before
+            .release
+            .as_ref()
+            .and_then(|it| it.table(&examined.table.name));
+        let is_new = earlier.is_none_or(|it| it.description != examined.table.description);
+        if is_new && source.description.remove_credentials() {
+            tell(examined, notices);
+        }
+    }
+}
+
+/// Removes the credentials of each description that a table takes from the store, where an earlier version can have
+/// left some. The texts that the publisher has given stay.
+pub(super) fn remove_stored(
+    tables: &mut [ExaminedTable],
+    (about, rules): (&mut About, &DatasetRules),
+    before: &Predecessor,
+    notices: &NoticeList,
+    worker: &Worker,
+) -> Result<(), Fault> {
+    if !rules.describes {
+        return Ok(());
+    }
+    let given = if tables.len() == 1 {
+        rules.given.clone()
+    } else {
+        rules.given.rights()
+    };
+    for examined in tables.iter_mut().filter(|it| it.description.is_none()) {
+        let stored = worker.wait(before.files.description(&examined.table))?;
+        let mut description = stored.clone();
+        if description.remove_credentials() {
+            description.overrule(&given);
+        }
+        if description != stored {
+            examined.description = examined.table.describe(&description)?;
+            *about = rules.given.or(&about.without_credentials());
+            tell(examined, notices);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! Tells what was changed or left out while a table of a push was read.
+
+use geoclaim_common::Fault;
+use geoclaim_producer::read::{InputNote, NoteKind};
+
+use super::table::ExaminedTable;
+use crate::{
+    dataset::push::PushJob,
+    notice::{InputSameness, NoticeList},
+    release::ReleasedTable,
+};
+
+impl PushJob {
+    /// Gives the notices for the notes about a table.
+    pub(crate) fn tell_notes(
+        &self,
+        table: &str,
+        notes: &[InputNote],
+        same: InputSameness,
+        notices: &NoticeList,
+    ) {
+        let named = notes.iter().cloned().map(|mut note| {
+            // The only table has the name of its dataset. Other notes mostly name their file.
+            if !table.is_empty() {
+                note.table = Some(table.to_owned());
+            } else if note.kind == NoteKind::NoGeometry {
+                note.table = Some(self.connection.topic_name().to_owned());
+            }
+            note
+        });
+        notices.give_input(named, same);
+    }
+}
+
+/// Returns what a table has in common with its `earlier` version, as far as `notes` need that.
+/// `examined` is `None` if the comparison has failed.
+pub(super) fn sameness(
+    examined: Option<&ExaminedTable>,
+    earlier: Option<&ReleasedTable>,
+    notes: &[InputNote],
+) -> Result<InputSameness, Fault> {
+    let Some((ExaminedTable { table, rows, .. }, earlier)) = examined.zip(earlier) else {
+        return Ok(InputSameness::default());
+    };
+    let features = table.counts.added + table.counts.changed == 0;
+    let is_noted = notes.iter().any(|it| it.kind == NoteKind::NoGeometry);
+    let missing_geometries = match rows {
+        // Format 1 is compared without bounding boxes.
+        Some(rows) if is_noted && !features && earlier.has_row_index() => {
+            !rows.staged.newly_lacks_geometry(&rows.comparison)?
+        }
+        _ => features,
+    };
+    Ok(InputSameness {
+        schema: earlier.schema == table.schema,
+        features,
+        missing_geometries,
+    })
+}

@@ -1,0 +1,108 @@
+//! Tells a renamed table from one that is new, and that no one has asked for.
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+
+use super::table::{Predecessor, StagedInput};
+use crate::{
+    base::worker::Worker,
+    dataset::push::PushJob,
+    release::{ReleasedTable, has_name},
+};
+
+/// The search for the new names of the tables that an input has lost.
+pub(super) struct Renamings<'a> {
+    before: &'a Predecessor,
+    /// The tables that have no new name so far.
+    pub(super) lost: Vec<&'a ReleasedTable>,
+    /// Each new table with the columns of a lost one but other rows, and that one.
+    doubtful: Vec<(String, &'a ReleasedTable)>,
+    /// The first new table that cannot be read.
+    unreadable: Option<Fault>,
+    /// The tables that are not released.
+    others: Vec<String>,
+}
+
+impl<'a> Renamings<'a> {
+    /// Begins the search for an input with these tables.
+    pub(super) fn new(before: &'a Predecessor, names: &[&String]) -> Self {
+        let earlier = before.release.iter().flat_map(|it| &it.tables);
+        Self {
+            before,
+            lost: earlier.filter(|it| !names.contains(&&it.name)).collect(),
+            doubtful: Vec::new(),
+            unreadable: None,
+            others: Vec::new(),
+        }
+    }
+
+    /// Returns whether a table has the columns of a lost one, and most of its rows were in that.
+    pub(super) fn admits(
+        &mut self,
+        job: &PushJob,
+        input: &StagedInput,
+        worker: &Worker,
+    ) -> Result<bool, Fault> {
+        let columns = input.table.column_names();
+        for at in 0..self.lost.len() {
+            let old = self.lost[at];
+            let names = old.column_names();
+            if !names.iter().all(|it| has_name(&columns, it)) {
+                continue;
+            }
+            if names.len() == columns.len() && old.rules.id == input.table.rules.id {
+                let counts = job
+                    .compare(&input.rows, Some(old), self.before, worker)?
+                    .counts;
+                if input.rows.tally == old.tally
+                    || 2 * (counts.added + counts.changed) < input.rows.tally.features
+                {
+                    self.lost.remove(at);
+                    return Ok(true);
+                }
+            }
+            self.doubtful.push((input.table.name.clone(), old));
+        }
+        self.others.push(input.table.name.clone());
+        Ok(false)
+    }
+
+    /// Notes a table that cannot be read. That matters only if it can be a lost one.
+    pub(super) fn skip(&mut self, name: String, fault: Fault) {
+        self.unreadable.get_or_insert(fault);
+        self.others.push(name);
+    }
+
+    /// Returns the tables that are not released, unless the publisher must decide about one.
+    pub(super) fn finish(self, is_empty: bool) -> Result<Vec<String>, Fault> {
+        if let Some(fault) = self.unreadable.filter(|_| !self.lost.is_empty()) {
+            return Err(fault
+                .advising("or name the tables to release")
+                .about(Setting::Tables));
+        }
+        let mut doubtful = self.doubtful.iter();
+        let open = doubtful.find(|(new, old)| {
+            self.others.contains(new) && self.lost.iter().any(|it| it.name == old.name)
+        });
+        let refusal = |cause: String| {
+            Fault::new(
+                FaultKind::Rejected,
+                format!("cannot push the input: {cause}"),
+            )
+        };
+        match open {
+            Some((new, old)) if old.rules.is_limited() => Err(refusal(format!(
+                "the dataset leaves out columns of the table {:?}, which is gone, and the new {new:?} could have their values; nothing was sent; name the tables to release; if that is one, name its columns to leave out again, or keep all with '{new}.*'",
+                old.name
+            )).about(Setting::Tables).about(Setting::DropColumns).about(Setting::Columns)),
+            Some((new, old)) => Err(refusal(format!(
+                "the table {:?} is gone, and the new {new:?} has its columns, but other rows or ids; nothing was sent; name the tables to release",
+                old.name
+            )).about(Setting::Tables)),
+            None if is_empty => Err(refusal(format!(
+                "it has none of the tables of the dataset, but {:?}; nothing was sent; name the tables to release",
+                self.others
+            )).about(Setting::Tables)),
+            None => Ok(self.others),
+        }
+    }
+}

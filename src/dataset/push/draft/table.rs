@@ -1,0 +1,528 @@
+//! Reads one table of a push, and compares it with what was before. Writes nothing.
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
+use geoclaim_geometry::{
+    Bbox,
+    system::{ReferenceSystem, WGS_84},
+};
+use geoclaim_producer::{
+    publish::table::TableReader,
+    read::{InputNote, InputNotes},
+    source::{DescriptionNeed, EarlierData, InputRole},
+};
+use geoclaim_table::RowHead;
+
+use crate::{
+    Source,
+    base::worker::Worker,
+    dataset::push::{
+        PushJob,
+        announce::features_of_topic,
+        guards::limits::Objection,
+        input::{
+            read::{Input, InputFacts},
+            tables::InputTable,
+            type_conflicts::Misfits,
+        },
+        schema::{
+            exported::own_layer,
+            geometries::{keep_derived_shape, type_rule},
+            ids::IdPlan,
+            shape::{ShapeFacts, breaks},
+        },
+    },
+    notice::{InputSameness, NoticeList},
+    release::{
+        Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
+        RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
+    },
+    state::CurrentState,
+};
+
+/// A table in temporary files.
+pub(crate) struct StagedInput {
+    /// Its description in the manifest, without files.
+    pub(crate) table: ReleasedTable,
+    pub(crate) rows: StagedTable,
+    pub(crate) facts: InputFacts,
+    pub(crate) notes: Vec<InputNote>,
+    /// Whether the job asks for these ids, by a new rule or by a rollback.
+    pub(super) has_chosen_ids: bool,
+}
+
+/// A table that was compared with the features before it.
+pub(crate) struct ExaminedTable {
+    pub(crate) table: ReleasedTable,
+    /// `None` if it keeps the files that it has in the release before.
+    pub(crate) rows: Option<ComparedRows>,
+    /// Text of its file of descriptions, unless a kept release has that.
+    pub(crate) description: Option<Vec<u8>>,
+    /// Whether its source has a list of columns.
+    pub(crate) is_declared: bool,
+    pub(crate) objections: Vec<Objection>,
+}
+
+pub(crate) struct ComparedRows {
+    pub(crate) staged: StagedTable,
+    pub(crate) comparison: TableComparison,
+    /// Whether the features before them were the rows of the release before.
+    pub(crate) has_parent: bool,
+}
+
+/// What an input is compared with.
+pub(crate) struct Predecessor {
+    pub(crate) files: ReleaseFiles,
+    pub(crate) release: Option<Release>,
+    /// The topic of a dataset without a release.
+    pub(super) topic: Option<CurrentState>,
+    /// Whether the release is damaged, so that none of its files may be used.
+    pub(super) is_damaged: bool,
+}
+
+impl Predecessor {
+    fn is_of_earlier_version(&self) -> bool {
+        let release = self.release.as_ref();
+        release.is_some_and(|release| !release.rules.is_cumulative)
+    }
+
+    pub(crate) fn table(&self, name: &str) -> Option<&ReleasedTable> {
+        self.release.as_ref()?.table(name)
+    }
+}
+
+impl PushJob {
+    /// Returns a named table with the files that it has had, if its tally shows that its rows are the same.
+    pub(crate) fn unchanged(
+        &self,
+        table: &ReleasedTable,
+        with_details: bool,
+        before: &Predecessor,
+    ) -> Option<ExaminedTable> {
+        let earlier = before
+            .table(&table.name)
+            .filter(|_| !table.name.is_empty() && !self.resends && !before.is_damaged)?;
+        (earlier.tally == table.tally && earlier.describes(table, with_details)).then(|| {
+            ExaminedTable {
+                table: ReleasedTable {
+                    schema: table.schema.clone(),
+                    description: table.description.clone(),
+                    rules: table.rules.clone(),
+                    ..earlier.unchanged()
+                },
+                rows: None,
+                description: None,
+                is_declared: false,
+                objections: Vec::new(),
+            }
+        })
+    }
+
+    pub(super) fn judge(
+        &self,
+        input: StagedInput,
+        with_details: bool,
+        before: &Predecessor,
+        worker: &Worker,
+    ) -> Result<ExaminedTable, Fault> {
+        let StagedInput {
+            mut table,
+            rows,
+            facts,
+            has_chosen_ids,
+            ..
+        } = input;
+        table.tally = rows.tally;
+        if let Some(earlier) = before.table(&table.name)
+            && !self.resends
+            && self.restored.is_none()
+        {
+            keep_derived_shape(&mut table, earlier, with_details);
+        }
+        if let Some(unchanged) = self.unchanged(&table, with_details, before) {
+            return Ok(unchanged);
+        }
+        let earlier = before.table(&table.name);
+        let mut has_parent = earlier.is_some();
+        let compared = (!before.is_damaged).then(|| self.compare(&rows, earlier, before, worker));
+        let comparison = match compared {
+            Some(Ok(comparison)) => comparison,
+            Some(Err(fault)) if fault.kind != FaultKind::Corrupt || !self.resends => {
+                return Err(fault);
+            }
+            _ => {
+                has_parent = false;
+                // Only the number of the earlier features is known.
+                let mut comparison = Comparer::new(&rows, worker)?.finish()?;
+                comparison.existing = earlier.map_or(0, |it| it.tally.features);
+                comparison.counts.deleted = comparison.existing.saturating_sub(rows.tally.features);
+                comparison
+            }
+        };
+        table.counts = comparison.counts;
+        let same = earlier.filter(|_| has_parent && comparison.counts.sum() == 0);
+        table.earlier_tally = same.and_then(ReleasedTable::tally_of_format_1);
+        let breaks = earlier.map(|it| {
+            let mut shape = it.schema.clone();
+            // Earlier versions have taken some edited definitions for the system of their code.
+            if before.is_of_earlier_version() && table.schema.system.is_edited_from(&shape.system) {
+                shape.system = table.schema.system.clone();
+            }
+            breaks(&shape, &table, &facts.excused(it), &facts.misfits)
+        });
+        Ok(ExaminedTable {
+            objections: self.guards.objections(
+                &table.name,
+                &comparison,
+                breaks.unwrap_or_default(),
+                has_chosen_ids,
+            ),
+            is_declared: facts.sources.iter().any(|it| it.schema.is_some()),
+            description: None,
+            rows: Some(ComparedRows {
+                staged: rows,
+                comparison,
+                has_parent,
+            }),
+            table,
+        })
+    }
+
+    pub(super) fn compare(
+        &self,
+        rows: &StagedTable,
+        earlier: Option<&ReleasedTable>,
+        before: &Predecessor,
+        worker: &Worker,
+    ) -> Result<TableComparison, Fault> {
+        let files = &before.files;
+        match earlier.zip(before.release.as_ref()) {
+            // Its digests are those of other bytes.
+            Some((table, release)) if !table.has_row_index() => {
+                return rows.compare_with(&files.staged(table, release.number, worker)?, worker);
+            }
+            Some((table, _)) => return rows.compare_with_index(files, table, worker),
+            None => {}
+        }
+        let mut comparer = Comparer::for_topic(rows, worker)?;
+        if let Some(state) = before.topic.clone() {
+            let (held, _) =
+                features_of_topic(state, &files.0.store, self.connection.topic_name(), worker)?;
+            for row in held.all()? {
+                let entry = worker.count().and(row)?.entry;
+                comparer.meet(RowHead {
+                    id: &entry.feature_id,
+                    digest: Some(digest_of_entry(entry.content, entry.values)),
+                    ..RowHead::default()
+                })?;
+            }
+        }
+        comparer.finish()
+    }
+
+    pub(crate) fn read(
+        &self,
+        input: InputTable,
+        of_dataset: &DatasetRules,
+        before: &Predecessor,
+        notices: &NoticeList,
+        worker: &Worker,
+    ) -> Result<(StagedInput, IdPlan), Fault> {
+        let earlier = before.table(&input.name);
+        let remembered = before
+            .release
+            .as_ref()
+            .and_then(|it| it.rules_of(&input.name));
+        let mut rules = remembered.cloned().unwrap_or_default();
+        let known = rules.dropped.clone();
+        input.choose_columns(&mut rules);
+        let ids = IdPlan::of(
+            &input,
+            &rules,
+            before.release.as_ref(),
+            before.topic.is_some(),
+            notices,
+        );
+        rules.set_id_rule(&ids.rule);
+        let name = input.name;
+        let (reader, sources) = self.by_rules(input.sources, &mut rules, &known)?;
+        let basis = match earlier {
+            Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
+            None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
+            _ => Basis::Rows,
+        };
+        let infers_anew = self.guards.allows_schema_change && self.changes.is_none();
+        let standing = if infers_anew { None } else { earlier };
+        let has_topic = !self.connection.place().is_nowhere();
+        let continued = earlier.filter(|table| {
+            !ids.is_requested && sources.len() == 1 && !table.has_values_of_format_1()
+        });
+        let system = earlier.and_then(system_of);
+        let need = self.descriptions.need(of_dataset, before.release.is_none());
+        let (role, descriptions) = match self.changes {
+            Some(_) => (InputRole::Upserts, DescriptionNeed::None),
+            None => (InputRole::Whole, need),
+        };
+        let so_far = EarlierData {
+            columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
+            former_texts: columns_of_type(earlier, ColumnType::Text),
+            declared_texts: rules.text_columns.clone(),
+            geometry_columns: named_geometry_columns(&rules),
+            geometry_name: geometry_name(&rules, earlier),
+            key: ids.key.clone(),
+            hides_key: ids.hides_key,
+            own_layer: continued.map(|table| own_layer(self.connection.topic_name(), table)),
+            has_geojson: !matches!(basis, Basis::Rows)
+                && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
+            assumes_wgs84: has_topic || system.is_some_and(|system| system.epsg == WGS_84),
+            system: system.cloned(),
+            allows_other_system: infers_anew,
+            double_columns: columns_of_type(earlier, ColumnType::Float64),
+            is_new: earlier.is_none(),
+            descriptions,
+            role,
+        };
+        let read = self
+            .input(basis, earlier, before, worker)
+            .read(&reader, sources, so_far);
+        let mut notes = reader.input_notes();
+        // The notes can explain the failure. Otherwise, the caller knows which ones are new.
+        let (rows, facts) = read
+            .inspect_err(|_| self.tell_notes(&name, &notes, InputSameness::default(), notices))?;
+        let is_export = facts.is_export() && earlier.is_some();
+        if !is_export {
+            facts.record_in(&mut rules);
+        }
+        rules.id_source = Some(ids.source_in(&facts));
+        let shape = ShapeFacts {
+            sources: &facts.sources,
+            survey: &facts.survey,
+            before: earlier.map(|it| &it.schema),
+            infers_anew,
+            is_export: is_export && !ids.is_requested,
+        };
+        let of_types = InputNotes::default();
+        let mut table = ReleasedTable::new(shape.shape(&of_types)?, rules);
+        notes.extend(of_types.all());
+        table.name = name;
+        if input.forgets_columns {
+            table.keep_dropping(known);
+        }
+        if has_topic {
+            check_for_topic(&table)?;
+        }
+        let rows = rows
+            .staged(&table, worker)
+            .and_then(|rows| rows.conformed(&facts.sources, &table, &self.settings, worker))
+            .map_err(|it| self.told(it))?;
+        let features = rows.tally.features;
+        tracing::info!(table = table.logged_name(), features, "read the input");
+        let mut staged = StagedInput {
+            table,
+            rows,
+            facts,
+            notes,
+            has_chosen_ids: ids.is_requested,
+        };
+        self.explain_types(&mut staged, earlier, worker)?;
+        for note in &mut staged.notes {
+            note.table = Some(staged.table.name.clone()).filter(|it| !it.is_empty());
+        }
+        Ok((staged, ids))
+    }
+
+    /// Finds the values that change an inferred type. Warns of them unless a guard will name them.
+    fn explain_types(
+        &self,
+        input: &mut StagedInput,
+        earlier: Option<&ReleasedTable>,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        let Some(before) = earlier.map(|it| &it.schema) else {
+            return Ok(());
+        };
+        input.facts.misfits = Misfits::find(before, &input.table.schema, &input.rows, worker)?;
+        if self.guards.allows_schema_change {
+            input
+                .notes
+                .extend(input.facts.misfits.notes(before, &input.table));
+        }
+        Ok(())
+    }
+
+    /// Returns the input of a table, which stages only the rows that it must.
+    fn input<'a>(
+        &'a self,
+        basis: Basis,
+        earlier: Option<&ReleasedTable>,
+        before: &Predecessor,
+        worker: &'a Worker,
+    ) -> Input<'a> {
+        let mut staging = Staging::new(basis, worker);
+        if let Some(table) = earlier
+            && self.can_start_over()
+        {
+            staging.leave_out_known(&before.files, table);
+        }
+        let has_topic = !self.connection.place().is_nowhere();
+        let is_placed = earlier.is_none() && !has_topic && !self.stages_all;
+        let placing = is_placed.then(|| self.settings.clone());
+        Input::new(staging, placing, self.on_problem.as_ref(), worker)
+    }
+
+    /// Returns the error for a problem that shows after the input was read.
+    pub(crate) fn told(&self, problem: RowProblem) -> Fault {
+        match &problem {
+            RowProblem::Row(problem) => self.on_problem.iter().for_each(|tell| tell(problem)),
+            RowProblem::Other(fault) => self.note_lost_rows(fault),
+        }
+        problem.into()
+    }
+
+    /// Gives the sources the rules of their table, after it has added the box and the row security of the job.
+    /// `known` are the columns that the dataset has dropped before.
+    fn by_rules(
+        &self,
+        mut sources: Vec<Source>,
+        rules: &mut InputRules,
+        known: &[String],
+    ) -> Result<(Arc<TableReader>, Vec<Source>), Fault> {
+        if rules.is_limited() {
+            let chosen = |source: Source| {
+                let kept = source
+                    .column_choice()
+                    .and_then(|it| it.0)
+                    .or(rules.kept.clone());
+                source.with_earlier_choice(kept, rules.dropped.clone(), known)
+            };
+            sources = sources.into_iter().map(chosen).collect();
+        }
+        rules.accepts_row_security |= self.accepts_row_security;
+        if !rules.accepts_row_security {
+            sources = sources.into_iter().map(Source::with_all_rows).collect();
+        }
+        let sources = self.with_box(sources, rules)?;
+        let mut settings = self.settings.clone();
+        settings.id_rule = rules.id_rule();
+        let reader = Arc::new(TableReader::new(settings));
+        Ok((reader, sources))
+    }
+
+    /// Gives each source without a box that of the rules. A box that all sources then share enters the rules.
+    fn with_box(&self, sources: Vec<Source>, rules: &mut InputRules) -> Result<Vec<Source>, Fault> {
+        rules.bbox.take_if(|_| self.forgets_box);
+        let boxed = |source: Source| match rules.bbox.filter(|_| source.chosen_box().is_none()) {
+            Some([west, south, east, north]) => {
+                Bbox::new(west, south, east, north).map(|it| source.with_earlier_box(it))
+            }
+            None => Ok(source),
+        };
+        let sources: Result<Vec<_>, _> = sources.into_iter().map(boxed).collect();
+        let sources = sources.map_err(|error| {
+            let detail = format!(
+                "cannot read the bounding box of the release before: {error}; give another one, or drop it"
+            );
+            Fault::malformed(detail).about(Setting::NoBbox)
+        })?;
+        let first = sources.first().and_then(Source::chosen_box);
+        if !sources.is_empty() && sources.iter().all(|it| it.chosen_box() == first) {
+            rules.bbox = first.map(Bbox::to_array);
+        }
+        Ok(sources)
+    }
+}
+
+/// Returns the columns that the publisher has named for the geometry.
+fn named_geometry_columns(rules: &InputRules) -> Vec<String> {
+    if rules.names_geometry {
+        rules.geometry_columns.clone()
+    } else {
+        Vec::new()
+    }
+}
+
+/// Refuses a table whose features cannot become envelopes.
+fn check_for_topic(table: &ReleasedTable) -> Result<(), Fault> {
+    let Err(cause) = table.schema.system.check_transformable() else {
+        return Ok(());
+    };
+    Err(Fault::malformed(format!(
+        "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
+    )))
+}
+
+/// Returns the reference system of a table that has geometries.
+fn system_of(table: &ReleasedTable) -> Option<&ReferenceSystem> {
+    (!table.schema.lacks_geometry).then_some(&table.schema.system)
+}
+
+/// Returns the names of the columns that have had a type.
+fn columns_of_type(earlier: Option<&ReleasedTable>, kind: ColumnType) -> Vec<String> {
+    let columns = earlier.iter().flat_map(|table| &table.schema.columns);
+    columns
+        .filter(|column| column.kind == kind)
+        .map(|column| column.name.clone())
+        .collect()
+}
+
+/// Returns the name that the geometry column of a table has had in its source.
+fn geometry_name(rules: &InputRules, earlier: Option<&ReleasedTable>) -> Option<String> {
+    let earlier = earlier.filter(|it| !it.schema.lacks_geometry && !it.has_values_of_format_1());
+    let of_shape = earlier.map(|it| {
+        it.schema
+            .geometry_name
+            .as_deref()
+            .unwrap_or("geom")
+            .to_owned()
+    });
+    rules.geometry_columns.first().cloned().or(of_shape)
+}
+
+impl InputFacts {
+    /// Returns whether the job names the columns with the geometry.
+    pub(super) fn names_geometry(&self) -> bool {
+        self.sources.iter().any(|it| it.geometries.are_named)
+    }
+
+    /// Notes how the sources were read.
+    fn record_in(&self, rules: &mut InputRules) {
+        let mut geometries = self.sources.iter().map(|it| &it.geometries.chosen_columns);
+        rules.geometry_columns = geometries
+            .find(|it| !it.is_empty())
+            .cloned()
+            .unwrap_or_default();
+        rules.names_geometry =
+            (rules.names_geometry || self.names_geometry()) && !rules.geometry_columns.is_empty();
+        if let Some(source) = self.sources.iter().find(|it| !it.text_columns.is_empty()) {
+            rules.text_columns.clone_from(&source.text_columns);
+            rules.text_columns.retain(|it| !it.is_empty());
+        }
+        rules
+            .superseded
+            .retain(|it| self.gone_columns.contains_key(it));
+        let copies = self.sources.iter().filter_map(|it| it.id_copies.get());
+        rules.repeated = copies.flatten().map(|it| token_of(it)).collect();
+        rules.is_replaced = false;
+        rules.geometry_type = type_rule(self);
+        rules.has_derived_shape = false;
+    }
+
+    /// Returns the columns that may have another type than in a table, although the source is the same. Earlier
+    /// versions have guessed their types in another way, and the values of a GeoPackage decide about a time zone.
+    pub(super) fn excused(&self, before: &ReleasedTable) -> Vec<String> {
+        let is_time = |kind| matches!(kind, ColumnType::Timestamp | ColumnType::LocalTimestamp);
+        let was_time = |name: &String| {
+            before
+                .schema
+                .columns
+                .iter()
+                .any(|it| it.name == *name && is_time(it.kind))
+        };
+        let guessed = self.sources.iter().flat_map(|it| &it.guessed_columns);
+        guessed
+            .filter(|it| before.has_values_of_format_1() || was_time(it))
+            .cloned()
+            .collect()
+    }
+}

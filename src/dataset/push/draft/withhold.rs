@@ -1,0 +1,187 @@
+//! The check that each finished draft passes: it shows nothing that the dataset withholds, unless its job asks for that.
+//!
+//! The draft becomes the release right after the one that it is checked against, or none, because a commit creates its
+//! number conditionally.
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+
+use super::{
+    column_changes::advice_to_release,
+    release::{ColumnRequest, ReleaseDraft},
+};
+use crate::{
+    dataset::push::guards::refusals::{OF_INPUT, Refusals},
+    release::{InputRules, Release, ReleasedTable, has_name},
+};
+
+/// A table of a draft.
+struct Disclosure<'a> {
+    table: &'a ReleasedTable,
+    request: &'a ColumnRequest,
+    /// Its columns that the release before lacks, and that the job does not name.
+    unasked: Vec<String>,
+    before: &'a Release,
+    draft: &'a ReleaseDraft,
+}
+
+/// Returns the refusal of a draft that shows something withheld, or can do so under another name.
+pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault> {
+    let outline = draft.outline(before);
+    let mut refusals = Refusals::default();
+    for table in &outline.tables {
+        let exposure = before.exposure(table, &outline);
+        let Some(request) = draft.requests.get(&table.name) else {
+            check_restored(&exposure.named(&table.name))?;
+            continue;
+        };
+        let mut named = before
+            .table(&table.name)
+            .map(ReleasedTable::column_names)
+            .unwrap_or_default();
+        named.extend(
+            request
+                .kept
+                .iter()
+                .chain(table.rules.id_rule().columns())
+                .cloned(),
+        );
+        let mut unasked = table.column_names();
+        unasked.retain(|it| !named.contains(it));
+        let disclosure = Disclosure {
+            table,
+            request,
+            unasked,
+            before,
+            draft,
+        };
+        let cause = match before.rules_of(&table.name) {
+            Some(rules) => disclosure.renamed_column(rules),
+            None if request.takes_all => None,
+            None => disclosure
+                .renamed_table()
+                .or_else(|| disclosure.copied_table()),
+        };
+        let is_withheld = |name: &String| !request.takes_all && exposure.columns.contains(name);
+        let cause = cause.or_else(|| disclosure.shown(is_withheld));
+        let refusal = cause.map(|it| disclosure.refusal(&it));
+        if let Some(refusal) = disclosure
+            .other_geometry(exposure.has_geometries)
+            .or(refusal)
+        {
+            refusals.add(&table.name, refusal);
+        }
+    }
+    refusals.check(OF_INPUT)
+}
+
+/// Refuses a rollback that cannot do without some withheld things.
+pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "cannot roll back: that release cannot do without {}, which the dataset withholds; nothing was sent; choose a later release, or push the earlier input",
+        names.join(", ")
+    );
+    Err(Fault::new(FaultKind::Rejected, detail))
+}
+
+impl Disclosure<'_> {
+    fn refusal(&self, cause: &str) -> Fault {
+        // Naming a column that is gone would be refused again. The dataset remembers it anyway.
+        let mut rules = self.table.rules.clone();
+        let gone = &self.request.gone;
+        rules.dropped.retain(|it| gone.get(it) != Some(&true));
+        let advice = advice_to_release(&self.table.name, rules, &self.unasked);
+        let detail = format!(
+            "cannot push the input: {cause}; nothing was sent; {advice}\notherwise, leave out the private columns too"
+        );
+        Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
+    }
+
+    fn shown(&self, is_withheld: impl Fn(&String) -> bool) -> Option<String> {
+        let names = Vec::from_iter(self.unasked.iter().filter(|it| is_withheld(it)));
+        (!names.is_empty())
+            .then(|| format!("it has the columns {names:?}, which the dataset withholds"))
+    }
+
+    /// Finds a dropped column that has gone while another one has come.
+    fn renamed_column(&self, rules: &InputRules) -> Option<String> {
+        let mut gone = Vec::from_iter(self.request.gone.keys());
+        gone.retain(|it| !rules.superseded.contains(it));
+        // A job that takes all columns must name a private one that some of its files still have.
+        gone.retain(|it| !self.request.takes_all || self.request.gone[*it]);
+        // Of a table that returns, the former columns are unknown.
+        let is_settled =
+            self.before.table(&self.table.name).is_none() && self.request.drops_more_than(rules);
+        let is_safe = gone.is_empty()
+            || self.unasked.is_empty()
+            || self.table.rules.kept.is_some()
+            || is_settled;
+        (!is_safe).then(|| format!(
+            "the dataset leaves out the columns {gone:?}, which are gone, and {:?} are new and could have their values",
+            self.unasked
+        ))
+    }
+
+    /// Finds a table with withheld columns that has gone, and that this new one can be.
+    fn renamed_table(&self) -> Option<String> {
+        let lost = self.draft.lost.iter().map(|it| &it.rules);
+        let mut gone = lost
+            .chain(self.before.rules.gone.values())
+            .filter(|it| it.is_limited());
+        let has_choice = !self.request.kept.is_empty() || !self.request.dropped.is_empty();
+        let columns = self.table.column_names();
+        gone.find_map(|rules| {
+            let has_all_kept = rules.kept.iter().flatten().all(|it| has_name(&columns, it));
+            let named = self.shown(|it| has_name(&rules.dropped, it) || (has_all_kept && rules.withholds(it)));
+            let cause = "the dataset leaves out columns of a table that is gone, and this new one could have their values";
+            named.or_else(|| (!has_choice && !rules.is_replaced).then(|| cause.to_owned()))
+        })
+    }
+
+    /// Finds a table that withholds a column of this new one, and shares at least half of its other columns with it.
+    fn copied_table(&self) -> Option<String> {
+        let columns = self.table.column_names();
+        let others = self.draft.tables.iter().map(|it| &it.table);
+        others
+            .filter(|it| self.before.rules_of(&it.name).is_some())
+            .find_map(|other| {
+                let names = other.column_names();
+                let shared = names.iter().filter(|it| has_name(&columns, it)).count();
+                let left_out = self.draft.requests.get(&other.name)?.left_out.as_ref();
+                let is_withheld = |name: &String| {
+                    has_name(&other.rules.dropped, name)
+                        || left_out
+                            .map_or_else(|| other.rules.withholds(name), |it| has_name(it, name))
+                };
+                let cause = self
+                    .shown(is_withheld)
+                    .filter(|_| 2 * shared >= names.len())?;
+                Some(format!("{cause} in the similar table {:?}", other.name))
+            })
+    }
+
+    /// Refuses geometries that can be more exact than those that the publisher has chosen.
+    fn other_geometry(&self, is_withheld: bool) -> Option<Fault> {
+        let now = &self.table.rules.geometry_columns;
+        let is_other = self.before.rules_of(&self.table.name).is_some_and(|old| {
+            old.names_geometry
+                && old.is_limited()
+                && !old.geometry_columns.iter().all(|it| has_name(now, it))
+        });
+        if self.request.names_geometry
+            || self.request.takes_all
+            || self.table.schema.lacks_geometry
+            || !(is_withheld || is_other)
+        {
+            return None;
+        }
+        if now.is_empty() {
+            let detail = "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; push the former format, or, if these geometries are public, take all columns and drop the private ones again";
+            return Some(Fault::new(FaultKind::Rejected, detail));
+        }
+        let detail = "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; name the columns with the geometry";
+        Some(Fault::new(FaultKind::Rejected, detail).about(Setting::GeometryColumns))
+    }
+}

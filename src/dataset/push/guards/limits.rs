@@ -1,0 +1,185 @@
+//! Decides whether an input may become a release.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    message::{FURTHER_CAUSE, NOTHING_SENT},
+};
+
+use super::refusals::{NAMED, OF_INPUT, of_table};
+use crate::{DeleteLimit, base::selection::listed, release::TableComparison};
+
+/// Number of objections that an error names, in all tables together.
+const ALL_NAMED: usize = 3 * NAMED;
+
+/// Why a release is refused.
+#[derive(Clone, Debug)]
+pub(crate) struct Objection {
+    cause: String,
+    /// Setting that allows the release.
+    setting: Setting,
+    /// Name of the table; empty if it has none, or if the objection is to the whole release.
+    table: String,
+}
+
+impl Objection {
+    fn new(cause: impl Into<String>, setting: Setting) -> Self {
+        Self {
+            cause: cause.into(),
+            setting,
+            table: String::new(),
+        }
+    }
+
+    /// Returns whether a limit for its table alone would remove it.
+    fn is_of_table_limit(&self) -> bool {
+        !self.table.is_empty() && matches!(self.setting, Setting::MaxDelete | Setting::MaxChange)
+    }
+
+    fn text(&self) -> String {
+        of_table(&self.table, &self.cause)
+    }
+}
+
+/// What a release may do.
+#[derive(Clone, Debug)]
+pub(crate) struct Guards {
+    pub(crate) max_delete: DeleteLimit,
+    pub(crate) max_change: Option<DeleteLimit>,
+    pub(crate) allows_schema_change: bool,
+    pub(crate) of_tables: BTreeMap<String, TableLimits>,
+}
+
+/// The limits that one table has instead of the general ones.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TableLimits {
+    pub(crate) max_delete: Option<DeleteLimit>,
+    pub(crate) max_change: Option<DeleteLimit>,
+}
+
+impl Guards {
+    pub(crate) fn of_table(&mut self, name: String) -> &mut TableLimits {
+        self.of_tables.entry(name).or_default()
+    }
+
+    /// Checks that each limit names one of these tables. A misspelled one would guard nothing.
+    pub(crate) fn check_tables(&self, mut names: Vec<String>) -> Result<(), Fault> {
+        names.retain(|it| !it.is_empty());
+        let Some((name, limits)) = self.of_tables.iter().find(|it| !names.contains(it.0)) else {
+            return Ok(());
+        };
+        names.sort();
+        names.dedup();
+        let cause = if names.is_empty() {
+            "the dataset has no named tables; give the limit without a name".to_owned()
+        } else {
+            format!("the dataset has only {}; correct the name", listed(&names))
+        };
+        let fault = Fault::configuration(format!("cannot limit the table {name:?}: {cause}"));
+        Err(fault.about(
+            limits
+                .max_delete
+                .map_or(Setting::MaxChange, |_| Setting::MaxDelete),
+        ))
+    }
+
+    /// Returns their objections to a table. `breaks` is what its shape loses.
+    pub(crate) fn objections(
+        &self,
+        table: &str,
+        comparison: &TableComparison,
+        breaks: Vec<String>,
+        has_chosen_ids: bool,
+    ) -> Vec<Objection> {
+        let own = self.of_tables.get(table).copied().unwrap_or_default();
+        let deletions = Self::of_deletions(own.max_delete.unwrap_or(self.max_delete), comparison);
+        let counts = comparison.counts;
+        let has_other_ids =
+            deletions.is_some() && counts.deleted == comparison.existing && counts.added > 0;
+        let other_ids = if has_chosen_ids {
+            let cause =
+                "all its ids are new, perhaps because the options choose other ids than before";
+            Objection::new(cause, Setting::MaxDelete)
+        } else {
+            let cause =
+                "all its ids are new, as if they came from another column or were numbered anew";
+            Objection::new(cause, Setting::IdRule)
+        };
+        let all = [
+            has_other_ids.then_some(other_ids),
+            deletions.map(|cause| Objection::new(cause, Setting::MaxDelete)),
+            Self::of_changes(own.max_change.or(self.max_change), comparison)
+                .map(|cause| Objection::new(cause, Setting::MaxChange)),
+        ];
+        let named = |objection| Objection {
+            table: table.to_owned(),
+            ..objection
+        };
+        let of_schema = self.of_schema(breaks).into_iter();
+        of_schema
+            .chain(all.into_iter().flatten())
+            .map(named)
+            .collect()
+    }
+
+    /// Returns the error for some objections.
+    pub(crate) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
+        let hint = if objections.iter().any(Objection::is_of_table_limit) {
+            "; a table can have a limit of its own"
+        } else {
+            ""
+        };
+        let mut causes = Vec::from_iter(objections.iter().map(Objection::text));
+        let others = causes.split_off(causes.len().min(ALL_NAMED)).len();
+        causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
+        if causes.is_empty() {
+            return None;
+        }
+        let detail = format!(
+            "{OF_INPUT}: {}; {NOTHING_SENT}; check the input, or allow this{hint}",
+            causes.join(FURTHER_CAUSE)
+        );
+        let settings = objections.iter().map(|objection| objection.setting);
+        Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
+    }
+
+    pub(crate) fn of_schema(&self, mut breaks: Vec<String>) -> Vec<Objection> {
+        if self.allows_schema_change {
+            return Vec::new();
+        }
+        let others = breaks.split_off(breaks.len().min(NAMED)).len();
+        breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
+        let objection = |cause| Objection::new(cause, Setting::SchemaChange);
+        breaks.into_iter().map(objection).collect()
+    }
+
+    fn of_deletions(
+        limit: DeleteLimit,
+        TableComparison {
+            counts, existing, ..
+        }: &TableComparison,
+    ) -> Option<String> {
+        let deleted = counts.deleted;
+        if limit.allows(deleted, *existing) {
+            return None;
+        }
+        Some(format!(
+            "it lacks {deleted} of {existing} features, and the limit is {limit}"
+        ))
+    }
+
+    fn of_changes(
+        limit: Option<DeleteLimit>,
+        TableComparison {
+            counts, existing, ..
+        }: &TableComparison,
+    ) -> Option<String> {
+        let all = counts.sum();
+        let limit = limit.filter(|it| *existing > 0 && !it.allows(all, *existing))?;
+        Some(format!(
+            "it makes {all} changes to {existing} features ({} added, {} changed, {} deleted), and the limit is {limit}",
+            counts.added, counts.changed, counts.deleted
+        ))
+    }
+}

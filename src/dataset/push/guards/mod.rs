@@ -1,0 +1,5 @@
+//! Decides whether an input may become a release.
+
+pub(super) mod limits;
+mod preconditions;
+pub(super) mod refusals;

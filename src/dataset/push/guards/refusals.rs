@@ -1,0 +1,89 @@
+//! Makes one error of several, so that a user learns all causes at once.
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    message::{FURTHER_CAUSE, MessageParts},
+};
+
+use crate::base::selection::in_table;
+
+/// Action of a refused push of whole tables.
+pub(crate) const OF_INPUT: &str = "cannot push the input";
+
+/// Action of a refused push of changes.
+pub(crate) const OF_CHANGES: &str = "cannot push the changes";
+
+/// Number of causes that an error names.
+pub(super) const NAMED: usize = 10;
+
+/// The faults that refuse a push, each with the name of its table, which can be empty.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Refusals(Vec<(String, Fault)>);
+
+impl Refusals {
+    pub(crate) fn add(&mut self, table: &str, fault: Fault) {
+        self.0.push((table.to_owned(), fault));
+    }
+
+    /// Adds a fault, and returns whether the other tables are still worth reading.
+    ///
+    /// They are if it lies in the data of this table. Any other fault counts only if it is the first.
+    pub(crate) fn goes_on_after(&mut self, table: &str, fault: Fault) -> bool {
+        let is_of_data = matches!(fault.kind, FaultKind::Malformed | FaultKind::Rejected);
+        if is_of_data || self.0.is_empty() {
+            self.add(table, fault);
+        }
+        is_of_data
+    }
+
+    pub(crate) fn concern(&self, table: &str) -> bool {
+        self.0.iter().any(|it| it.0 == table)
+    }
+
+    /// Returns the error with all causes, and each hint once. It has the kind of the first fault.
+    pub(crate) fn check(self, action: &str) -> Result<(), Fault> {
+        let kind = match &self.0[..] {
+            [] => return Ok(()),
+            [(table, only)] => return Err(in_table(table, only.clone())),
+            [(_, first), ..] => first.kind,
+        };
+        let (mut causes, mut hints, mut outcome) = (Vec::new(), Vec::new(), None);
+        let (named, others) = self.0.split_at(self.0.len().min(NAMED));
+        for (table, fault) in named {
+            let parts = MessageParts::of(fault.message(), &[]);
+            causes.extend(parts.causes.iter().map(|cause| match parts.action {
+                own if own.is_empty() || own == action => of_table(table, cause),
+                own => of_table(table, &format!("{own}: {cause}")),
+            }));
+            outcome = outcome.or(parts.outcome);
+            let has_setting = !fault.settings().is_empty();
+            hints.extend(parts.hints.into_iter().map(|hint| (has_setting, hint)));
+        }
+        // The settings end the text, and so follow their own advice.
+        hints.sort_by_key(|it| it.0);
+        causes.extend((!others.is_empty()).then(|| format!("{} more", others.len())));
+        let mut detail = format!("{action}: {}", causes.join(FURTHER_CAUSE));
+        detail.extend(outcome.map(|it| format!("; {it}")));
+        let mut separator = "; ";
+        let mut given: Vec<&str> = Vec::new();
+        for (_, hint) in hints {
+            if given.iter().any(|it| it.starts_with(hint.text)) && hint.command.is_none() {
+                continue;
+            }
+            given.push(hint.text);
+            detail.extend([separator, hint.text]);
+            detail.extend(hint.command.map(|it| format!("\n  {it}")));
+            separator = hint.command.map_or("; ", |_| "\n");
+        }
+        let settings = named.iter().flat_map(|it| it.1.settings());
+        Err(settings.fold(Fault::new(kind, detail), Fault::about))
+    }
+}
+
+/// Returns a cause with the name of its table, if that has one.
+pub(crate) fn of_table(table: &str, cause: &str) -> String {
+    match table {
+        "" => cause.to_owned(),
+        table => format!("in the table {table:?}, {cause}"),
+    }
+}

@@ -1,0 +1,193 @@
+//! Downloads the web addresses of a push, unless their servers say that the latest release was made of the same files.
+
+use geoclaim_common::{
+    Digest, Fault,
+    store::{self, Validators},
+    task,
+};
+use geoclaim_producer::source::WebDownload;
+use object_store::{ObjectStoreExt as _, path::Path};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Source,
+    dataset::push::{PushJob, Pushed},
+    release::{Release, ReleaseFiles},
+};
+
+/// Maximum size of the note, in bytes.
+const NOTE_BYTES: u64 = 1 << 20;
+
+/// The file `source.json` of a dataset. It has no address, because the store can be public.
+#[derive(Debug, Serialize, Deserialize)]
+struct RememberedSource {
+    /// Digest of the addresses, the options, and the release that they have given.
+    fingerprint: String,
+    /// One for each source.
+    files: Vec<Validators>,
+}
+
+/// What a push knows about its addresses.
+#[derive(Default)]
+pub(crate) struct AddressFacts {
+    /// All that decides the release, apart from the files. `None` for changes, and unless each source is an address.
+    essence: Option<String>,
+    /// Digest of the release whose files the servers still have.
+    unchanged_since: Option<String>,
+    /// The validators of the downloads, if each has some.
+    files: Option<Vec<Validators>>,
+}
+
+fn key_of(files: &ReleaseFiles) -> Path {
+    files.0.folder.clone().join("source.json")
+}
+
+fn fingerprint(essence: &str, release: &str) -> String {
+    Digest::of(format!("{release} {essence}").as_bytes()).to_string()
+}
+
+impl PushJob {
+    fn essence(&self) -> Option<String> {
+        let sources = self.sources.lock();
+        let sources = sources.iter().map(Source::web_essence);
+        let sources = sources.collect::<Option<Vec<_>>>();
+        let sources = sources.filter(|it| !it.is_empty() && self.changes.is_none())?;
+        let settings = &self.settings;
+        let reading = (&settings.id_rule, settings.event_unit, &settings.measure);
+        let limits = (settings.inline_limit_bytes, settings.body_bytes);
+        let tables = (
+            &self.id_rules,
+            &self.table_id_rules,
+            &self.tables,
+            &self.added_tables,
+        );
+        let flags = [
+            self.guards.allows_schema_change,
+            self.forgets_columns,
+            self.forgets_box,
+            self.accepts_row_security,
+            self.connection.place().is_nowhere(),
+        ];
+        // Another build can read the same file in another way.
+        let version = concat!(env!("CARGO_PKG_VERSION"), " ", env!("READING_CODE"));
+        Some(format!(
+            "{version} {sources:?} {reading:?} {limits:?} {tables:?} {flags:?} {:?}",
+            self.descriptions
+        ))
+    }
+
+    /// Returns the digest of the latest release, and the files that have given it with this `essence`. Any failure
+    /// only costs a download.
+    async fn remembered(&self, essence: &str) -> Option<(String, Vec<Validators>)> {
+        let store = self.connection.open_store(store::open_existing).ok()?;
+        let files = ReleaseFiles::of(&store, self.connection.topic_name());
+        let text = store::read(&store, &key_of(&files), NOTE_BYTES).await;
+        let note: RememberedSource = serde_json::from_slice(&text.ok()??).ok()?;
+        let release = files.pointer().await.ok()??.sha256;
+        (note.fingerprint == fingerprint(essence, &release)).then_some((release, note.files))
+    }
+
+    /// Downloads the addresses, unless all have the files of the latest release. Writes nothing into the store.
+    pub(crate) async fn ask_addresses(&self) -> Result<(), Fault> {
+        let essence = self.essence();
+        self.addresses.lock().essence.clone_from(&essence);
+        let remembered = match essence.filter(|_| !self.resends) {
+            Some(essence) => self.remembered(&essence).await,
+            None => None,
+        };
+        let Some((release, known)) = remembered else {
+            return self.download_addresses().await;
+        };
+        let requests = Vec::from_iter(self.sources.lock().iter().filter_map(Source::web_request));
+        let directory = &self.settings.spool.directory;
+        for (at, request) in requests.into_iter().enumerate() {
+            if let Some(download) = request.send(directory, known.get(at).cloned()).await? {
+                return self.download_others(Some((at, download))).await;
+            }
+        }
+        self.addresses.lock().unchanged_since = Some(release);
+        Ok(())
+    }
+
+    /// Replaces each source that is still an address by its download.
+    pub(crate) async fn download_addresses(&self) -> Result<(), Fault> {
+        self.download_others(None).await
+    }
+
+    /// Does the same if the source with some index is `downloaded` already.
+    async fn download_others(
+        &self,
+        mut downloaded: Option<(usize, WebDownload)>,
+    ) -> Result<(), Fault> {
+        let is_address = |source: &Source| source.web_request().is_some();
+        if !self.sources.lock().iter().any(is_address) {
+            return Ok(());
+        }
+        let named = std::mem::take(&mut *self.sources.lock());
+        let mut sources = Vec::new();
+        let mut validators = Vec::new();
+        for (at, source) in named.into_iter().enumerate() {
+            let download = match (downloaded.take_if(|it| it.0 == at), source.web_request()) {
+                (Some((_, download)), _) => Some(download),
+                (None, Some(request)) => request.send(&self.settings.spool.directory, None).await?,
+                (None, None) => None,
+            };
+            let Some(download) = download else {
+                sources.push(source);
+                continue;
+            };
+            validators.push(download.validators().cloned());
+            let opened = task::spawn_blocking(move || source.with_download(download)).await;
+            sources.push(opened.map_err(|error| {
+                Fault::unavailable(format!("cannot open a download: {error}; push again"))
+            })??);
+        }
+        *self.sources.lock() = Source::of_one_dataset(sources);
+        self.addresses.lock().files = validators.into_iter().collect();
+        self.check_input().await
+    }
+
+    /// Returns the report of a push whose addresses still have the files of the latest release.
+    pub(crate) fn report_of_known_files(&self, latest: Option<&Release>) -> Option<Pushed> {
+        let known = self.addresses.lock().unchanged_since.clone();
+        let latest = latest.filter(|it| Some(&it.digest) == known.as_ref())?;
+        let unchanged = |features| Pushed {
+            release: latest.number,
+            features,
+            unchanged: features,
+            ..Pushed::default()
+        };
+        let named = latest.tables.iter().filter(|it| !it.name.is_empty());
+        let tables = named.map(|it| Pushed {
+            table: Some(it.name.clone()),
+            ..unchanged(it.tally.features)
+        });
+        Some(Pushed {
+            tables: tables.collect(),
+            ..unchanged(latest.tables.iter().map(|it| it.tally.features).sum())
+        })
+    }
+
+    /// Notes that the downloads have given the release with a number. The caller has the turn.
+    pub(crate) async fn remember_addresses(&self, files: &ReleaseFiles, number: u64) {
+        let facts = std::mem::take(&mut *self.addresses.lock());
+        let Some((essence, validators)) = facts.essence.zip(facts.files) else {
+            return;
+        };
+        let written = async {
+            let Some(pointer) = files.pointer().await?.filter(|it| it.number == number) else {
+                return Ok(());
+            };
+            let note = RememberedSource {
+                fingerprint: fingerprint(&essence, &pointer.sha256),
+                files: validators,
+            };
+            let text = serde_json::to_vec(&note).unwrap_or_default();
+            files.0.store.put(&key_of(files), text.into()).await?;
+            Ok::<_, Fault>(())
+        };
+        if let Err(fault) = written.await {
+            tracing::warn!("the next push downloads its input again: {fault}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Finds the integers that a double would round. Beside the floats of another file, they need a decimal type.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::values::{CellType, Column};
+use geoclaim_table::{
+    Rows,
+    arrow_array::{
+        Array,
+        cast::AsArray as _,
+        types::{Int64Type, UInt64Type},
+    },
+};
+
+/// The places of such integers: the name of a column, and then a step for each nested type.
+#[derive(Debug, Default)]
+pub(crate) struct LongIntegers(BTreeSet<Vec<String>>);
+
+/// The steps into a list, and into the two sides of a map.
+const ELEMENT: &str = "element";
+const KEY: &str = "key";
+const VALUE: &str = "value";
+
+fn is_rounded(number: i128) -> bool {
+    number.unsigned_abs() > 1 << f64::MANTISSA_DIGITS && number as f64 as i128 != number
+}
+
+fn below(place: &[String], step: &str) -> Vec<String> {
+    [place, &[step.to_owned()]].concat()
+}
+
+impl LongIntegers {
+    pub(crate) fn add(&mut self, rows: &Rows) {
+        for (column, values) in rows.columns.iter().zip(&rows.cells) {
+            self.search(values, &column.kind, vec![column.name.clone()]);
+        }
+    }
+
+    fn search(&mut self, values: &dyn Array, kind: &CellType, place: Vec<String>) {
+        match kind {
+            CellType::Int64 => self.note(values.as_primitive::<Int64Type>().iter(), place),
+            CellType::Uint64 => self.note(values.as_primitive::<UInt64Type>().iter(), place),
+            CellType::List(element) => {
+                self.search(
+                    values.as_list::<i32>().values(),
+                    element,
+                    below(&place, ELEMENT),
+                );
+            }
+            CellType::Map(both) => {
+                self.search(values.as_map().keys(), &both[0], below(&place, KEY));
+                self.search(values.as_map().values(), &both[1], below(&place, VALUE));
+            }
+            CellType::Struct(members) => {
+                for (member, values) in members.iter().zip(values.as_struct().columns()) {
+                    self.search(values, &member.kind, below(&place, &member.name));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note<N: Into<i128>>(
+        &mut self,
+        numbers: impl Iterator<Item = Option<N>>,
+        place: Vec<String>,
+    ) {
+        if numbers.flatten().map(Into::into).any(is_rounded) {
+            self.0.insert(place);
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Returns the type of a column with a decimal in place of each double that would round an integer.
+    pub(crate) fn held_by(&self, column: &str, kind: &CellType) -> CellType {
+        self.exact(kind, &[column.to_owned()])
+    }
+
+    fn exact(&self, kind: &CellType, place: &[String]) -> CellType {
+        let inner = |kind: &CellType, step: &str| self.exact(kind, &below(place, step));
+        match kind {
+            CellType::Float64 if self.0.contains(place) => CellType::Numeric,
+            CellType::List(element) => CellType::List(inner(element, ELEMENT).into()),
+            CellType::Map(both) => {
+                CellType::Map([inner(&both[0], KEY), inner(&both[1], VALUE)].into())
+            }
+            CellType::Struct(members) => {
+                let member =
+                    |member: &Column| Column::new(&member.name, inner(&member.kind, &member.name));
+                CellType::Struct(members.iter().map(member).collect())
+            }
+            _ => kind.clone(),
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Reads the whole input of a push into temporary files, on all cores.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_producer::{
+    Problem, ProblemKind, PublishSettings, Source,
+    publish::table::{SourceFacts, TableReader, unfit_problem},
+    source::{EarlierData, InputRole, advice_for_pages, is_address},
+};
+use geoclaim_table::{RowFile, StoredRows};
+
+use super::{
+    statistics::RowSurvey,
+    type_conflicts::Misfits,
+    validate::{AcceptedBatch, AcceptedRows, BatchAcceptor},
+};
+use crate::{
+    base::{
+        ProblemHandler,
+        worker::{OrderedWork, Worker},
+    },
+    dataset::push::schema::shape::expected_table,
+    release::{LARGE_BYTES, ReleasedTable, RowProblem, StagedTable, Staging, spelled, typed},
+};
+
+/// Rows whose types are known only at the end of the input.
+struct UntypedBatch {
+    stored: StoredRows,
+    shelved_bytes: usize,
+    source: Arc<SourceFacts>,
+    first: u64,
+}
+
+/// The rows of an input.
+pub(crate) struct InputRows {
+    staging: Staging,
+    untyped_file: RowFile,
+    untyped: Vec<UntypedBatch>,
+    /// The settings of a new table whose rows may be placed, until its columns are known.
+    placing: Option<PublishSettings>,
+}
+
+/// What an input shows about its table.
+#[derive(Default)]
+pub(crate) struct InputFacts {
+    pub(crate) sources: Vec<Arc<SourceFacts>>,
+    pub(crate) survey: RowSurvey,
+    /// Columns that the release before has dropped, and that a source lacks, each with whether all do.
+    pub(crate) gone_columns: BTreeMap<String, bool>,
+    /// The properties of each source that is GeoJSON, by its name.
+    pub(crate) properties: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) misfits: Misfits,
+}
+
+impl InputFacts {
+    /// Returns whether all its sources are exports of geoclaim.
+    pub(crate) fn is_export(&self) -> bool {
+        !self.sources.is_empty() && self.sources.iter().all(|source| source.key.is_exported)
+    }
+}
+
+/// An input that is being read.
+pub(crate) struct Input<'a> {
+    rows: InputRows,
+    facts: InputFacts,
+    valid: u64,
+    /// Number of faulty features, and the first one.
+    faulty: Option<(u64, Problem)>,
+    on_problem: Option<&'a ProblemHandler>,
+    worker: &'a Worker,
+}
+
+impl<'a> Input<'a> {
+    /// With `placing`, the input is a new table with these settings, of which only a base is wanted.
+    pub(crate) fn new(
+        staging: Staging,
+        placing: Option<PublishSettings>,
+        on_problem: Option<&'a ProblemHandler>,
+        worker: &'a Worker,
+    ) -> Self {
+        let rows = InputRows {
+            staging,
+            untyped_file: RowFile::new(worker.spool()),
+            untyped: Vec::new(),
+            placing,
+        };
+        Self {
+            rows,
+            facts: InputFacts::default(),
+            valid: 0,
+            faulty: None,
+            on_problem,
+            worker,
+        }
+    }
+
+    /// Reads all sources.
+    ///
+    /// # Errors
+    /// Returns an error if a feature is faulty, or if a part of the input is missing.
+    pub(crate) fn read(
+        mut self,
+        reader: &Arc<TableReader>,
+        sources: Vec<Source>,
+        earlier: EarlierData,
+    ) -> Result<(InputRows, InputFacts), Fault> {
+        let worker = self.worker;
+        worker.begin("features read");
+        let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
+        // The size of the files says nothing about the features in a box.
+        let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
+        // An empty file of upserts says nothing about the table, whatever its columns are.
+        let skips_empty = earlier.role == InputRole::Upserts;
+        let gone_columns = reader.read(sources, earlier, |batch| {
+            if skips_empty
+                && batch.bodies.is_empty()
+                && batch.rows.as_ref().is_none_or(|it| it.is_empty())
+            {
+                return Ok(());
+            }
+            if is_whole {
+                worker.count_input(batch.bytes);
+            }
+            let sources = &mut self.facts.sources;
+            if !sources
+                .last()
+                .is_some_and(|last| Arc::ptr_eq(last, &batch.source))
+            {
+                sources.push(Arc::clone(&batch.source));
+            }
+            if batch.rows.is_some()
+                && let Some(settings) = self.rows.placing.take()
+                && let Some(expected) = expected_table(&batch.source)
+            {
+                self.rows.staging.place_as(&expected, &settings);
+            }
+            let typed_bytes = batch.rows.as_ref().map_or(0, |it| it.memory());
+            let is_large = batch.bytes + typed_bytes >= LARGE_BYTES;
+            let acceptor = BatchAcceptor {
+                reader: Arc::clone(reader),
+                stager: self.rows.staging.stager(typed_bytes, worker)?,
+            };
+            accepting.push(move || acceptor.accept(batch));
+            while let Some(batch) = accepting.take(is_large)? {
+                self.add(batch?)?;
+            }
+            Ok(())
+        })?;
+        while let Some(batch) = accepting.take(true)? {
+            self.add(batch?)?;
+        }
+        self.check(reader)?;
+        self.facts.gone_columns = gone_columns;
+        Ok((self.rows, self.facts))
+    }
+
+    fn add(&mut self, batch: AcceptedBatch) -> Result<(), Fault> {
+        if let Some(AcceptedRows::Untyped { source, .. }) = &batch.rows {
+            let columns = batch.survey.properties.clone().columns();
+            let names = self.facts.properties.entry(source.name.clone());
+            names
+                .or_default()
+                .extend(columns.into_iter().map(|it| it.name));
+        }
+        self.facts.survey.merge(batch.survey);
+        for problem in batch.problems {
+            self.on_problem.iter().for_each(|tell| tell(&problem));
+            self.faulty.get_or_insert((0, problem)).0 += 1;
+        }
+        self.valid += batch.valid;
+        self.worker.count_many(batch.valid)?;
+        match batch.rows.filter(|_| self.faulty.is_none()) {
+            Some(AcceptedRows::Typed(rows)) => self.rows.staging.add(*rows),
+            Some(AcceptedRows::Untyped {
+                encoded,
+                shelved_bytes,
+                source,
+                first,
+            }) => {
+                let stored = self.rows.untyped_file.append(encoded)?;
+                self.rows.untyped.push(UntypedBatch {
+                    stored,
+                    shelved_bytes,
+                    source,
+                    first,
+                });
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns what to do if the members of GeoJSON show that features are missing.
+    fn advice_for_collections(&self, reader: &TableReader) -> String {
+        const NAME_ALL: &str = "name all pages in one command";
+        const ACCEPT: &str = "if you want only these rows, accept the page";
+        match &self.facts.sources[..] {
+            sources if !sources.iter().any(|source| is_address(&source.name)) => {
+                NAME_ALL.to_owned()
+            }
+            _ if reader.notes.has_broken_page() => "try again later".to_owned(),
+            [only] => Setting::AcceptPage.after(format!(
+                "{NAME_ALL}; if it is an OGC API, {}\n{ACCEPT}",
+                advice_for_pages(&only.name)
+            )),
+            _ => Setting::AcceptPage.after(format!("{NAME_ALL}; {ACCEPT}")),
+        }
+    }
+
+    fn check(&self, reader: &TableReader) -> Result<(), Fault> {
+        if let Some((faulty, first)) = &self.faulty {
+            return Err(refusal(reader, first, *faulty, self.valid + faulty));
+        }
+        if let Some(cause) = reader.notes.missing_pages(0) {
+            let advice = reader.notes.advice_for_pages();
+            let advice = advice.unwrap_or_else(|| self.advice_for_collections(reader));
+            return Err(Fault::malformed(format!(
+                "cannot push the input: {cause}; {advice}"
+            )));
+        }
+        // In a pipe, that shows only now. A dropped column can be there under another name.
+        let mut notes = reader.notes.all().into_iter();
+        match notes.find(|it| it.kind == crate::NoteKind::UnknownColumn) {
+            Some(note) => Err(Fault::malformed(format!("cannot push {note}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl InputRows {
+    /// Gives the untyped rows the columns of a table, and returns all rows.
+    pub(crate) fn staged(
+        mut self,
+        table: &ReleasedTable,
+        worker: &Worker,
+    ) -> Result<StagedTable, RowProblem> {
+        worker.begin("features typed");
+        worker.count_to(self.untyped.iter().map(|it| it.stored.rows as u64).sum());
+        if let Some(settings) = &self.placing {
+            self.staging.place_as(table, settings);
+        }
+        let shared = Arc::new((self.untyped_file, table.columns(), table.schema.clone()));
+        let mut typing = OrderedWork::new(worker);
+        let count = self.untyped.len();
+        for (at, batch) in self.untyped.into_iter().enumerate() {
+            worker.count_many(batch.stored.rows as u64)?;
+            let bytes = batch.stored.bytes + batch.shelved_bytes;
+            let waits = bytes >= LARGE_BYTES || at + 1 == count;
+            let stager = self.staging.stager(bytes, worker)?;
+            let shared = Arc::clone(&shared);
+            typing.push(move || {
+                let (file, columns, shape) = &*shared;
+                let untyped = file.read(&batch.stored)?;
+                let (rows, unfit) = typed(&untyped, columns, shape.binary);
+                if let Some((row, unfit)) = unfit {
+                    let why = unfit_problem(columns, &unfit);
+                    let problem =
+                        batch
+                            .source
+                            .problem_of_row(batch.first + row as u64, rows.id(row), &why);
+                    return Err(RowProblem::Row(Box::new(problem)));
+                }
+                Ok(stager.stage(
+                    rows,
+                    spelled(&untyped),
+                    shape.system.epsg,
+                    (batch.source, batch.first),
+                )?)
+            });
+            while let Some(rows) = typing.take(waits)? {
+                self.staging.add(rows?)?;
+            }
+        }
+        Ok(self.staging.finish()?)
+    }
+}
+
+fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Fault {
+    let names = Vec::from_iter(reader.id_properties().iter().map(|it| format!("{it:?}")));
+    let names = (!names.is_empty()).then(|| names.join(" or "));
+    let id = match reader.id_property() {
+        Some(name) => format!("id in the property {name:?}"),
+        None => "id".to_owned(),
+    };
+    let detail = match (first.kind, names) {
+        (ProblemKind::NoId, Some(names)) if faulty == 1 => Setting::IdRule.after(format!(
+            "cannot push {}: it has no {id}; take the ids from a property, such as {names}",
+            first.at()
+        )),
+        (ProblemKind::NoId, Some(names)) => Setting::IdRule.after(format!(
+            "cannot push {faulty} of {all} features: they have no {id}, such as {}; take the ids from a property, such as {names}",
+            first.at()
+        )),
+        // A source that cannot be opened has no place.
+        _ if first.place == Default::default() => format!("cannot push {}: {}", first.source, first.problem),
+        _ if faulty == 1 => format!("cannot push the input: a feature is faulty: {first}"),
+        _ => format!("cannot push the input: {faulty} of {all} features are faulty, such as {first}"),
+    };
+    let kind = if first.kind == ProblemKind::Failed {
+        FaultKind::Unavailable
+    } else {
+        FaultKind::Malformed
+    };
+    Fault::new(kind, detail)
+}

@@ -1,0 +1,377 @@
+//! Decides which tables a push reads, and gives each its sources and its options.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_producer::{IdRule, source::TableSet};
+use geoclaim_table::description::is_table_of_qgis;
+
+use crate::{
+    Notice, Source,
+    base::selection::{columns_by_table, listed, split_column},
+    dataset::push::PushJob,
+    notice::NoticeList,
+    release::{DatasetRules, InputRules, Release, add_names},
+};
+
+/// Which tables of its input a push is told to take.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TableRequest {
+    /// Those of the release before; without one, the input is one table.
+    #[default]
+    Remembered,
+    All,
+    Named(Vec<String>),
+}
+
+/// A table of an input.
+pub(crate) struct InputTable {
+    /// Empty if the whole input is this table.
+    pub(crate) name: String,
+    pub(crate) sources: Vec<Source>,
+    /// The rule that the job gives for it.
+    pub(crate) id_rule: Option<IdRule>,
+    /// Whether the job takes all its columns again.
+    pub(crate) forgets_columns: bool,
+    /// The rule that the job gives for all tables.
+    pub(crate) general_id_rule: Option<IdRule>,
+    /// Whether the job adds tables, for which that rule is meant.
+    pub(crate) is_beside_new: bool,
+    /// Whether no one has asked for it. It is released only if it proves to be a lost table under another name.
+    pub(crate) is_unasked: bool,
+}
+
+impl InputTable {
+    /// Creates a table without sources and options.
+    pub(crate) fn empty(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            sources: Vec::new(),
+            id_rule: None,
+            forgets_columns: false,
+            general_id_rule: None,
+            is_beside_new: false,
+            is_unasked: false,
+        }
+    }
+
+    /// Adds the choice of a job to the remembered one. A withheld column returns only if the job names it, or takes all.
+    pub(crate) fn choose_columns(&self, rules: &mut InputRules) {
+        if self.forgets_columns {
+            rules.kept = None;
+            rules.dropped.clear();
+        }
+        let choices = Vec::from_iter(self.sources.iter().filter_map(Source::column_choice));
+        if let Some(kept) = choices.iter().find_map(|it| it.0.clone()) {
+            rules.dropped.retain(|it| !kept.contains(it));
+            rules.kept = Some(kept);
+        }
+        for (_, dropped) in &choices {
+            add_names(&mut rules.dropped, dropped);
+        }
+    }
+}
+
+/// The columns that the sources keep and drop, each with the table that its source names.
+pub(crate) type ColumnChoices = BTreeSet<(Option<String>, Option<Vec<String>>, Vec<String>)>;
+
+pub(crate) fn column_choices(sources: &[Source]) -> ColumnChoices {
+    let choice = |source: &Source| {
+        let (kept, dropped) = source.column_choice()?;
+        Some((source.table_name().map(str::to_owned), kept, dropped))
+    };
+    sources.iter().filter_map(choice).collect()
+}
+
+impl PushJob {
+    /// Returns whether the job or its sources name tables.
+    pub(crate) fn names_tables(&self) -> bool {
+        self.tables != TableRequest::Remembered
+            || !self.added_tables.is_empty()
+            || self
+                .sources
+                .lock()
+                .iter()
+                .any(|it| it.table_name().is_some())
+    }
+
+    fn given_id_rules(&self) -> impl Iterator<Item = &IdRule> {
+        let of_settings = Some(&self.settings.id_rule).filter(|it| **it != IdRule::Member);
+        of_settings.into_iter().chain(&self.id_rules)
+    }
+
+    /// Returns the tables to read, and the set that they belong to. Notes in `rules` what the next push needs. Blocks.
+    pub(crate) fn input_tables(
+        &self,
+        before: Option<&Release>,
+        rules: &mut DatasetRules,
+        notices: &NoticeList,
+    ) -> Result<(Vec<InputTable>, TableSet), Fault> {
+        let known = before
+            .filter(|it| it.has_names())
+            .map(Release::names)
+            .unwrap_or_default();
+        let has_names = self.names_tables() || !known.is_empty();
+        let sources = std::mem::take(&mut *self.sources.lock());
+        if !has_names {
+            self.check_table_id_rules(&[])?;
+            let only = InputTable {
+                sources,
+                id_rule: self.given_id_rules().last().cloned(),
+                forgets_columns: self.forgets_columns,
+                ..InputTable::empty("")
+            };
+            return Ok((vec![only], TableSet::default()));
+        }
+        let choices = column_choices(&sources);
+        let are_named = sources.iter().all(|it| it.table_name().is_some());
+        let of_name = match &self.tables {
+            TableRequest::Named(names) => names.first().and_then(|it| it.split_once('.')),
+            _ => None,
+        };
+        let mut set = TableSet::of(sources, rules.schema.as_deref().or(of_name.map(|it| it.0)))?;
+        rules.schema = set.schema().map(str::to_owned);
+        let mentioned = self.mentioned(&choices, &set.listed());
+        let names = self.chosen(&set, (&known, rules), are_named, &mentioned)?;
+        self.check_table_id_rules(&names)?;
+        let others = self.note_others(&set, &names, before, rules);
+        if !others.is_empty() {
+            notices.give(Notice::OtherTables { names: others });
+        }
+        let follows_renaming = self.tables == TableRequest::All && !known.is_empty() && !are_named;
+        let is_beside_new =
+            !self.added_tables.is_empty() || names.iter().any(|it| !known.contains(it));
+        let has_topic = !self.connection.place().is_nowhere();
+        let mut tables = Vec::new();
+        for (name, sources) in names.iter().zip(set.take(&names)?) {
+            let [own, mut general] = self.id_rules_of(name, &names)?;
+            // The column of the only table needs no prefix.
+            let of_only =
+                general.take_if(|it| has_topic || (names.len() == 1 && !it.columns().is_empty()));
+            let in_schema = format!("{}.{name}", set.schema().unwrap_or_default());
+            let is_added = self
+                .added_tables
+                .iter()
+                .any(|it| it == name || *it == in_schema);
+            tables.push(InputTable {
+                name: name.clone(),
+                sources,
+                id_rule: own.or(of_only),
+                forgets_columns: self.forgets_columns,
+                general_id_rule: general,
+                is_beside_new,
+                is_unasked: follows_renaming
+                    && !(is_added || known.contains(name) || mentioned.contains(name)),
+            });
+        }
+        let mut tables = with_columns(tables, &choices, &names)?;
+        if has_topic {
+            let [only] = &mut tables[..] else {
+                return Err(several_with_topic());
+            };
+            only.name.clear();
+        }
+        Ok((tables, set))
+    }
+
+    /// Returns the tables that an option for columns or ids names.
+    fn mentioned(&self, choices: &ColumnChoices, tables: &[String]) -> Vec<String> {
+        let chosen = choices
+            .iter()
+            .flat_map(|it| it.1.iter().flatten().chain(&it.2));
+        let columns = chosen.chain(self.given_id_rules().flat_map(IdRule::columns));
+        let named = columns.filter_map(|it| Some(split_column(it, tables)?.0));
+        named
+            .chain(self.table_id_rules.iter().map(|it| &it.0))
+            .cloned()
+            .collect()
+    }
+
+    /// Notes the tables that the job leaves out by naming the others. Returns those to warn of.
+    fn note_others(
+        &self,
+        set: &TableSet,
+        names: &[String],
+        before: Option<&Release>,
+        rules: &mut DatasetRules,
+    ) -> Vec<String> {
+        let known = before.map(Release::names).unwrap_or_default();
+        let mut others = set.listed();
+        others.retain(|it| !names.contains(it));
+        for name in names.iter().filter(|it| !known.contains(it)) {
+            rules.admit(name);
+        }
+        if matches!(self.tables, TableRequest::Named(_)) {
+            let lost = known
+                .iter()
+                .filter(|it| !it.is_empty() && !names.contains(it));
+            // A table that the input has lost can be one of the new ones, which a rollback may rename again.
+            let has_new = names.iter().any(|it| !known.contains(it));
+            let lost = lost.filter(|it| !has_new || set.has(it));
+            others.iter().chain(lost).for_each(|name| rules.pass(name));
+        }
+        others.retain(|it| self.tables == TableRequest::All || !rules.passes(it));
+        // A publisher who has named the tables does not expect the others.
+        if self.tables == TableRequest::All
+            || (self.tables == TableRequest::Remembered && rules.passed.is_empty())
+        {
+            let unlisted = set.unlisted().into_iter();
+            others.extend(unlisted.filter(|name| !names.contains(name)));
+        }
+        others
+    }
+
+    /// Returns the names of the tables of the next release. `are_named` says that each source names its table.
+    fn chosen(
+        &self,
+        set: &TableSet,
+        (known, rules): (&[String], &DatasetRules),
+        are_named: bool,
+        mentioned: &[String],
+    ) -> Result<Vec<String>, Fault> {
+        let present = known.iter().filter(|it| set.has(it)).cloned();
+        let takes_all = self.tables == TableRequest::All
+            && (known.is_empty() || self.guards.allows_schema_change);
+        let wanted = match &self.tables {
+            TableRequest::Named(names) => names.clone(),
+            _ if are_named => set.listed(),
+            _ if takes_all => {
+                let others = set.listed().into_iter();
+                let is_open = known.is_empty() || known.iter().any(|it| !set.has(it));
+                let is_wanted =
+                    |name: &String| !rules.passes(name) && (is_open || mentioned.contains(name));
+                present.chain(others.filter(is_wanted)).collect()
+            }
+            _ => present.collect(),
+        };
+        let mut names = Vec::<String>::new();
+        for name in wanted.iter().chain(&self.added_tables) {
+            let bare = set
+                .schema()
+                .and_then(|it| name.strip_prefix(it)?.strip_prefix('.'));
+            let Some(name) = [Some(&**name), bare]
+                .into_iter()
+                .flatten()
+                .find(|it| set.has(it) && !it.is_empty())
+            else {
+                let detail = format!(
+                    "cannot push the table {name:?}: the input lacks it, and has {}; correct the name",
+                    listed(&set.listed())
+                );
+                return Err(Fault::configuration(detail));
+            };
+            if is_table_of_qgis(name) {
+                let detail = format!(
+                    "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; leave it out, and release the metadata"
+                );
+                return Err(Fault::configuration(detail).about(Setting::Describe));
+            }
+            if names.iter().all(|it| it != name) {
+                names.push(name.to_owned());
+            }
+        }
+        if !names.is_empty() {
+            return Ok(names);
+        }
+        if known.is_empty() || set.listed().is_empty() {
+            return Err(Fault::new(
+                FaultKind::Rejected,
+                "cannot push the input: it has no table; check the input",
+            ));
+        }
+        let detail = format!(
+            "cannot push the input: it has none of the tables {}, but {}; nothing was sent; check the input, or name its tables and allow that",
+            listed(known),
+            listed(&set.listed())
+        );
+        Err(Fault::new(FaultKind::Rejected, detail)
+            .about(Setting::Tables)
+            .about(Setting::SchemaChange))
+    }
+
+    pub(crate) fn check_table_id_rules(&self, tables: &[String]) -> Result<(), Fault> {
+        match self
+            .table_id_rules
+            .iter()
+            .find(|it| !tables.contains(&it.0))
+        {
+            Some((name, _)) => Err(Fault::configuration(format!(
+                "cannot choose the ids of the table {name:?}: the release has no table of this name; correct the name"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the rule that names a table, and the last one that names none.
+    pub(crate) fn id_rules_of(
+        &self,
+        table: &String,
+        tables: &[String],
+    ) -> Result<[Option<IdRule>; 2], Fault> {
+        let named = self.table_id_rules.iter().filter(|it| it.0 == *table);
+        let mut own = Vec::from_iter(named.map(|it| it.1.clone()));
+        let mut general = None;
+        for rule in self.given_id_rules() {
+            if rule
+                .columns()
+                .iter()
+                .all(|it| split_column(it, tables).is_none())
+            {
+                general = Some(rule.clone());
+                continue;
+            }
+            let mut columns = columns_by_table(rule.columns(), tables, None)?;
+            own.extend(columns.remove(table).map(IdRule::of_columns));
+        }
+        own.dedup();
+        if own.len() > 1 {
+            return Err(Fault::configuration(format!(
+                "cannot take the ids of the table {table:?} from two sources; give only one, or name all columns of the key together"
+            )).about(Setting::IdColumns));
+        }
+        Ok([own.pop(), general])
+    }
+}
+
+/// Gives each table the columns that are chosen for it.
+pub(crate) fn with_columns(
+    mut tables: Vec<InputTable>,
+    choices: &ColumnChoices,
+    names: &[String],
+) -> Result<Vec<InputTable>, Fault> {
+    for (default, kept, dropped) in choices {
+        let mut kept =
+            columns_by_table(kept.as_deref().unwrap_or_default(), names, default.as_ref())?;
+        let dropped = columns_by_table(dropped, names, default.as_ref())?;
+        for InputTable {
+            name,
+            sources,
+            forgets_columns,
+            ..
+        } in &mut tables
+        {
+            if kept.get(name).is_some_and(|it| *it == ["*"]) {
+                kept.remove(name);
+                *forgets_columns = true;
+            }
+            let chosen = |source: Source| {
+                let source = kept
+                    .get(name)
+                    .into_iter()
+                    .fold(source, Source::with_columns);
+                dropped
+                    .get(name)
+                    .into_iter()
+                    .fold(source, Source::without_columns)
+            };
+            *sources = std::mem::take(sources).into_iter().map(chosen).collect();
+        }
+    }
+    Ok(tables)
+}
+
+pub(crate) fn several_with_topic() -> Fault {
+    Fault::configuration(
+        "cannot push several tables to a topic: its consumers know only one; push them to a store alone, or each as a dataset of its own",
+    )
+}

@@ -1,0 +1,135 @@
+//! Finds the value that has cost a column its inferred type.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    Fault,
+    schema::{ColumnType, SchemaColumn},
+    values::{CellType, ValueTypes},
+};
+use geoclaim_producer::read::{InputNote, InputNotes, NoteKind};
+use geoclaim_table::{Rows, TableShape, inferred_type, keeps};
+use serde_json::Value;
+
+use crate::{
+    base::{values::FieldValue, worker::Worker},
+    release::{ReleasedTable, StagedTable},
+};
+
+/// Most characters of a value or an id in a message.
+const SHOWN_CHARS: usize = 80;
+
+/// For each column, a clause with the first feature whose value the earlier type cannot hold.
+#[derive(Default)]
+pub(crate) struct Misfits(BTreeMap<String, String>);
+
+impl Misfits {
+    /// Reads the rows again, but only if a column has become text or JSON.
+    pub(crate) fn find(
+        before: &TableShape,
+        now: &TableShape,
+        staged: &StagedTable,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
+        let has_lost_type = |old: &&SchemaColumn| {
+            now.columns.iter().any(|new| {
+                new.name == old.name
+                    && matches!(new.typed().kind, CellType::Text | CellType::Json)
+                    && !matches!(old.kind, ColumnType::Null | ColumnType::Json)
+                    && !old.typed().kind.is_nested()
+                    && new.kind != old.kind
+            })
+        };
+        let mut sought = Vec::from_iter(before.columns.iter().filter(has_lost_type));
+        let mut found = BTreeMap::new();
+        for batch in staged.batches.iter().filter(|it| !it.source().has_types) {
+            if sought.is_empty() {
+                break;
+            }
+            worker.count_many(0)?;
+            let rows = staged.read_light(batch)?;
+            let is_csv = batch.source().schema.is_some();
+            for old in &sought {
+                found.extend(first_misfit(&rows, old, is_csv).map(|it| (old.name.clone(), it)));
+            }
+            sought.retain(|old| !found.contains_key(&old.name));
+        }
+        Ok(Self(found))
+    }
+
+    /// Describes the new type of a column, with its cause if that is known.
+    pub(crate) fn describe(&self, old: &SchemaColumn, new: &SchemaColumn) -> String {
+        let (name, was, is) = (&old.name, old.type_name(), new.type_name());
+        let change = format!("the column {name:?} was {was}, and is {is}");
+        match self.0.get(name) {
+            Some(cause) => format!("{change}, because {cause}"),
+            None => change,
+        }
+    }
+
+    /// Returns a warning about all columns whose cause is known, if there are any.
+    pub(crate) fn notes(&self, before: &TableShape, table: &ReleasedTable) -> Vec<InputNote> {
+        let columns = before.columns.iter();
+        let columns = columns.filter(|old| self.0.contains_key(&old.name));
+        let all = Vec::from_iter(columns.filter_map(|old| {
+            let new = table
+                .schema
+                .columns
+                .iter()
+                .find(|new| new.name == old.name)?;
+            Some(self.describe(old, new))
+        }));
+        let notes = InputNotes::default();
+        if !all.is_empty() {
+            notes.add(NoteKind::MixedTypes, all.join("; "));
+        }
+        notes.all()
+    }
+}
+
+fn first_misfit(rows: &Rows, old: &SchemaColumn, is_csv: bool) -> Option<String> {
+    let column = rows.columns.iter().position(|it| it.name == old.name)?;
+    (0..rows.len()).find_map(|row| {
+        let value = match FieldValue::at(rows, column, row) {
+            FieldValue::Null => return None,
+            FieldValue::Text(text) if holds_text(old, &text, is_csv) => return None,
+            FieldValue::Text(text) => format!("the value {}", quoted(&text)),
+            FieldValue::Json(_) => "a list or an object".to_owned(),
+            scalar => {
+                let json = scalar.text().filter(|json| !holds(old, json))?;
+                format!("the value {json:.SHOWN_CHARS$}")
+            }
+        };
+        Some(format!("the feature {} has {value}", quoted(rows.id(row))))
+    })
+}
+
+/// Returns whether the type of a column holds a value that is given as JSON.
+fn holds(column: &SchemaColumn, json: &str) -> bool {
+    let mut values = ValueTypes::default();
+    values.add(json);
+    let kind = inferred_type(&values, [column]);
+    keeps(&column.typed().kind, &kind) || keeps(&kind, &column.typed().kind)
+}
+
+/// In CSV, a text can also be a number, a boolean, or a time with a space.
+fn holds_text(column: &SchemaColumn, text: &str, is_csv: bool) -> bool {
+    let as_text = |text: &str| holds(column, &Value::from(text).to_string());
+    if !is_csv {
+        return as_text(text);
+    }
+    let text = text.trim();
+    let bare = text.replace(',', ".").to_lowercase();
+    let is_scalar = matches!(
+        serde_json::from_str(&bare),
+        Ok(Value::Number(_) | Value::Bool(_))
+    );
+    text.is_empty() || as_text(&text.replacen(' ', "T", 1)) || (is_scalar && holds(column, &bare))
+}
+
+fn quoted(text: &str) -> String {
+    match text.char_indices().nth(SHOWN_CHARS) {
+        Some((end, _)) => format!("{:?}", format!("{}…", &text[..end])),
+        None => format!("{text:?}"),
+    }
+}

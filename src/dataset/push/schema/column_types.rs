@@ -1,0 +1,238 @@
+//! Gives each column of an input one type for all its sources, and tells where only JSON holds them.
+
+use geoclaim_common::{
+    Setting,
+    schema::{ColumnType, SchemaColumn},
+    values::{CellType, Column},
+};
+use geoclaim_producer::publish::table::SourceFacts;
+use geoclaim_table::{common_type_of, inferred_type, keeps, with_known_types};
+
+use crate::dataset::push::input::statistics::RowSurvey;
+
+/// A column in one source, or in all GeoJSON.
+struct SourceColumn<'a> {
+    column: Column,
+    /// `None` for GeoJSON.
+    source: Option<&'a SourceFacts>,
+}
+
+/// The columns of an input.
+pub(super) struct InputColumns {
+    pub(super) columns: Vec<SchemaColumn>,
+    /// What the publisher must know about their types.
+    pub(super) warnings: Vec<String>,
+}
+
+/// What decides the columns of an input.
+pub(super) struct ColumnFacts<'a> {
+    pub(super) sources: Vec<&'a SourceFacts>,
+    pub(super) survey: &'a RowSurvey,
+    /// The columns of the release before.
+    pub(super) before: &'a [SchemaColumn],
+    /// Whether types are taken as they are, and not from those columns.
+    pub(super) infers_anew: bool,
+}
+
+/// Returns whether two names differ, but only in their case.
+pub(super) fn differ_in_case(one: &str, other: &str) -> bool {
+    one != other && one.to_lowercase() == other.to_lowercase()
+}
+
+impl<'a> ColumnFacts<'a> {
+    pub(super) fn columns(&self) -> InputColumns {
+        let all = self.of_sources();
+        let mut columns = Vec::<Column>::new();
+        let mut warnings = Vec::new();
+        for name in all.iter().map(|own| &own.column.name) {
+            if columns.iter().all(|known| known.name != *name) {
+                let parts = Vec::from_iter(all.iter().filter(|own| own.column.name == *name));
+                let kind = self.united(name, &parts, &mut warnings);
+                columns.push(Column::new(name, kind));
+            }
+        }
+        for at in (0..columns.len()).rev() {
+            if self.is_empty_spelling(at, &columns) {
+                columns.remove(at);
+            }
+        }
+        for column in &mut columns {
+            if let Some(earlier) = self.earlier(&column.name) {
+                column.kind = with_known_types(&column.kind, &earlier.typed().kind);
+            }
+        }
+        if self.sources.iter().all(|source| source.schema.is_none()) {
+            self.continue_geojson(&mut columns);
+        }
+        InputColumns {
+            columns: columns.into_iter().map(SchemaColumn::of).collect(),
+            warnings,
+        }
+    }
+
+    fn earlier(&self, name: &str) -> Option<&'a SchemaColumn> {
+        self.before.iter().find(|column| column.name == name)
+    }
+
+    /// Returns the earlier column whose type stays if it holds the values.
+    fn standing(&self, name: &str) -> Option<&'a SchemaColumn> {
+        if self.infers_anew {
+            return None;
+        }
+        self.earlier(name)
+    }
+
+    fn of_sources(&self) -> Vec<SourceColumn<'a>> {
+        let mut all = Vec::new();
+        for source in self.sources.iter().copied() {
+            all.extend(declared_by(source).map(|column| SourceColumn {
+                column: column.typed(),
+                source: Some(source),
+            }));
+        }
+        let properties = &self.survey.properties;
+        for mut column in properties.clone().columns() {
+            let untyped = self.sources.iter().filter(|source| !source.has_types);
+            let known = untyped
+                .flat_map(|source| declared_by(source))
+                .filter(|declared| declared.name == column.name)
+                .chain(self.standing(&column.name));
+            if let Some(values) = properties.values(&column.name) {
+                column.kind = inferred_type(values, known);
+            }
+            all.push(SourceColumn {
+                column,
+                source: None,
+            });
+        }
+        all
+    }
+
+    /// Returns the type for the parts of one column.
+    fn united(
+        &self,
+        name: &str,
+        parts: &[&SourceColumn<'_>],
+        warnings: &mut Vec<String>,
+    ) -> CellType {
+        let mut distinct = Vec::<&SourceColumn<'_>>::new();
+        for part in parts.iter().copied() {
+            let kind = &part.column.kind;
+            if *kind != CellType::Null && distinct.iter().all(|seen| seen.column.kind != *kind) {
+                distinct.push(part);
+            }
+        }
+        let kinds = Vec::from_iter(distinct.iter().map(|part| &part.column.kind));
+        let common = common_type_of(kinds.iter().copied());
+        let mut common = self.survey.long_integers.held_by(name, &common);
+        let values = self.survey.properties.values(name);
+        // GeoJSON can have such integers too.
+        if common == CellType::Float64 && values.is_some_and(|values| !values.fit(&common)) {
+            common = CellType::Numeric;
+        }
+        if kinds.len() < 2 {
+            if values.is_some_and(|values| values.are_mixed()) {
+                warnings.push(format!(
+                    "no type holds all values of the property {name:?}, so it is JSON, in which a filter tells 1 from \"1\"; give its values one type"
+                ));
+            }
+            return common;
+        }
+        if common == CellType::Json && parts.iter().all(|part| part.is_inferred_from_text()) {
+            return CellType::Text;
+        }
+        let listed = Vec::from_iter(distinct.iter().map(|part| part.described())).join(" and ");
+        let has_dates = kinds.contains(&&CellType::Date);
+        let standing = self.standing(name).map(|column| column.typed().kind);
+        // Earlier versions have united fewer types, and their datasets continue as they are.
+        match (standing, &common) {
+            (Some(CellType::Numeric), CellType::Decimal { .. } | CellType::Float64) => {
+                return CellType::Numeric;
+            }
+            (Some(CellType::Json), wider)
+                if wider.is_nested() || (has_dates && *wider != CellType::Json) =>
+            {
+                warnings.push(Setting::SchemaChange.after(format!(
+                    "the column {name:?} is {listed}, and stays JSON as in the release before; to make it {wider}, allow that change"
+                )));
+                return CellType::Json;
+            }
+            _ => {}
+        }
+        let has_json = common.contains(&|kind| *kind == CellType::Json);
+        if has_json && !kinds.iter().all(|kind| keeps(kind, &common)) {
+            let result = match common {
+                CellType::Json => "JSON".to_owned(),
+                _ => format!("{common}, with JSON inside"),
+            };
+            warnings.push(format!(
+                "the column {name:?} is {listed}, so it becomes {result}; give it one type in all files"
+            ));
+        } else if has_dates && ColumnType::of(&common) == ColumnType::Timestamp {
+            warnings.push(format!(
+                "the column {name:?} is {listed}, so each date becomes its midnight in UTC; for another time, give it one type in all files"
+            ));
+        }
+        common
+    }
+
+    /// Returns whether a column has no values, and is only how some files spell another one. A copy
+    /// would have to give one of them a suffix.
+    fn is_empty_spelling(&self, at: usize, columns: &[Column]) -> bool {
+        let Column { name, kind } = &columns[at];
+        if *kind != CellType::Null || self.survey.properties.values(name).is_some() {
+            return false;
+        }
+        let replaces = |(place, other): (usize, &Column)| {
+            let has_both = |source: &&SourceFacts| {
+                let has = |name: &str| declared_by(source).any(|column| column.name == name);
+                has(name) && has(&other.name)
+            };
+            let is_released = |earlier: &SchemaColumn| {
+                earlier.kind != ColumnType::Null || self.earlier(&other.name).is_some()
+            };
+            differ_in_case(name, &other.name)
+                && (other.kind != CellType::Null || place < at)
+                && !self.sources.iter().any(has_both)
+                && !self.earlier(name).is_some_and(is_released)
+        };
+        columns.iter().enumerate().any(replaces)
+    }
+
+    /// In GeoJSON, neither the order of members nor null against absent is a change.
+    fn continue_geojson(&self, columns: &mut Vec<Column>) {
+        let is_empty = self.survey.id_columns.is_empty();
+        let is_present = |earlier: &SchemaColumn| {
+            columns.iter().any(|now| {
+                let is_respelled =
+                    differ_in_case(&now.name, &earlier.name) && self.earlier(&now.name).is_none();
+                now.name == earlier.name || is_respelled
+            })
+        };
+        let absent = self.before.iter().filter(|earlier| {
+            (is_empty || earlier.kind == ColumnType::Null) && !is_present(earlier)
+        });
+        let absent = Vec::from_iter(absent.map(SchemaColumn::typed));
+        columns.extend(absent);
+        let place = |name: &str| self.before.iter().position(|column| column.name == name);
+        columns.sort_by_key(|column| place(&column.name).unwrap_or(usize::MAX));
+    }
+}
+
+impl SourceColumn<'_> {
+    fn described(&self) -> String {
+        let source = self.source.map_or("GeoJSON", |source| &source.name);
+        format!("{} in {source}", self.column.kind)
+    }
+
+    /// Returns whether its source has only texts, some of which may look like times.
+    fn is_inferred_from_text(&self) -> bool {
+        use CellType::{Date, Null, Text, TimeText};
+        self.source.is_none_or(|source| !source.has_types)
+            && matches!(self.column.kind, Null | Text | Date | TimeText(_))
+    }
+}
+
+fn declared_by(source: &SourceFacts) -> impl Iterator<Item = &SchemaColumn> {
+    source.schema.iter().flat_map(|schema| &schema.columns)
+}

@@ -1,0 +1,103 @@
+//! Completes the memory of a release that an earlier version has written, from the kept releases before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use geoclaim_common::{Fault, FaultKind};
+
+use super::ids::with_id_source;
+use crate::{
+    Notice,
+    release::{InputRules, Release, ReleaseFiles, add_names, token_of},
+};
+
+/// By the digest of its name, the columns that a table has shown.
+type ShownColumns = BTreeMap<String, Vec<String>>;
+
+/// Adds what older releases withhold and no later one shows. Returns a warning for what the latest one does show.
+pub(crate) async fn recall(
+    files: &ReleaseFiles,
+    latest: &mut Release,
+) -> Result<Vec<Notice>, Fault> {
+    if latest.rules.is_cumulative {
+        return Ok(Vec::new());
+    }
+    let history = match files.history(latest.clone(), 0).await {
+        // A push must be able to mend a damaged store.
+        Err(fault) if fault.kind == FaultKind::Corrupt => Vec::new(),
+        history => history?,
+    };
+    let mut shown = ShownColumns::new();
+    let mut told = BTreeSet::new();
+    let mut warnings = Vec::new();
+    for (later, older) in history.iter().zip(history.iter().skip(1)) {
+        for table in &later.tables {
+            add_names(
+                shown.entry(token_of(&table.name)).or_default(),
+                &table.column_names(),
+            );
+        }
+        let mut names = older.withheld_in(&history[0]);
+        names.retain(|it| told.insert(it.clone()));
+        if !names.is_empty() {
+            warnings.push(Notice::NoLongerWithheld {
+                release: older.number,
+                names,
+            });
+        }
+        inherit(latest, older, &shown);
+        if older.rules.is_cumulative {
+            break;
+        }
+    }
+    Ok(warnings)
+}
+
+fn inherit(latest: &mut Release, older: &Release, shown: &ShownColumns) {
+    let mut passed = older.rules.passed.clone();
+    passed.retain(|it| !shown.contains_key(it));
+    add_names(&mut latest.rules.passed, &passed);
+    let present = older
+        .tables
+        .iter()
+        .map(|it| (token_of(&it.name), with_id_source(it)));
+    for (token, old) in present.chain(older.rules.gone.clone()) {
+        let columns = shown.get(&token).map_or(&[][..], Vec::as_slice);
+        let rules = match latest
+            .tables
+            .iter_mut()
+            .find(|it| token_of(&it.name) == token)
+        {
+            Some(table) => {
+                // What the manifest itself shows about its ids is newer.
+                if table.rules.id == old.id
+                    && older.rules.is_cumulative
+                    && table.id_source().is_none()
+                    && !table.has_positional_ids()
+                {
+                    table.rules.id_source.clone_from(&old.id_source);
+                    table.rules.repeated.clone_from(&old.repeated);
+                }
+                &mut table.rules
+            }
+            None => latest
+                .rules
+                .gone
+                .entry(token)
+                .or_insert_with(|| InputRules {
+                    is_replaced: true,
+                    ..old.clone()
+                }),
+        };
+        let mut dropped = old.dropped;
+        dropped.retain(|it| !columns.contains(it) && !rules.withholds(it));
+        add_names(&mut rules.dropped, &dropped);
+        // The input can have lost them long ago.
+        add_names(&mut rules.superseded, &dropped);
+        add_names(&mut rules.superseded, &old.superseded);
+        add_names(&mut rules.text_columns, &old.text_columns);
+        if old.names_geometry && !rules.names_geometry {
+            rules.names_geometry = true;
+            rules.geometry_columns = old.geometry_columns;
+        }
+    }
+}

@@ -1,0 +1,349 @@
+//! Keeps the source of a table's ids from changing unasked, and a withheld key from becoming the ids.
+
+use std::collections::BTreeSet;
+
+use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
+use geoclaim_producer::{
+    IdRule,
+    publish::table::{SourceFacts, SourceKey},
+    source::EarlierKey,
+};
+
+use crate::{
+    Notice,
+    dataset::push::input::{read::InputFacts, tables::InputTable},
+    notice::NoticeList,
+    release::{IdSource, InputRules, Release, ReleasedTable, has_name, token_of},
+};
+
+/// How the rows of a table are going to be identified.
+pub(crate) struct IdPlan {
+    pub(crate) rule: IdRule,
+    pub(crate) key: EarlierKey,
+    pub(crate) hides_key: bool,
+    /// Whether the job names a rule that the table has not had.
+    pub(crate) is_requested: bool,
+    /// The remembered rules; `None` if the table is new, or the job asks for other ids.
+    standing: Option<InputRules>,
+}
+
+/// Returns the rules of a table, with the source of its ids as far as its manifest shows that.
+pub(crate) fn with_id_source(table: &ReleasedTable) -> InputRules {
+    InputRules {
+        id_source: table.id_source(),
+        ..table.rules.clone()
+    }
+}
+
+pub(crate) fn described(source: &IdSource) -> String {
+    match source {
+        IdSource::Key(names) => format!("the key {names:?}"),
+        IdSource::Positions => "the positions of the rows".to_owned(),
+        IdSource::Content => "the content of the rows".to_owned(),
+        IdSource::Member => "the members \"id\"".to_owned(),
+        IdSource::Mixed => "several keys".to_owned(),
+    }
+}
+
+pub(crate) fn tell(notices: &NoticeList, table: &str, cause: String) {
+    notices.give(Notice::UnexpectedIds {
+        table: table.to_owned(),
+        cause,
+    });
+}
+
+fn rejected(cause: &str) -> Fault {
+    Fault::new(
+        FaultKind::Rejected,
+        format!("cannot push the input: {cause}"),
+    )
+}
+
+/// Returns the refusal of the ids of a table.
+fn refusal(table: &str, cause: &str) -> Fault {
+    let fault = rejected(cause);
+    if table.is_empty() {
+        return fault.about(Setting::IdRule);
+    }
+    fault.about(Setting::IdColumns).about(Setting::TableIdRule)
+}
+
+/// Returns whether a table has positions although it has a column `id`. Only then can its source choose otherwise than
+/// before. An earlier manifest does not tell positions from a key of floating-point numbers.
+fn ignores_id_column(table: &ReleasedTable) -> bool {
+    use ColumnType::{Int16, Int32, Int64, Text};
+    let mut columns = table.schema.columns.iter();
+    table.has_positional_ids()
+        && columns.any(|it| {
+            it.name.eq_ignore_ascii_case("id") && matches!(it.kind, Int16 | Int32 | Int64 | Text)
+        })
+}
+
+/// Refuses the default ids for a new table that has the columns of a lost one, whose ids the publisher has chosen.
+pub(crate) fn check_successor(table: &ReleasedTable, lost: &[&ReleasedTable]) -> Result<(), Fault> {
+    let columns = table.column_names();
+    for old in lost {
+        let Some(source) = old.id_source() else {
+            continue;
+        };
+        let is_chosen = !old.rules.id_rule().columns().is_empty() || source == IdSource::Content;
+        let is_alike = old.column_names().iter().all(|it| has_name(&columns, it));
+        if is_chosen && is_alike && table.rules.id_source.as_ref() != Some(&source) {
+            let cause = format!(
+                "it has the columns of a table that is gone, whose ids have come from {}; nothing was sent; name the source of the ids",
+                described(&source)
+            );
+            return Err(refusal(&table.name, &cause));
+        }
+    }
+    Ok(())
+}
+
+impl IdPlan {
+    /// Chooses the rule. `rules` have the columns of the next release.
+    pub(crate) fn of(
+        input: &InputTable,
+        rules: &InputRules,
+        before: Option<&Release>,
+        has_stream: bool,
+        notices: &NoticeList,
+    ) -> Self {
+        let anew = |rule: IdRule| Self {
+            key: if has_stream {
+                EarlierKey::Unknown
+            } else {
+                EarlierKey::Open
+            },
+            hides_key: rule == IdRule::Content,
+            is_requested: input.id_rule.is_some() || input.general_id_rule.is_some(),
+            standing: None,
+            rule,
+        };
+        let earlier = before.and_then(|it| it.table(&input.name));
+        let remembered = earlier
+            .map(with_id_source)
+            .or_else(|| before?.rules_of(&input.name).cloned());
+        let Some(old) = remembered else {
+            let given = input.id_rule.as_ref().or(input.general_id_rule.as_ref());
+            return anew(given.cloned().unwrap_or_default());
+        };
+        let rule = old.id_rule();
+        let is_positional = earlier.is_some_and(ReleasedTable::has_positional_ids);
+        let drops_key = match &old.id_source {
+            Some(IdSource::Key(key)) => key
+                .iter()
+                .any(|it| rules.withholds(it) && !old.withholds(it)),
+            Some(_) => false,
+            None => rules.dropped != old.dropped || rules.kept != old.kept,
+        };
+        // A rule for all tables replaces only a default, and never a key by something weaker.
+        let is_default = rule == IdRule::Member && !input.is_beside_new;
+        let general = input.general_id_rule.as_ref().filter(|it| match it {
+            IdRule::Content => {
+                (is_default && is_positional) || (drops_key && rule.columns().is_empty())
+            }
+            other => is_default && !other.columns().is_empty(),
+        });
+        match input.id_rule.as_ref().or(general) {
+            Some(given) if *given != rule || (*given == IdRule::Content && drops_key) => {
+                return anew(given.clone());
+            }
+            None if input.general_id_rule.as_ref().is_some_and(|it| *it != rule) => {
+                let cause = "the ids stay as they are, although there is another rule for all tables; to change them, name the table";
+                tell(
+                    notices,
+                    &input.name,
+                    Setting::TableIdRule.after(Setting::IdColumns.after(cause)),
+                );
+            }
+            _ => {}
+        }
+        Self {
+            key: match &old.id_source {
+                _ if !matches!(rule, IdRule::Member | IdRule::Content) => EarlierKey::Unknown,
+                Some(IdSource::Key(names)) => EarlierKey::Columns(names.clone()),
+                Some(IdSource::Positions | IdSource::Content) => EarlierKey::Absent,
+                None if earlier.is_some_and(ignores_id_column) && input.sources.len() == 1 => {
+                    EarlierKey::Absent
+                }
+                _ => EarlierKey::Unknown,
+            },
+            hides_key: old.id_source == Some(IdSource::Content),
+            is_requested: false,
+            standing: Some(old),
+            rule,
+        }
+    }
+
+    /// Returns where the rule has found the ids.
+    pub(crate) fn source_in(&self, facts: &InputFacts) -> IdSource {
+        let standing = self.standing.as_ref().and_then(|old| old.id_source.clone());
+        if let Some(source) = standing
+            && facts.is_export()
+        {
+            return source;
+        }
+        let of = |source: &SourceFacts| match (&self.rule, &source.key) {
+            (IdRule::Index, _) => IdSource::Positions,
+            (rule, _) if !rule.columns().is_empty() => IdSource::Key(rule.columns().to_vec()),
+            (_, key) if key.is_positional => IdSource::Positions,
+            (_, key) if !key.columns.is_empty() => IdSource::Key(key.columns.clone()),
+            (IdRule::Content, _) if source.schema.is_some() => IdSource::Content,
+            _ => IdSource::Member,
+        };
+        let mut all = Vec::from_iter(facts.sources.iter().map(|it| of(it)));
+        all.dedup();
+        match &all[..] {
+            [only] => only.clone(),
+            _ if all.contains(&IdSource::Positions) => IdSource::Mixed,
+            _ => IdSource::Member,
+        }
+    }
+
+    /// Refuses ids that are the values of a withheld column, and tells of a better key.
+    pub(crate) fn check_key(
+        &self,
+        table: &ReleasedTable,
+        facts: &InputFacts,
+        notices: &NoticeList,
+    ) -> Result<(), Fault> {
+        if !matches!(self.rule, IdRule::Member | IdRule::Content) {
+            return Ok(());
+        }
+        self.check_withheld(table, facts, notices)?;
+        let ReleasedTable { name, rules, .. } = table;
+        let keys = || facts.sources.iter().map(|it| &it.key);
+        if let Some(key) = keys()
+            .find(|it| !it.unused.is_empty() && !it.unused.iter().any(|it| rules.withholds(it)))
+        {
+            let prefix = if name.is_empty() {
+                String::new()
+            } else {
+                format!("{name}.")
+            };
+            let columns =
+                Vec::from_iter(key.unused.iter().map(|it| format!("{prefix}{it}"))).join(",");
+            let cause = format!(
+                "the ids still come from {}, although the input has a better key; to change all ids once, push with --id-columns {} --max-delete 100percent --allow-schema-change",
+                described(&self.source_in(facts)),
+                geoclaim_common::platform::shell_word(&columns)
+            );
+            tell(notices, name, cause);
+        }
+        let is_unlisted = |column: &&String| {
+            facts.sources.iter().any(|it| it.left_out.contains(column))
+                && self
+                    .standing
+                    .as_ref()
+                    .is_none_or(|it| !it.withholds(column))
+        };
+        if let Some(column) = keys().flat_map(|it| &it.columns).find(is_unlisted) {
+            let cause = format!(
+                "the column {column:?} is not chosen, but its values are released as the ids; if they are private, take other ids"
+            );
+            tell(notices, name, cause);
+        }
+        Ok(())
+    }
+
+    /// Refuses to begin withholding a column of the key, or a property that the member `id` of GeoJSON repeats. Only
+    /// warns if the dataset does so already, or drops a property with the name of a surrogate key.
+    fn check_withheld(
+        &self,
+        table: &ReleasedTable,
+        facts: &InputFacts,
+        notices: &NoticeList,
+    ) -> Result<(), Fault> {
+        let ReleasedTable { name, rules, .. } = table;
+        let keys = facts.sources.iter().flat_map(|it| &it.key.withheld);
+        let copies = facts.sources.iter().filter_map(|it| it.id_copies.get());
+        let (surrogates, copies): (Vec<_>, Vec<_>) =
+            copies.flatten().partition(|it| SourceKey::is_surrogate(it));
+        let mut columns = BTreeSet::from_iter(keys.chain(copies.iter().copied()));
+        let is_allowed = columns.iter().all(|it| self.is_established(it, rules))
+            && !copies.iter().any(|it| self.is_new_copy(it));
+        columns.extend(
+            surrogates
+                .into_iter()
+                .filter(|it| rules.dropped.contains(it)),
+        );
+        if columns.is_empty() {
+            return Ok(());
+        }
+        let cause = format!(
+            "the ids are the values of {:?}, which the dataset leaves out",
+            Vec::from_iter(columns)
+        );
+        if is_allowed {
+            let cause =
+                format!("{cause}, so each reader gets them; if they are private, take other ids");
+            tell(notices, name, Setting::IdColumns.after(cause));
+            return Ok(());
+        }
+        let cause = format!(
+            "{cause}; nothing was sent; take other ids, or, if the key is public, name it among the columns to release"
+        );
+        if copies.is_empty() {
+            return Err(refusal(name, &cause));
+        }
+        // Ids from the content would not replace the member.
+        Err(rejected(&cause).about(Setting::IdColumns))
+    }
+
+    /// Returns whether the release before has left out a column in the same way, and has had the same source of ids.
+    fn is_established(&self, column: &str, rules: &InputRules) -> bool {
+        let drops = |rules: &InputRules| rules.dropped.iter().any(|it| it == column);
+        self.standing.as_ref().is_some_and(|old| {
+            (old.id_source.is_none() || old.id_source == rules.id_source)
+                && old.withholds(column)
+                && drops(old) == drops(rules)
+        })
+    }
+
+    /// Returns whether the release before is known to have had ids that did not repeat a property.
+    fn is_new_copy(&self, property: &str) -> bool {
+        self.standing.as_ref().is_some_and(|old| {
+            old.id_source == Some(IdSource::Member) && !old.repeated.contains(&token_of(property))
+        })
+    }
+
+    /// Refuses a compared table whose ids have another source, although the job has not asked for that.
+    pub(crate) fn check_source(
+        &self,
+        table: &ReleasedTable,
+        earlier: Option<&ReleasedTable>,
+    ) -> Result<(), Fault> {
+        let old = self.standing.as_ref().and_then(|it| it.id_source.as_ref());
+        let Some((old, new)) = old
+            .zip(table.rules.id_source.as_ref())
+            .filter(|it| it.0 != it.1)
+        else {
+            return Ok(());
+        };
+        let keeps_ids = earlier.is_some() && table.counts.changed + table.counts.deleted == 0;
+        let is_allowed = match (old, new) {
+            (IdSource::Mixed, _) | (_, IdSource::Mixed) => true,
+            (_, IdSource::Positions) | (IdSource::Key(_), IdSource::Content) => false,
+            (IdSource::Positions | IdSource::Content, _) => keeps_ids,
+            (IdSource::Key(old), IdSource::Key(new)) => {
+                let before = earlier.map(ReleasedTable::column_names).unwrap_or_default();
+                let now = table.column_names();
+                let is_renamed = |(old, new): (&String, &String)| {
+                    old == new || !(now.contains(old) || before.contains(new))
+                };
+                keeps_ids || (old.len() == new.len() && old.iter().zip(new).all(is_renamed))
+            }
+            // GeoJSON does not say where its ids come from.
+            _ => true,
+        };
+        if is_allowed {
+            return Ok(());
+        }
+        let cause = format!(
+            "its ids have come from {}, and would come from {}; nothing was sent; check the input, or name the source of the ids",
+            described(old),
+            described(new)
+        );
+        Err(refusal(&table.name, &cause))
+    }
+}

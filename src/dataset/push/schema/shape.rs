@@ -1,0 +1,277 @@
+//! Finds the shape of the table that an input is, and how it breaks with that of the release before.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use geoclaim_common::{
+    Fault, Setting,
+    schema::{ColumnType, SchemaColumn},
+    values::{BinaryText, Spelling},
+};
+use geoclaim_geometry::{system::ReferenceSystem, wkb::GeometryKind};
+use geoclaim_producer::{
+    publish::table::SourceFacts,
+    read::{InputNotes, NoteKind},
+};
+use geoclaim_table::{TableKey, TableShape, keeps};
+
+use super::{
+    column_types::{ColumnFacts, InputColumns, differ_in_case},
+    exported::continue_shape,
+};
+use crate::{
+    dataset::push::input::{statistics::RowSurvey, type_conflicts::Misfits},
+    release::{InputRules, ReleasedTable},
+};
+
+/// An input, and the shape before it.
+pub(crate) struct ShapeFacts<'a> {
+    pub(crate) sources: &'a [Arc<SourceFacts>],
+    pub(crate) survey: &'a RowSurvey,
+    pub(crate) before: Option<&'a TableShape>,
+    /// Whether inferred types are taken as they are, and not from the shape before.
+    pub(crate) infers_anew: bool,
+    /// Whether the input is an export of that table, which does not declare all that its first source has.
+    pub(crate) is_export: bool,
+}
+
+pub(crate) fn only<T: Ord>(all: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut all = BTreeSet::from_iter(all);
+    all.pop_first().filter(|_| all.is_empty())
+}
+
+/// Joins some warnings. The settings that they name go to the end.
+fn joined(warnings: &[String]) -> String {
+    let (sentences, settings): (Vec<_>, Vec<_>) = warnings
+        .iter()
+        .map(|warning| Setting::split(warning))
+        .unzip();
+    let settings = settings.into_iter().flatten();
+    settings.fold(sentences.join("; "), |text, setting| setting.after(text))
+}
+
+/// Returns the columns and the system that a new table has unless its rows or further sources say otherwise.
+pub(crate) fn expected_table(source: &Arc<SourceFacts>) -> Option<ReleasedTable> {
+    let mut survey = RowSurvey::default();
+    if !source.geometries.is_absent {
+        survey
+            .systems
+            .insert(ReferenceSystem::of_body(source.crs).epsg);
+    }
+    let facts = ShapeFacts {
+        sources: std::slice::from_ref(source),
+        survey: &survey,
+        before: None,
+        infers_anew: false,
+        is_export: false,
+    };
+    Some(ReleasedTable::new(
+        facts.shape(&InputNotes::default()).ok()?,
+        InputRules::default(),
+    ))
+}
+
+impl ShapeFacts<'_> {
+    /// Returns the shape, and adds what the publisher must know about its types to `notes`.
+    pub(crate) fn shape(&self, notes: &InputNotes) -> Result<TableShape, Fault> {
+        if self.survey.properties.has_others() {
+            let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; choose the columns";
+            return Err(Fault::malformed(detail).about(Setting::Columns));
+        }
+        let InputColumns {
+            mut columns,
+            warnings,
+        } = self.columns();
+        self.mark_padded(&mut columns);
+        if !warnings.is_empty() {
+            notes.add(NoteKind::MixedTypes, joined(&warnings));
+        }
+        let absent = self.sources.iter().filter(|it| it.geometries.is_absent);
+        let lacks_geometry = absent.clone().count() == self.sources.len();
+        if let Some(source) = absent.clone().next().filter(|_| !lacks_geometry) {
+            return Err(Fault::malformed(format!(
+                "cannot push the input: {} has no geometry, unlike the other files of its table; leave it out, or push each file as a table",
+                source.name
+            ))
+            .about(Setting::AllTables));
+        }
+        // What a table without geometry had before says nothing about the geometries that it gets.
+        let before = self
+            .before
+            .filter(|it| !it.lacks_geometry && !lacks_geometry);
+        let of_geometries = ShapeFacts { before, ..*self };
+        let system = of_geometries.system()?;
+        let name = only(self.sources.iter().map(|it| it.geometries.column.clone())).flatten();
+        let mut shape = TableShape {
+            key: self.key(&columns),
+            binary: self.binary(&columns),
+            widths: self.widths(&columns),
+            columns,
+            lacks_geometry,
+            geometry_name: name.filter(|it| !["", "geom"].contains(&&**it)),
+            geometry_type: of_geometries.geometry_type(),
+            heights: self.ordinate(|it| it.has_heights, before.map(|it| it.heights)),
+            measures: self.ordinate(|it| it.has_measures, before.map(|it| it.measures)),
+            extended_types: of_geometries.extended_types(),
+            edges: self.edges(&system)?,
+            system,
+        };
+        if let Some(before) = self.before
+            && self.is_export
+        {
+            continue_shape(&mut shape, before, self.survey);
+        }
+        Ok(shape)
+    }
+
+    /// Marks the texts that a source fills up with spaces.
+    fn mark_padded(&self, columns: &mut [SchemaColumn]) {
+        let schemas = self.sources.iter().flat_map(|source| &source.schema);
+        let declared = schemas.flat_map(|schema| &schema.columns);
+        for column in columns {
+            column.is_padded = column.kind == ColumnType::Text
+                && declared
+                    .clone()
+                    .any(|own| own.is_padded && own.name == column.name);
+        }
+    }
+
+    /// Returns the widths that all sources declare, and that their values keep to.
+    fn widths(&self, columns: &[SchemaColumn]) -> BTreeMap<String, u32> {
+        let width = |column: &SchemaColumn| {
+            let name = &column.name;
+            let declared = only(self.sources.iter().map(|it| it.widths.get(name))).flatten()?;
+            (column.kind == ColumnType::Text && !self.survey.overlong.contains(name))
+                .then(|| (name.clone(), *declared))
+        };
+        columns.iter().filter_map(width).collect()
+    }
+
+    /// Returns how a topic has bytes and floats. Once it has had some, that stays.
+    fn binary(&self, columns: &[SchemaColumn]) -> BinaryText {
+        let matters = |all: &[SchemaColumn]| {
+            all.iter()
+                .any(|it| matches!(it.kind, ColumnType::Binary | ColumnType::Float32))
+        };
+        let has_bytes =
+            |it: &&TableShape| it.columns.iter().any(|it| it.kind == ColumnType::Binary);
+        let is_of_layers = self.sources.iter().all(|it| it.spelling == Spelling::Layer);
+        match self.before.filter(has_bytes) {
+            Some(before) if matters(columns) => before.binary,
+            _ if is_of_layers && matters(columns) => BinaryText::Hexadecimal,
+            _ => BinaryText::Base64,
+        }
+    }
+
+    fn columns(&self) -> InputColumns {
+        let facts = ColumnFacts {
+            sources: self.sources.iter().map(Arc::as_ref).collect(),
+            survey: self.survey,
+            before: self.before.map_or(&[][..], |shape| &shape.columns),
+            infers_anew: self.infers_anew,
+        };
+        facts.columns()
+    }
+
+    fn key(&self, columns: &[SchemaColumn]) -> TableKey {
+        use ColumnType::{Decimal, Int16, Int32, Int64, Text, Uint64, Uuid};
+        let (survey, before) = (self.survey, self.before.map(|it| &it.key));
+        let of_sources = only(
+            self.sources
+                .iter()
+                .map(|it| it.schema.as_ref()?.id_column.clone()),
+        )
+        .flatten();
+        let kind_of = |name: &String| columns.iter().find(|it| it.name == *name).map(|it| it.kind);
+        let column = match before {
+            Some(TableKey::Column(name)) if survey.id_columns.is_empty() => Some(name.clone()),
+            Some(key) if survey.id_columns.is_empty() => return key.clone(),
+            None if survey.id_columns.is_empty() => of_sources.clone(),
+            _ => only(&survey.id_columns).cloned().flatten(),
+        };
+        let is_key = |name: &String| match kind_of(name) {
+            Some(Decimal | Uint64) => !survey.has_text_ids,
+            kind => matches!(kind, Some(Int16 | Int32 | Int64 | Text | Uuid)),
+        };
+        match column.filter(is_key) {
+            Some(name) => TableKey::Column(name),
+            None if survey.has_text_ids
+                || (before == Some(&TableKey::Text) && !self.infers_anew) =>
+            {
+                TableKey::Text
+            }
+            None => TableKey::Whole(of_sources.filter(|name| kind_of(name).is_none())),
+        }
+    }
+}
+
+/// Describes what a table loses of the shape before. The columns that are `excused` may have any type.
+pub(crate) fn breaks(
+    before: &TableShape,
+    table: &ReleasedTable,
+    excused: &[String],
+    misfits: &Misfits,
+) -> Vec<String> {
+    let now = &table.schema;
+    let mut found = Vec::new();
+    for old @ SchemaColumn { name, .. } in &before.columns {
+        let is_respelled =
+            |new: &SchemaColumn| differ_in_case(&new.name, name) && !before.columns.contains(new);
+        match now.columns.iter().find(|it| it.name == *name) {
+            None if old.kind == ColumnType::Null && now.columns.iter().any(is_respelled) => {}
+            None if table.rules.withholds(name) => found.push(format!(
+                "the column {name:?} is left out by the choice of columns"
+            )),
+            None => found.push(format!("the column {name:?} is missing")),
+            Some(now)
+                if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>
+            {
+                found.push(misfits.describe(old, now))
+            }
+            Some(_) => {}
+        }
+    }
+    if matches!(
+        (&before.key, &now.key),
+        (TableKey::Whole(_), TableKey::Text)
+    ) {
+        found.push("the ids were whole numbers, and are texts".to_owned());
+    }
+    if before.lacks_geometry != now.lacks_geometry {
+        let cause = if now.lacks_geometry {
+            "the geometries are missing"
+        } else {
+            "it had no geometries, and has some"
+        };
+        found.push(cause.to_owned());
+        return found;
+    }
+    let [was, is] = [&before.system, &now.system];
+    // Earlier versions have not recorded a definition beside the code.
+    if was.epsg != is.epsg || !(was.is_plain() || was.is_same(is)) {
+        let other = if was.to_string() == is.to_string() {
+            "another definition of "
+        } else {
+            ""
+        };
+        found.push(format!(
+            "the coordinates were in {was}, and are in {other}{is}"
+        ));
+    }
+    if before.edges.is_some() && now.edges.is_none() {
+        found.push("the edges were geodesic, and are straight".to_owned());
+    }
+    let family = |name: &str| {
+        GeometryKind::named(name).map(|it| it.straight().name().trim_start_matches("Multi"))
+    };
+    if let (Some(was), Some(is)) = (&before.geometry_type, &now.geometry_type)
+        && family(was) != family(is)
+    {
+        found.push(format!(
+            "the geometries were of the type {was}, and are of the type {is}"
+        ));
+    }
+    found
+}
