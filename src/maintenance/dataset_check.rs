@@ -14,8 +14,8 @@ use crate::{
     base::{address::check_name, turn::Turn, worker::Worker},
     notice::NoticeList,
     release::{
-        AcceptedDamage, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes, Lineage,
-        Release, ReleaseFiles, Scrutiny, no_dataset,
+        AcceptedDamage, CheckDepth, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes,
+        Lineage, Release, ReleaseFiles, no_dataset,
     },
     site::DatasetSite,
 };
@@ -159,7 +159,7 @@ impl DatasetCheck {
         let own = files.clone();
         let releases = lineage.releases.clone();
         let inventory = Worker::run(&self.progress, move |worker| {
-            own.inventory(&releases, &Scrutiny::Content, worker)
+            own.inventory(&releases, &CheckDepth::Content, worker)
         })
         .await?;
         let accepted = files.accepted_damage().await?;

@@ -17,8 +17,8 @@ use crate::{
     base::{turn::Turn, worker::Worker},
     notice::NoticeList,
     release::{
-        DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage, ManifestMend,
-        Release, ReleaseFiles, Scrutiny,
+        CheckDepth, DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage,
+        ManifestRepair, Release, ReleaseFiles,
     },
 };
 
@@ -196,7 +196,7 @@ pub(super) struct KeptReleases {
     /// What the kept releases need.
     pub(super) inventory: Inventory,
     unused: FileSizes,
-    mends: Vec<ManifestMend>,
+    mends: Vec<ManifestRepair>,
     /// Number of the release that the sweep has made.
     new_release: Option<u64>,
 }
@@ -230,14 +230,14 @@ impl KeptReleases {
             lost.retain(|it| it.releases.last() > Some(&oldest.number));
             mends.retain(|it| it.number >= oldest.number);
         }
-        let scrutiny = Scrutiny::Lengths {
+        let depth = CheckDepth::Lengths {
             files: sizes,
             bodies: context.bodies.clone(),
         };
         let own = files.clone();
         let releases = kept.clone();
         let inventory = Worker::run(&context.progress, move |worker| {
-            own.inventory(&releases, &scrutiny, worker)
+            own.inventory(&releases, &depth, worker)
         })
         .await?;
         lost.extend(inventory.damaged.values().cloned());

@@ -27,7 +27,7 @@ use crate::{
     },
     parts::{Manifest, Snapshots, near_rows},
     release::{
-        BatchTaker, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
+        BatchReceiver, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
         straight_rows,
     },
     state::{CurrentState, Region, span},
@@ -142,9 +142,9 @@ impl OpenedRead {
             }
             StateRows::Table(files, table, traffic) => {
                 let origin = RowOrigin::of(&table);
-                let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
+                let produce = move |receiver: &mut dyn BatchReceiver, worker: &Worker| {
                     let scan = files.scan(&table, worker).within(areas.as_ref());
-                    scan.each_in_slice(&slice, taker)
+                    scan.each_in_slice(&slice, receiver)
                 };
                 tokio::select! {
                     report = Box::pin(reading.run_table(origin, of_dataset, produce)) => report?,

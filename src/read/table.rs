@@ -30,7 +30,7 @@ use super::{
 use crate::{
     base::worker::{OrderedWork, Worker},
     parts::{FeatureRow, StateEntry},
-    release::{BatchTaker, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
+    release::{BatchReceiver, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };
 
 /// Most bodies in WKB that one batch downloads at the same time, and the size from which it adds no more.
@@ -115,7 +115,7 @@ impl BatchSelection<'_> {
     }
 }
 
-impl BatchTaker for BatchSelection<'_> {
+impl BatchReceiver for BatchSelection<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
         self.take_sized(0, rows)
     }
@@ -139,7 +139,7 @@ impl RowReading {
         mut self,
         origin: RowOrigin,
         take: Arc<TakeRows>,
-        produce: impl FnOnce(&mut dyn BatchTaker, &Worker) -> Result<(), Fault> + Send + 'static,
+        produce: impl FnOnce(&mut dyn BatchReceiver, &Worker) -> Result<(), Fault> + Send + 'static,
     ) -> Result<ReadReport, Fault> {
         let selector = Arc::new(self.selector(origin, take)?);
         self.choice.columns = None;

@@ -41,28 +41,28 @@ pub(crate) use format::rules::{
 pub(crate) use format::settings::DatasetSettings;
 pub use format::settings::{DownloadFormat, KeepReleases};
 pub use history::choice::ReleaseChoice;
-pub(crate) use history::inventory::{Inventory, Scrutiny};
-pub(crate) use history::lineage::{Lineage, ManifestMend};
+pub(crate) use history::inventory::{CheckDepth, Inventory};
+pub(crate) use history::lineage::{Lineage, ManifestRepair};
 pub(crate) use partition::key_range::TableSlice;
-pub(crate) use scan::lazy::{BatchTaker, LazyBatch};
+pub(crate) use scan::lazy::{BatchReceiver, LazyBatch};
 pub(crate) use scan::to_geojson::EnvelopeMaker;
 pub(crate) use stage::batch::{StagedRows, Stager};
 pub(crate) use stage::compare::{Comparer, TableComparison};
-pub(crate) use stage::digests::{Basis, digest_of_entry};
-pub(crate) use stage::spill::shelved_bytes;
+pub(crate) use stage::digests::{DigestScheme, digest_of_entry};
+pub(crate) use stage::spill::spilled_bytes;
 pub(crate) use stage::table::{RowProblem, StagedTable, Staging};
 pub(crate) use store::announced::{Announced, ReleaseAhead};
 pub use store::catalog::DatasetDownload;
 pub(crate) use store::catalog::{DatasetList, ListedDataset, read_derived};
 pub(crate) use store::claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim, fetch_body};
-pub(crate) use store::compaction_policy::ChainLimit;
+pub(crate) use store::compaction_policy::CompactionPolicy;
 pub(crate) use store::damage::{AcceptedDamage, FileSizes};
 pub use store::damage::{DamagedFile, FileFlaw, FileRemedy};
 pub(crate) use store::files::{
     DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder, datasets, no_dataset, released,
 };
 pub(crate) use store::mirror::{MISSING_BODY, awaiting_mirror};
-pub(crate) use store::prefetch::{ReadAhead, TableNeeds};
+pub(crate) use store::prefetch::{PrefetchPlan, Prefetcher};
 pub(crate) use write::from_staged::{LARGE_BYTES, Rewrite};
 pub(crate) use write::table::TableWriter;
 #[cfg(feature = "parquet")]
@@ -70,7 +70,7 @@ pub(crate) use {
     format::bbox::{edges_of, ordering_box},
     format::from_geojson::as_format_1,
     format::part::free_name,
-    history::feature::{FeatureTrail, TrailPoint},
+    history::feature::{RowVersion, VersionReader},
     partition::key_range::{PartPosition, sorted_count},
     scan::diff::TableState,
     scan::lazy::{LazyBatches, lazy},

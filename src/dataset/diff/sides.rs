@@ -18,7 +18,7 @@ use crate::{
     base::{selection::TableChoice, worker::Worker},
     read::{RowOrigin, RowReading},
     release::{
-        BatchTaker, LazyBatches, MergedRows, Release, ReleaseFiles, ReleasedTable, TableState,
+        BatchReceiver, LazyBatches, MergedRows, Release, ReleaseFiles, ReleasedTable, TableState,
         lazy, straight_rows,
     },
 };
@@ -235,11 +235,11 @@ impl ReadSide {
             sorter.push(rows)
         };
         let candidates = self.rows;
-        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
+        let produce = move |receiver: &mut dyn BatchReceiver, worker: &Worker| {
             worker.begin("features read");
             candidates.all().try_for_each(|rows| {
                 worker.count_many(rows.as_ref().map_or(0, |it| it.len() as u64))?;
-                taker.take(Box::new(|| rows))
+                receiver.take(Box::new(|| rows))
             })
         };
         if let Some(first) = reading

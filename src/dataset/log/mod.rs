@@ -1,6 +1,6 @@
 //! Job that lists the versions of one feature.
 //!
-//! [`FeatureTrail`] finds its row in each kept release, and `versions.rs` compares these rows.
+//! [`VersionReader`] finds its row in each kept release, and `versions.rs` compares these rows.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod names;
@@ -19,7 +19,7 @@ use crate::{
         selection::{TableChoice, in_table},
         worker::Worker,
     },
-    release::{FeatureTrail, Release, ReleaseFiles, awaiting_mirror},
+    release::{Release, ReleaseFiles, VersionReader, awaiting_mirror},
 };
 
 /// Job that lists the versions of one feature of a dataset. Made by [`ReadJob::log`].
@@ -161,7 +161,7 @@ impl KeptHistory {
         tracing::info!(oldest, latest = latest.number, "found the kept releases");
         worker.begin("releases read");
         worker.count_to((choices.len() * self.releases.len()) as u64);
-        let trail = FeatureTrail {
+        let reader = VersionReader {
             files,
             id: &id,
             worker,
@@ -172,7 +172,7 @@ impl KeptHistory {
         let tables = Vec::from_iter(choices.iter().map(|it| it.0.clone()));
         for (name, choice) in choices {
             let mut list = VersionList::new(&name, choice.columns, oldest, latest);
-            trail
+            reader
                 .follow(&self.releases, &name, |release, now| list.add(release, now))
                 .map_err(|fault| in_table(&name, fault))?;
             has_withheld_ids |= list.has_withheld_ids;

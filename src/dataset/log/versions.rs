@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::{
     base::values::{FieldValue, ValueChange, ValueComparer, name_column},
-    release::{GeometryClaim, Release, TrailPoint, as_format_1},
+    release::{GeometryClaim, Release, RowVersion, as_format_1},
 };
 
 /// What a release has done to a feature.
@@ -59,7 +59,7 @@ pub(super) struct VersionList<'r> {
     /// Number of the oldest release.
     oldest: u64,
     /// The feature in the last release, and the number of that.
-    last: Option<(TrailPoint<'r>, u64)>,
+    last: Option<(RowVersion<'r>, u64)>,
     pub(super) versions: Vec<FeatureVersion>,
     /// The withheld columns that the releases so far have.
     pub(super) withheld: BTreeSet<String>,
@@ -87,7 +87,7 @@ impl<'r> VersionList<'r> {
     }
 
     /// Takes the next release, and the feature in it.
-    pub(super) fn add(&mut self, release: &Release, new: Option<&TrailPoint<'r>>) {
+    pub(super) fn add(&mut self, release: &Release, new: Option<&RowVersion<'r>>) {
         if let Some(table) = release.table(&self.table) {
             let exposure = self.latest.exposure(table, release);
             if exposure.is_whole || exposure.has_ids {
@@ -150,7 +150,7 @@ fn place_of(row: &Rows, column: &str) -> Option<usize> {
 }
 
 /// Returns the values that differ, in the order of the columns. A missing one counts as null.
-fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> Vec<ValueChange> {
+fn value_changes(old: Option<&RowVersion<'_>>, new: Option<&RowVersion<'_>>) -> Vec<ValueChange> {
     let mut names = Vec::new();
     for column in new.into_iter().chain(old).flat_map(|it| &*it.row.columns) {
         if !names.contains(&column.name) {
@@ -163,7 +163,7 @@ fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> 
         let row = terms.map(|it| as_format_1(&side.row, &it.table.schema, &names));
         Some(row.unwrap_or_else(|| side.row.clone()))
     });
-    let value_of = |side: Option<&TrailPoint<'_>>, column: &str| {
+    let value_of = |side: Option<&RowVersion<'_>>, column: &str| {
         let value =
             side.and_then(|it| Some(FieldValue::at(&it.row, place_of(&it.row, column)?, 0)));
         value.unwrap_or(FieldValue::Null)
@@ -184,8 +184,8 @@ fn value_changes(old: Option<&TrailPoint<'_>>, new: Option<&TrailPoint<'_>>) -> 
 }
 
 /// Compares two geometries. The claim of a large one has the digest of its WKB.
-fn has_same_geometry(old: &TrailPoint<'_>, new: &TrailPoint<'_>) -> bool {
-    let claim_of = |it: &TrailPoint<'_>| GeometryClaim::parse(it.row.claim(0)?).ok();
+fn has_same_geometry(old: &RowVersion<'_>, new: &RowVersion<'_>) -> bool {
+    let claim_of = |it: &RowVersion<'_>| GeometryClaim::parse(it.row.claim(0)?).ok();
     let (before, after) = (old.row.geometry(0), new.row.geometry(0));
     match (claim_of(old), claim_of(new)) {
         (Some(one), Some(other)) => one.has_geometry_of(&other),
@@ -200,7 +200,7 @@ fn has_same_geometry(old: &TrailPoint<'_>, new: &TrailPoint<'_>) -> bool {
 }
 
 /// Returns whether a geometry of format 1 has all that this format could record of an exact one.
-fn is_recorded(recorded: Option<&[u8]>, exact: &[u8], of: &TrailPoint<'_>) -> bool {
+fn is_recorded(recorded: Option<&[u8]>, exact: &[u8], of: &RowVersion<'_>) -> bool {
     let Some(recorded) = recorded else {
         return wkb::is_empty(exact);
     };

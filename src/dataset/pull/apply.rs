@@ -24,7 +24,7 @@ use crate::{
     dataset::column_changes::column_changes,
     notice::NoticeHandler,
     read::{GeometryMarks, RowOrigin, RowReading},
-    release::{BatchTaker, straight_rows},
+    release::{BatchReceiver, straight_rows},
 };
 
 /// The rows that a layer needs, in temporary files.
@@ -58,7 +58,7 @@ impl PullJob {
         scope: RowScope,
     ) -> Result<Option<Vec<LayerOutcome>>, Fault> {
         let mut staged = Vec::new();
-        let mut ahead = group.read_ahead(scope);
+        let mut ahead = group.prefetcher(scope);
         for (at, plan) in group.layers.iter().enumerate() {
             if let Some(ahead) = &mut ahead {
                 ahead.reach(at).await?;
@@ -221,8 +221,8 @@ impl PullJob {
         reading.settings.topic.clone_from(&plan.note.topic);
         let memory_bytes = self.settings.budget_bytes / 4;
         let plan = Arc::clone(plan);
-        let produce = move |taker: &mut dyn BatchTaker, worker: &Worker| {
-            plan.each_needed(&way, memory_bytes, worker, taker)
+        let produce = move |receiver: &mut dyn BatchReceiver, worker: &Worker| {
+            plan.each_needed(&way, memory_bytes, worker, receiver)
         };
         let report = reading.run_table(origin, Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {

@@ -19,7 +19,7 @@ use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, RowSort, Rows, by_id};
 use crate::{
     AreaSet,
     base::worker::Worker,
-    release::{BatchTaker, LazyBatch, ReleaseFiles, ReleasedTable, digest_of_number},
+    release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleasedTable, digest_of_number},
 };
 
 /// Number of the digests, or of the lost rows, that are passed on at once.
@@ -80,21 +80,21 @@ impl DigestTable {
 struct DigestFilter<'a> {
     held: Arc<DigestTable>,
     keeps_equal_rows: bool,
-    taker: &'a mut dyn BatchTaker,
+    receiver: &'a mut dyn BatchReceiver,
 }
 
-impl BatchTaker for DigestFilter<'_> {
+impl BatchReceiver for DigestFilter<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
         let held = Arc::clone(&self.held);
         let keeps_equal_rows = self.keeps_equal_rows;
-        self.taker.take(Box::new(move || {
+        self.receiver.take(Box::new(move || {
             let rows = rows()?;
             rows.retained(|row| !(held.meet(&rows, row) && keeps_equal_rows))
         }))
     }
 
     fn flush(&mut self) -> Result<(), Fault> {
-        self.taker.flush()
+        self.receiver.flush()
     }
 }
 
@@ -103,7 +103,7 @@ impl BatchTaker for DigestFilter<'_> {
 struct LostRows(HeadBuilder);
 
 impl LostRows {
-    fn add(&mut self, id: &str, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+    fn add(&mut self, id: &str, receiver: &mut dyn BatchReceiver) -> Result<(), Fault> {
         self.0.push(RowHead {
             id,
             ..RowHead::default()
@@ -111,37 +111,37 @@ impl LostRows {
         if self.0.len() < BATCH_ROWS {
             return Ok(());
         }
-        self.flush(taker)
+        self.flush(receiver)
     }
 
-    fn flush(&mut self, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+    fn flush(&mut self, receiver: &mut dyn BatchReceiver) -> Result<(), Fault> {
         let rows = std::mem::take(&mut self.0).with_nulls(&Arc::default());
-        taker.take(Box::new(|| Ok(rows)))
+        receiver.take(Box::new(|| Ok(rows)))
     }
 }
 
 impl HeldDigests<'_> {
-    /// Passes each row that the layer may lack to `taker`, and one without a digest for each that it must lose.
+    /// Passes each row that the layer may lack to `receiver`, and one without a digest for each that it must lose.
     pub(super) fn each_differing(
         &self,
         worker: &Worker,
-        taker: &mut dyn BatchTaker,
+        receiver: &mut dyn BatchReceiver,
     ) -> Result<(), Fault> {
         let Some(held) = self.in_memory(worker)?.map(Arc::new) else {
-            return self.merge(worker, taker);
+            return self.merge(worker, receiver);
         };
         let mut filter = DigestFilter {
             held: Arc::clone(&held),
             keeps_equal_rows: self.keeps_equal_rows,
-            taker,
+            receiver,
         };
         let scan = self.files.scan(self.table, worker).within(self.areas);
         scan.each_batch(&mut filter)?;
-        taker.flush()?;
+        receiver.flush()?;
         if held.found.iter().all(|is_found| is_found.load(Relaxed)) {
             return Ok(());
         }
-        // `taker` cannot wait within a query.
+        // `receiver` cannot wait within a query.
         let mut lost = RowSort::new(by_id, worker.spool());
         let is_lost = |id: &str| {
             held.position(id)
@@ -150,7 +150,7 @@ impl HeldDigests<'_> {
         self.collect(is_lost, &mut lost)?;
         lost.finish()?
             .all()
-            .try_for_each(|rows| taker.take(Box::new(|| rows.map(Rows::without_digests))))
+            .try_for_each(|rows| receiver.take(Box::new(|| rows.map(Rows::without_digests))))
     }
 
     /// Returns the digests of the layer, unless they need too much memory.
@@ -201,7 +201,7 @@ impl HeldDigests<'_> {
     }
 
     /// Walks through the layer and the region in the order of the ids.
-    fn merge(&self, worker: &Worker, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+    fn merge(&self, worker: &Worker, receiver: &mut dyn BatchReceiver) -> Result<(), Fault> {
         let scan = self.files.scan(self.table, worker).within(self.areas);
         let region = scan.sorted()?;
         worker.begin("features read");
@@ -219,7 +219,7 @@ impl HeldDigests<'_> {
                     if head.id == rows.id(row) {
                         old = head.digest.map(TableRow::short_digest);
                     } else {
-                        lost.add(head.id, taker)?;
+                        lost.add(head.id, receiver)?;
                     }
                     held.advance()?;
                 }
@@ -227,12 +227,12 @@ impl HeldDigests<'_> {
                     needed.push(row as u32);
                 }
             }
-            taker.take(Box::new(move || rows.take(&needed)))?;
+            receiver.take(Box::new(move || rows.take(&needed)))?;
         }
         while let Some(id) = held.id() {
-            lost.add(id, taker)?;
+            lost.add(id, receiver)?;
             held.advance()?;
         }
-        lost.flush(taker)
+        lost.flush(receiver)
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     AreaSet,
     base::worker::Worker,
     read::{FindHeld, GeometryMarks, HeldGeometries},
-    release::{BatchTaker, ChangeSet, ReadAhead, ReleaseFiles, ReleasedTable, TableNeeds},
+    release::{BatchReceiver, ChangeSet, PrefetchPlan, Prefetcher, ReleaseFiles, ReleasedTable},
 };
 
 /// Where the rows that a table needs are found.
@@ -70,21 +70,21 @@ pub(super) struct GroupPlan {
 
 impl GroupPlan {
     /// Returns what fetches the files of several layers at once; `None` for a single layer.
-    pub(super) fn read_ahead(&self, scope: RowScope) -> Option<ReadAhead> {
+    pub(super) fn prefetcher(&self, scope: RowScope) -> Option<Prefetcher> {
         let [first, _, ..] = &self.layers[..] else {
             return None;
         };
         let needs = self.layers.iter().map(|plan| plan.needs(scope));
-        Some(ReadAhead::new(&first.files, needs.collect()))
+        Some(Prefetcher::new(&first.files, needs.collect()))
     }
 }
 
 impl PullPlan {
-    fn needs(&self, scope: RowScope) -> TableNeeds {
+    fn needs(&self, scope: RowScope) -> PrefetchPlan {
         let (way, scope) = self.way(scope);
         let mut needs = match way {
-            Way::Changes(sets) => TableNeeds::of_changes(&sets, self.areas.clone()),
-            Way::Digests | Way::All => TableNeeds::of_region(&self.table, self.areas.clone()),
+            Way::Changes(sets) => PrefetchPlan::of_changes(&sets, self.areas.clone()),
+            Way::Digests | Way::All => PrefetchPlan::of_region(&self.table, self.areas.clone()),
         };
         if self.needs_description(scope) {
             needs.add_description(&self.table);
@@ -160,20 +160,22 @@ impl PullPlan {
         }))
     }
 
-    /// Passes each row that the table may lack to `taker`, and one without a digest for each that it must lose.
+    /// Passes each row that the table may lack to `receiver`, and one without a digest for each that it must lose.
     pub(super) fn each_needed(
         &self,
         way: &Way,
         memory_bytes: u64,
         worker: &Worker,
-        taker: &mut dyn BatchTaker,
+        receiver: &mut dyn BatchReceiver,
     ) -> Result<(), Fault> {
         let areas = self.areas.as_ref();
         let scan = self.files.scan(&self.table, worker).within(areas);
         match way {
-            Way::All => scan.each_batch(taker),
-            Way::Changes(sets) => scan.changes(sets)?.try_for_each(|rows| taker.take(rows?)),
-            Way::Digests => self.digests(memory_bytes).each_differing(worker, taker),
+            Way::All => scan.each_batch(receiver),
+            Way::Changes(sets) => scan
+                .changes(sets)?
+                .try_for_each(|rows| receiver.take(rows?)),
+            Way::Digests => self.digests(memory_bytes).each_differing(worker, receiver),
         }
     }
 

@@ -74,7 +74,7 @@ pub struct PushJob {
     /// The mutex makes the job `Sync`, which its futures need to be `Send`.
     sources: Mutex<Vec<Source>>,
     addresses: Mutex<input::conditional_download::AddressFacts>,
-    second_reading: Mutex<input::restart::SecondReading>,
+    restart: Mutex<input::restart::PushRestart>,
     settings: PublishSettings,
     /// Of two for one table, the later one counts.
     id_rules: Vec<IdRule>,
@@ -181,7 +181,7 @@ impl Connection {
             connection: self.for_job(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
             addresses: Mutex::default(),
-            second_reading: Mutex::default(),
+            restart: Mutex::default(),
             settings: PublishSettings::default(),
             id_rules: Vec::new(),
             table_id_rules: Vec::new(),

@@ -6,12 +6,12 @@ use geoclaim_common::{Fault, store::Traffic};
 
 use crate::{
     read::run::{OpenedRead, StateRows},
-    release::{ReadAhead, TableNeeds},
+    release::{PrefetchPlan, Prefetcher},
 };
 
-/// A [`ReadAhead`] that gives up with its source.
+/// A [`Prefetcher`] that gives up with its source.
 pub(super) struct TablesAhead {
-    ahead: ReadAhead,
+    ahead: Prefetcher,
     traffic: Arc<Traffic>,
 }
 
@@ -26,14 +26,14 @@ impl TablesAhead {
         };
         let needs = all.iter().map(|opened| match &opened.rows {
             StateRows::Table(_, table, _) => {
-                let mut needs = TableNeeds::of_region(table, opened.reading.areas.clone());
+                let mut needs = PrefetchPlan::of_region(table, opened.reading.areas.clone());
                 needs.add_description(table);
                 needs
             }
-            _ => TableNeeds::default(),
+            _ => PrefetchPlan::default(),
         });
         Some(Self {
-            ahead: ReadAhead::new(files, needs.collect()),
+            ahead: Prefetcher::new(files, needs.collect()),
             traffic: Arc::clone(traffic),
         })
     }

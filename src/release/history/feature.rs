@@ -17,7 +17,7 @@ use crate::{
             bbox::{edges_of, joined},
             manifest::ReleaseCounts,
         },
-        scan::id_filter::SoughtFeatures,
+        scan::id_filter::IdFilter,
     },
 };
 
@@ -25,14 +25,14 @@ use crate::{
 const AHEAD_BYTES: u64 = 8 << 20;
 
 /// The files that lead to a table of a release from that of the release before.
-struct TrailStep<'r> {
+struct ReleaseStep<'r> {
     number: u64,
     table: &'r ReleasedTable,
     has_new_base: bool,
     sets: &'r [ChangeSet],
 }
 
-impl<'r> TrailStep<'r> {
+impl<'r> ReleaseStep<'r> {
     /// Returns `None` if the release lacks the table.
     fn to(release: &'r Release, name: &str, before: Option<&Release>) -> Option<Self> {
         let table = release.table(name)?;
@@ -66,20 +66,20 @@ impl<'r> TrailStep<'r> {
         let Some(row) = row.filter(|_| !self.table.is_format_1) else {
             return (parts, Vec::new());
         };
-        let sought = SoughtFeatures::of(row);
-        parts.into_iter().partition(|it| sought.may_be_in(it))
+        let filter = IdFilter::of(row);
+        parts.into_iter().partition(|it| filter.may_be_in(it))
     }
 }
 
 /// A feature in one release.
 #[derive(Clone)]
-pub(crate) struct TrailPoint<'r> {
+pub(crate) struct RowVersion<'r> {
     pub(crate) table: &'r ReleasedTable,
     /// Its only row. A large geometry stays a claim.
     pub(crate) row: Rows,
 }
 
-impl TrailPoint<'_> {
+impl RowVersion<'_> {
     /// Returns whether it has the digest of a row of a table. Each format has its own digests.
     pub(crate) fn has_digest_of(&self, table: &ReleasedTable, row: &Rows) -> bool {
         self.table.has_format_of(table) && self.row.digest(0) == row.digest(0)
@@ -87,25 +87,25 @@ impl TrailPoint<'_> {
 }
 
 /// Reader of one feature.
-pub(crate) struct FeatureTrail<'a> {
+pub(crate) struct VersionReader<'a> {
     pub(crate) files: &'a ReleaseFiles,
     pub(crate) id: &'a str,
     pub(crate) worker: &'a Worker,
 }
 
-impl FeatureTrail<'_> {
+impl VersionReader<'_> {
     /// Passes each release to `visit`, the oldest first, with the feature if a table of it has that.
     pub(crate) fn follow<'r>(
         &self,
         releases: &'r [Release],
         table: &str,
-        mut visit: impl FnMut(&'r Release, Option<&TrailPoint<'r>>),
+        mut visit: impl FnMut(&'r Release, Option<&RowVersion<'r>>),
     ) -> Result<(), Fault> {
         let earlier = std::iter::once(None).chain(releases.iter().map(Some));
         let steps = Vec::from_iter(
-            (releases.iter().zip(earlier)).map(|(it, before)| TrailStep::to(it, table, before)),
+            (releases.iter().zip(earlier)).map(|(it, before)| ReleaseStep::to(it, table, before)),
         );
-        let mut point: Option<TrailPoint<'r>> = None;
+        let mut point: Option<RowVersion<'r>> = None;
         for (at, (release, step)) in releases.iter().zip(&steps).enumerate() {
             self.worker.count()?;
             // The first step finds the place near which the next ones look.
@@ -125,9 +125,9 @@ impl FeatureTrail<'_> {
 
     fn after<'r>(
         &self,
-        step: &TrailStep<'r>,
-        before: Option<TrailPoint<'r>>,
-    ) -> Result<Option<TrailPoint<'r>>, Fault> {
+        step: &ReleaseStep<'r>,
+        before: Option<RowVersion<'r>>,
+    ) -> Result<Option<RowVersion<'r>>, Fault> {
         let table = step.table;
         let mut row = before.as_ref().map(|it| it.row.clone());
         if step.has_new_base {
@@ -145,13 +145,13 @@ impl FeatureTrail<'_> {
                 None => self.files.with_body(table, &row, self.worker)?,
             };
         }
-        Ok(Some(TrailPoint { table, row }))
+        Ok(Some(RowVersion { table, row }))
     }
 
     fn in_base(
         &self,
         table: &ReleasedTable,
-        before: Option<&TrailPoint<'_>>,
+        before: Option<&RowVersion<'_>>,
     ) -> Result<Option<Rows>, Fault> {
         if !table.has_row_index() {
             return self.in_base_parts(table, before.map(|it| &it.row));
@@ -160,7 +160,7 @@ impl FeatureTrail<'_> {
         let Some(head) = self.in_parts(table, Vec::from_iter(self.index_part(index)))? else {
             return Ok(None);
         };
-        let is_known = |it: &&TrailPoint<'_>| {
+        let is_known = |it: &&RowVersion<'_>| {
             it.has_digest_of(table, &head)
                 && it.row.bbox(0) == head.bbox(0)
                 && it.row.columns == table.columns()
@@ -205,7 +205,7 @@ impl FeatureTrail<'_> {
 
     fn after_set(
         &self,
-        step: &TrailStep<'_>,
+        step: &ReleaseStep<'_>,
         set: &ChangeSet,
         before: Option<Rows>,
     ) -> Result<Option<Rows>, Fault> {
@@ -242,7 +242,7 @@ impl FeatureTrail<'_> {
     /// trips: a file that is missing is left to its reader.
     async fn fetch_ahead(
         &self,
-        steps: &[Option<TrailStep<'_>>],
+        steps: &[Option<ReleaseStep<'_>>],
         row: Option<&Rows>,
     ) -> Result<(), Fault> {
         let files = self.files;

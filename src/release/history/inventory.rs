@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// How parts and bodies are judged.
-pub(crate) enum Scrutiny {
+pub(crate) enum CheckDepth {
     /// By their digests.
     Content,
     /// By listings. Without one of the bodies, these count as sound.
@@ -57,7 +57,7 @@ struct ListDamage {
 
 struct InventoryWalk<'a> {
     files: &'a ReleaseFiles,
-    scrutiny: &'a Scrutiny,
+    depth: &'a CheckDepth,
     worker: &'a Worker,
     lists: BTreeMap<String, ListDamage>,
     found: Inventory,
@@ -68,13 +68,13 @@ impl ReleaseFiles {
     pub(crate) fn inventory(
         &self,
         releases: &[Release],
-        scrutiny: &Scrutiny,
+        depth: &CheckDepth,
         worker: &Worker,
     ) -> Result<Inventory, Fault> {
         worker.begin("features of releases read");
         let mut walk = InventoryWalk {
             files: self,
-            scrutiny,
+            depth,
             worker,
             lists: BTreeMap::new(),
             found: Inventory::default(),
@@ -107,7 +107,7 @@ impl ReleaseFiles {
         release: &Release,
         worker: &Worker,
     ) -> Result<Option<String>, Fault> {
-        let found = self.inventory(std::slice::from_ref(release), &Scrutiny::Content, worker)?;
+        let found = self.inventory(std::slice::from_ref(release), &CheckDepth::Content, worker)?;
         let mut files = found.damaged.into_values();
         Ok(files.find(|it| !it.releases.is_empty()).map(|it| it.path))
     }
@@ -209,7 +209,7 @@ impl InventoryWalk<'_> {
         }
         let mut new = all.clone();
         new.retain(|key, _| self.found.keys.insert(key.clone()));
-        self.judge_parts(&new, self.scrutiny)?;
+        self.judge_parts(&new, self.depth)?;
         // A known part is read again only to find out whether it has a damaged body.
         let unread = if self.found.damaged.is_empty() {
             &new
@@ -219,7 +219,7 @@ impl InventoryWalk<'_> {
         let bodies = match self.damaged_bodies(unread, table) {
             // A part of the right length has wrong bytes.
             Err(fault) if fault.kind == FaultKind::Corrupt => {
-                self.judge_parts(unread, &Scrutiny::Content)?;
+                self.judge_parts(unread, &CheckDepth::Content)?;
                 self.damaged_bodies(unread, table)?
             }
             bodies => bodies?,
@@ -234,16 +234,16 @@ impl InventoryWalk<'_> {
     fn judge_parts(
         &mut self,
         parts: &BTreeMap<Path, PartFile>,
-        scrutiny: &Scrutiny,
+        depth: &CheckDepth,
     ) -> Result<(), Fault> {
         let dataset = self.files;
         let transfers = transfers_for(parts.values().map(|part| part.bytes));
-        self.judge(parts, transfers, async |key, part| match scrutiny {
-            Scrutiny::Content => {
+        self.judge(parts, transfers, async |key, part| match depth {
+            CheckDepth::Content => {
                 let max_bytes = part.bytes.min(PART_BYTES);
                 Ok(dataset.probe(key, &part.sha256, max_bytes).await?.err())
             }
-            Scrutiny::Lengths { files, .. } => Ok(listed_flaw(files, key, part.bytes)),
+            CheckDepth::Lengths { files, .. } => Ok(listed_flaw(files, key, part.bytes)),
         })
     }
 
@@ -286,12 +286,12 @@ impl InventoryWalk<'_> {
             self.found.bodies.insert(key.clone(), body).is_none()
         });
         let dataset = self.files;
-        let scrutiny = self.scrutiny;
+        let depth = self.depth;
         let transfers = transfers_for(claims.values().map(|(claim, _)| claim.length));
-        self.judge(&claims, transfers, async |key, (claim, _)| match scrutiny {
-            Scrutiny::Content => body_flaw(dataset, *claim).await,
-            Scrutiny::Lengths { bodies: None, .. } => Ok(None),
-            Scrutiny::Lengths {
+        self.judge(&claims, transfers, async |key, (claim, _)| match depth {
+            CheckDepth::Content => body_flaw(dataset, *claim).await,
+            CheckDepth::Lengths { bodies: None, .. } => Ok(None),
+            CheckDepth::Lengths {
                 bodies: Some(sizes),
                 ..
             } => match listed_flaw(sizes, key, claim.stored_length()) {

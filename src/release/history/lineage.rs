@@ -21,12 +21,12 @@ pub(crate) struct Lineage {
     pub(crate) releases: Vec<Release>,
     /// Manifests of which both files are lost.
     pub(crate) lost: Vec<DamagedFile>,
-    pub(crate) mends: Vec<ManifestMend>,
+    pub(crate) mends: Vec<ManifestRepair>,
 }
 
 /// A damaged file of a manifest, with the text of its sound twin.
 #[derive(Clone, Debug)]
-pub(crate) struct ManifestMend {
+pub(crate) struct ManifestRepair {
     pub(crate) number: u64,
     pub(crate) key: Path,
     pub(crate) flaw: FileFlaw,
@@ -154,7 +154,7 @@ impl ReleaseFiles {
             let release = Release::decode(&text, digest, |why| damaged(&key, why))?;
             for (key, found) in [(key, first), (twin_key, twin)] {
                 if let Err(flaw) = found {
-                    lineage.mends.push(ManifestMend {
+                    lineage.mends.push(ManifestRepair {
                         number,
                         key,
                         flaw,
@@ -194,7 +194,7 @@ impl ReleaseFiles {
     }
 
     /// Writes the file of a manifest again. The caller has the turn of the dataset.
-    pub(crate) async fn mend(&self, mend: &ManifestMend) -> Result<(), Fault> {
+    pub(crate) async fn mend(&self, mend: &ManifestRepair) -> Result<(), Fault> {
         self.0.put(&mend.key, mend.text.clone()).await
     }
 }

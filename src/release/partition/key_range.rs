@@ -17,7 +17,7 @@ use crate::{
 
 /// Position of a row in a list of parts: its place, and its id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct SliceKey(pub(super) i64, pub(super) String);
+pub(super) struct RowSortKey(pub(super) i64, pub(super) String);
 
 /// Some rows of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,15 +26,15 @@ pub(crate) enum TableSlice {
     #[default]
     All,
     Nothing,
-    Between(Box<SliceBounds>),
+    Between(Box<KeyRange>),
 }
 
 /// A range of keys, and what is known about its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SliceBounds {
+pub(crate) struct KeyRange {
     /// The first key of the range, and the first one after it. `None` leaves that side open.
-    pub(super) from: Option<SliceKey>,
-    pub(super) to: Option<SliceKey>,
+    pub(super) from: Option<RowSortKey>,
+    pub(super) to: Option<RowSortKey>,
     /// No other sorted parts of the base have such keys.
     pub(crate) base: Range<usize>,
     /// Whether each of these parts has some.
@@ -58,7 +58,7 @@ impl TableSlice {
     }
 
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        let is_before = |one: &SliceBounds, other: &SliceBounds| {
+        let is_before = |one: &KeyRange, other: &KeyRange| {
             let from = other.from.as_ref();
             from.is_some_and(|it| one.ends_before(it.borrowed()))
         };
@@ -72,7 +72,7 @@ impl TableSlice {
     }
 }
 
-impl SliceKey {
+impl RowSortKey {
     pub(super) fn of(rows: &Rows, row: usize) -> Self {
         Self(place_of_row(rows, row), rows.id(row).to_owned())
     }
@@ -82,7 +82,7 @@ impl SliceKey {
     }
 }
 
-impl SliceBounds {
+impl KeyRange {
     pub(super) fn begins_after(&self, key: (i64, &str)) -> bool {
         self.from.as_ref().is_some_and(|it| key < it.borrowed())
     }

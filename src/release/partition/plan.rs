@@ -10,7 +10,7 @@ use geoclaim_consumer::areas::AreaSet;
 use geoclaim_table::Rows;
 
 use super::key_range::{
-    PartPosition, SliceBounds, SliceKey, TableSlice, place_of_single, sorted_count,
+    KeyRange, PartPosition, RowSortKey, TableSlice, place_of_single, sorted_count,
 };
 use crate::{
     parts::{
@@ -63,7 +63,7 @@ struct WeighedPart<'l> {
 
 /// A key at which a slice can begin.
 struct CutPoint {
-    key: SliceKey,
+    key: RowSortKey,
     /// Weight of the rows that it stands for.
     weight: f64,
     /// A slice begins here if the one before would exceed this weight.
@@ -109,7 +109,7 @@ impl WeighedPart<'_> {
             match points.last_mut() {
                 Some(last) if last.weight + weight < step / SAMPLES => last.weight += weight,
                 _ => points.push(CutPoint {
-                    key: SliceKey::of(rows, row),
+                    key: RowSortKey::of(rows, row),
                     weight,
                     limit: step,
                 }),
@@ -210,12 +210,12 @@ fn probes_of<'l>(near: &[WeighedPart<'l>], count: f64, step: f64) -> Vec<PartPro
 /// `placeless` has the parts with one row and no box, in the order of their keys.
 fn slices_at(
     mut points: Vec<CutPoint>,
-    firsts: &[(usize, SliceKey)],
-    placeless: &[(SliceKey, PartPosition)],
+    firsts: &[(usize, RowSortKey)],
+    placeless: &[(RowSortKey, PartPosition)],
 ) -> Vec<TableSlice> {
     points.sort_by(|a, b| a.key.cmp(&b.key));
     // The first key of each slice, and its weight.
-    let mut starts = Vec::<(SliceKey, f64)>::new();
+    let mut starts = Vec::<(RowSortKey, f64)>::new();
     for point in points {
         match starts.last_mut() {
             Some((key, weight)) if *key == point.key || *weight + point.weight <= point.limit => {
@@ -235,9 +235,9 @@ fn slices_at(
         let to = starts.get(at + 1).map(|it| &it.0);
         let first = from.and_then(|key| firsts[..firsts.partition_point(|it| it.1 <= *key)].last());
         let after = to.and_then(|key| firsts.get(firsts.partition_point(|it| it.1 < *key)));
-        let before = |key: &SliceKey| placeless.partition_point(|it| it.0 < *key);
+        let before = |key: &RowSortKey| placeless.partition_point(|it| it.0 < *key);
         let own = &placeless[from.map_or(0, before)..to.map_or(placeless.len(), before)];
-        slices.push(TableSlice::Between(Box::new(SliceBounds {
+        slices.push(TableSlice::Between(Box::new(KeyRange {
             from: from.cloned(),
             to: to.cloned(),
             base: first.map_or(0, |it| it.0)..after.map_or(u32::MAX as usize, |it| it.0),
@@ -277,7 +277,7 @@ impl<'a> TableScan<'a> {
         let keys = self.keys_of_singles(&placeless)?;
         let places = placed
             .iter()
-            .map(|it| SliceKey(place_of_single(it.part), String::new()));
+            .map(|it| RowSortKey(place_of_single(it.part), String::new()));
         let singles = placed
             .iter()
             .chain(&placeless)
@@ -298,7 +298,7 @@ impl<'a> TableScan<'a> {
         for (heads, probe) in self.heads_in(parts).zip(probes) {
             let heads = heads?;
             worker.count()?;
-            let key = SliceKey::of(&heads, 0);
+            let key = RowSortKey::of(&heads, 0);
             firsts.extend(probe.about.in_base().map(|at| (at, key.clone())));
             match probe.whole {
                 Some((weight, limit)) => points.push(CutPoint { key, weight, limit }),
@@ -309,7 +309,7 @@ impl<'a> TableScan<'a> {
     }
 
     /// Returns the key of the only row of each part. It downloads no values if the store serves ranges.
-    fn keys_of_singles(&self, singles: &[WeighedPart<'_>]) -> Result<Vec<SliceKey>, Fault> {
+    fn keys_of_singles(&self, singles: &[WeighedPart<'_>]) -> Result<Vec<RowSortKey>, Fault> {
         let parts = Vec::from_iter(singles.iter().map(|it| it.part.clone()));
         let worker = self.worker;
         let columns = self.table.columns();
@@ -320,8 +320,8 @@ impl<'a> TableScan<'a> {
         let mut keys = Vec::new();
         for (part, id) in parts.iter().zip(ids) {
             match id {
-                Some(id) => keys.push(SliceKey(place_of_single(part), id)),
-                None => keys.extend(whole.next().transpose()?.map(|it| SliceKey::of(&it, 0))),
+                Some(id) => keys.push(RowSortKey(place_of_single(part), id)),
+                None => keys.extend(whole.next().transpose()?.map(|it| RowSortKey::of(&it, 0))),
             }
         }
         Ok(keys)
@@ -337,10 +337,10 @@ impl<'a> TableScan<'a> {
         let is_aligned = rank == 0 && at < sorted_count(list);
         let heads = self.heads_in(vec![list[at].clone()]).next();
         let bounds = heads.transpose()?.map(|heads| {
-            let SliceKey(place, id) = SliceKey::of(&heads, heads.len() - 1);
-            Box::new(SliceBounds {
-                from: Some(SliceKey::of(&heads, 0)),
-                to: Some(SliceKey(place, id + "\0")),
+            let RowSortKey(place, id) = RowSortKey::of(&heads, heads.len() - 1);
+            Box::new(KeyRange {
+                from: Some(RowSortKey::of(&heads, 0)),
+                to: Some(RowSortKey(place, id + "\0")),
                 base: if is_aligned {
                     at..at + 1
                 } else {

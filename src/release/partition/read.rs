@@ -7,13 +7,13 @@ use geoclaim_consumer::areas::AreaSet;
 use geoclaim_table::{RowSort, Rows, by_id};
 
 use super::{
-    key_range::{SliceBounds, SliceKey, TableSlice, place_of_row, place_of_single, sorted_count},
+    key_range::{KeyRange, RowSortKey, TableSlice, place_of_row, place_of_single, sorted_count},
     search::PartSearch,
 };
 use crate::{
     parts::{downloads::VerifiedPart, manifest::PartFile, near::is_part_near},
     release::{
-        BatchTaker,
+        BatchReceiver,
         scan::{
             lazy::lazy,
             merge::MergedRows,
@@ -37,8 +37,8 @@ struct WantedPart {
 fn rows_between(
     part: VerifiedPart,
     decoder: &PartDecoder,
-    bounds: &SliceBounds,
-) -> Result<(Rows, [SliceKey; 2]), Fault> {
+    bounds: &KeyRange,
+) -> Result<(Rows, [RowSortKey; 2]), Fault> {
     let rows = decoder.decode(part)?;
     let keys = Vec::from_iter((0..rows.len()).map(|row| (place_of_row(&rows, row), rows.id(row))));
     // Another order would hide rows from the search.
@@ -47,14 +47,14 @@ fn rows_between(
         return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
     }
     let kept = rows.retained(|row| decoder.selects(&rows, row) && bounds.contains(keys[row]))?;
-    let ends = [0, rows.len() - 1].map(|row| SliceKey::of(&rows, row));
+    let ends = [0, rows.len() - 1].map(|row| RowSortKey::of(&rows, row));
     Ok((kept, ends))
 }
 
 /// Returns a search for each list of a table, and the parts that need none.
 fn searches_in(
     lists: Vec<Vec<PartFile>>,
-    bounds: &SliceBounds,
+    bounds: &KeyRange,
     areas: Option<&AreaSet>,
 ) -> (Vec<PartSearch>, Vec<WantedPart>) {
     let [first, last] = bounds.places();
@@ -100,23 +100,22 @@ fn searches_in(
 }
 
 impl TableScan<'_> {
-    /// Passes the current rows that are in a slice to `taker`, in any order.
+    /// Passes the current rows that are in a slice to `receiver`, in any order.
     pub(crate) fn each_in_slice(
         &self,
         slice: &TableSlice,
-        taker: &mut dyn BatchTaker,
+        receiver: &mut dyn BatchReceiver,
     ) -> Result<(), Fault> {
         match slice {
-            TableSlice::All => self.each_batch(taker),
+            TableSlice::All => self.each_batch(receiver),
             TableSlice::Nothing => Ok(()),
-            TableSlice::Between(bounds) => {
-                lazy(self.merged_between(bounds)?.present()).try_for_each(|rows| taker.take(rows?))
-            }
+            TableSlice::Between(bounds) => lazy(self.merged_between(bounds)?.present())
+                .try_for_each(|rows| receiver.take(rows?)),
         }
     }
 
     /// Searches all lists at the same time, in rounds of downloads.
-    fn merged_between(&self, bounds: &SliceBounds) -> Result<MergedRows, Fault> {
+    fn merged_between(&self, bounds: &KeyRange) -> Result<MergedRows, Fault> {
         let worker = self.worker;
         let lists = worker.wait(self.files.lists_of(self.table))?;
         let (mut searches, mut wanted) = searches_in(lists, bounds, self.areas());

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use geoclaim_geometry::hilbert::{self, PLACE_BITS};
 
-use super::key_range::{SliceBounds, SliceKey};
+use super::key_range::{KeyRange, RowSortKey};
 use crate::{
     parts::{
         manifest::PartFile,
@@ -36,7 +36,7 @@ pub(super) struct PartSearch {
 }
 
 impl PartSearch {
-    pub(super) fn new(sorted: Vec<PartFile>, bounds: &SliceBounds) -> Self {
+    pub(super) fn new(sorted: Vec<PartFile>, bounds: &KeyRange) -> Self {
         let middle = sorted.len() * bounds.middle.min(1_000) / 1_000;
         let mut parts = Vec::new();
         let mut expected = 0;
@@ -79,7 +79,7 @@ impl PartSearch {
     }
 
     /// Takes the first and the last key of a wanted part.
-    pub(super) fn note(&mut self, at: usize, [first, last]: &[SliceKey; 2], bounds: &SliceBounds) {
+    pub(super) fn note(&mut self, at: usize, [first, last]: &[RowSortKey; 2], bounds: &KeyRange) {
         if bounds.begins_after(first.borrowed()) {
             let start = at + usize::from(bounds.begins_after(last.borrowed()));
             self.open.start = self.open.start.max(start);
@@ -190,12 +190,12 @@ mod tests {
 
     #[test]
     fn a_search_downloads_each_part_of_a_slice_once_and_few_others() {
-        let key = |number: usize| SliceKey(key_of_box(None), format!("{number:04}"));
+        let key = |number: usize| RowSortKey(key_of_box(None), format!("{number:04}"));
         for (from, to) in [(0, 5), (35, 36), (40, 80), (613, 777), (995, 2_000)] {
-            let bounds = SliceBounds {
+            let bounds = KeyRange {
                 from: Some(key(from)),
                 to: Some(key(to)),
-                ..SliceBounds::default()
+                ..KeyRange::default()
             };
             let mut search = PartSearch::new(vec![PartFile::default(); 100], &bounds);
             let mut read = Vec::new();

@@ -8,7 +8,7 @@ use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_table::{BatchCursor, RowFile, RowHead};
 
-use super::{id_filter::SoughtBuilder, merge::MergedRows, table::IDS_IN_MEMORY};
+use super::{id_filter::IdFilterBuilder, merge::MergedRows, table::IDS_IN_MEMORY};
 use crate::{
     base::worker::Worker,
     release::{ChangeSet, ReleaseFiles, ReleasedTable},
@@ -81,14 +81,14 @@ impl ReleaseFiles {
             changes => changes?,
         };
         // A set has the old place of each row that has moved or is deleted.
-        let mut sought = SoughtBuilder::default();
+        let mut filter = IdFilterBuilder::default();
         for rows in changes.versions.all() {
             let rows = rows?;
-            (0..rows.len()).for_each(|row| sought.add(rows.head(row)));
+            (0..rows.len()).for_each(|row| filter.add(rows.head(row)));
         }
         let scan = self.scan(&old.table, worker).within(old.areas.as_ref());
         Ok(Some(DifferingRows {
-            old: scan.only(sought.finish()).merged()?,
+            old: scan.only(filter.finish()).merged()?,
             new: changes,
         }))
     }
@@ -102,10 +102,10 @@ impl ReleaseFiles {
         let mut file = RowFile::new(worker.spool());
         let batches = self.scan(old, worker).spill_heads(&mut file, false)?;
         let mut before = BatchCursor::new(batches.iter().map(|stored| file.read(stored)))?;
-        let mut sought = SoughtBuilder::default();
+        let mut filter = IdFilterBuilder::default();
         let mut seek = |head: RowHead<'_>| {
-            if sought.count() <= IDS_IN_MEMORY {
-                sought.add(head);
+            if filter.count() <= IDS_IN_MEMORY {
+                filter.add(head);
             }
         };
         self.scan(new, worker).each_head(|head| {
@@ -126,13 +126,13 @@ impl ReleaseFiles {
             seek(old);
             before.advance()?;
         }
-        if sought.count() > IDS_IN_MEMORY {
+        if filter.count() > IDS_IN_MEMORY {
             return Ok(None);
         }
-        let sought = Arc::new(sought.finish());
+        let filter = Arc::new(filter.finish());
         Ok(Some(DifferingRows {
-            old: self.scan(old, worker).only(Arc::clone(&sought)).merged()?,
-            new: self.scan(new, worker).only(sought).merged()?,
+            old: self.scan(old, worker).only(Arc::clone(&filter)).merged()?,
+            new: self.scan(new, worker).only(filter).merged()?,
         }))
     }
 }

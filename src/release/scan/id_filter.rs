@@ -15,11 +15,11 @@ const GROUP: usize = 256;
 
 /// Collects features.
 #[derive(Default)]
-pub(super) struct SoughtBuilder(SoughtFeatures);
+pub(super) struct IdFilterBuilder(IdFilter);
 
 /// The ids of some features, and the places that they have had.
 #[derive(Default)]
-pub(crate) struct SoughtFeatures {
+pub(crate) struct IdFilter {
     ids: HashSet<Box<str>, foldhash::fast::RandomState>,
     /// Planar boxes, in spatial order.
     boxes: Vec<[f64; 4]>,
@@ -32,7 +32,7 @@ fn meet(one: &[f64; 4], other: &[f64; 4]) -> bool {
     one[0] <= other[2] && other[0] <= one[2] && one[1] <= other[3] && other[1] <= one[3]
 }
 
-impl SoughtBuilder {
+impl IdFilterBuilder {
     /// Adds a feature, or another place of it.
     pub(super) fn add(&mut self, head: RowHead<'_>) {
         if !self.0.has(head.id) {
@@ -48,29 +48,29 @@ impl SoughtBuilder {
         self.0.ids.len() as u64
     }
 
-    pub(super) fn finish(self) -> SoughtFeatures {
-        let mut sought = self.0;
-        sought
+    pub(super) fn finish(self) -> IdFilter {
+        let mut filter = self.0;
+        filter
             .boxes
             .sort_by_cached_key(|edges| key_of_box(Some(*edges)));
         let around = |group: &[[f64; 4]]| group.iter().copied().map(Some).fold(None, joined);
-        sought.groups = sought.boxes.chunks(GROUP).filter_map(around).collect();
-        sought
+        filter.groups = filter.boxes.chunks(GROUP).filter_map(around).collect();
+        filter
     }
 }
 
-impl SoughtFeatures {
+impl IdFilter {
     pub(crate) fn of(rows: &Rows) -> Self {
-        let mut sought = SoughtBuilder::default();
-        (0..rows.len()).for_each(|row| sought.add(rows.head(row)));
-        sought.finish()
+        let mut filter = IdFilterBuilder::default();
+        (0..rows.len()).for_each(|row| filter.add(rows.head(row)));
+        filter.finish()
     }
 
     /// Returns one feature without its place, for a reader that chooses the parts itself.
     pub(super) fn of_id(id: &str) -> Self {
-        let mut sought = Self::default();
-        sought.ids.insert(id.into());
-        sought
+        let mut filter = Self::default();
+        filter.ids.insert(id.into());
+        filter
     }
 
     pub(crate) fn has(&self, id: &str) -> bool {

@@ -13,7 +13,7 @@ pub(crate) fn lazy(batches: impl Iterator<Item = Result<Rows, Fault>> + 'static)
 }
 
 /// Receiver of rows in any order.
-pub(crate) trait BatchTaker {
+pub(crate) trait BatchReceiver {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault>;
 
     /// Takes rows that need about `bytes` once they are decoded.

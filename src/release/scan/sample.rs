@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use geoclaim_common::Fault;
 use geoclaim_table::Rows;
 
-use super::{id_filter::SoughtFeatures, table::TableScan};
+use super::{id_filter::IdFilter, table::TableScan};
 use crate::parts::manifest::PartFile;
 
 /// Most parts in which rows are sought.
@@ -36,14 +36,14 @@ impl TableScan<'_> {
     /// Returns the features of a part that no `later` change set has changed or deleted.
     fn unreplaced(&self, part: &PartFile, later: &[Vec<PartFile>]) -> Result<Rows, Fault> {
         let rows = Result::<Vec<_>, _>::from_iter(self.read(vec![part.clone()]))?.remove(0);
-        let sought = SoughtFeatures::of(&rows);
+        let filter = IdFilter::of(&rows);
         // The first set that changes a feature has a row at its old place.
-        let near = later.iter().flatten().filter(|it| sought.may_be_in(it));
+        let near = later.iter().flatten().filter(|it| filter.may_be_in(it));
         let mut replaced = HashSet::new();
         for changes in self.clone().heads_only().read(near.cloned().collect()) {
             let changes = changes?;
             let ids = (0..changes.len()).map(|row| changes.id(row));
-            replaced.extend(ids.filter(|id| sought.has(id)).map(str::to_owned));
+            replaced.extend(ids.filter(|id| filter.has(id)).map(str::to_owned));
         }
         rows.retained(|row| rows.digest(row).is_some() && !replaced.contains(rows.id(row)))
     }

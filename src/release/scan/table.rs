@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use super::{
     format_1::batches_of,
-    id_filter::SoughtFeatures,
-    lazy::{BatchTaker, LazyBatches, lazy},
+    id_filter::IdFilter,
+    lazy::{BatchReceiver, LazyBatches, lazy},
     merge::MergedRows,
 };
 use crate::{
@@ -58,7 +58,7 @@ pub(crate) struct PartDecoder {
     columns: Arc<[Column]>,
     is_heads_only: bool,
     areas: Option<Arc<AreaSet>>,
-    sought: Option<Arc<SoughtFeatures>>,
+    filter: Option<Arc<IdFilter>>,
 }
 
 impl PartDecoder {
@@ -71,7 +71,7 @@ impl PartDecoder {
     /// Returns whether the scan selects a row.
     pub(crate) fn selects(&self, rows: &Rows, row: usize) -> bool {
         let is_in = |areas: &AreaSet| edges_of(rows, row).is_some_and(|it| areas.is_near(it));
-        self.sought.as_ref().is_none_or(|it| it.has(rows.id(row)))
+        self.filter.as_ref().is_none_or(|it| it.has(rows.id(row)))
             && self.areas.as_deref().is_none_or(is_in)
     }
 }
@@ -128,12 +128,12 @@ impl TableScan<'_> {
         Ok(lazy(self.merged_changes(sets)?.latest()))
     }
 
-    /// Passes the current rows to `taker` in any order. With few changes, the base needs no sort.
-    pub(crate) fn each_batch(&self, taker: &mut dyn BatchTaker) -> Result<(), Fault> {
+    /// Passes the current rows to `receiver` in any order. With few changes, the base needs no sort.
+    pub(crate) fn each_batch(&self, receiver: &mut dyn BatchReceiver) -> Result<(), Fault> {
         let Self { table, worker, .. } = *self;
         let sets = table.since_base();
         if table.is_format_1 || sets.iter().map(|it| it.rows).sum::<u64>() > IDS_IN_MEMORY {
-            return self.sorted()?.try_for_each(|rows| taker.take(rows?));
+            return self.sorted()?.try_for_each(|rows| receiver.take(rows?));
         }
         let base = worker.wait(self.files.parts(&table.base.parts))?;
         let mut replaced = HashSet::<String, foldhash::fast::RandomState>::default();
@@ -144,7 +144,7 @@ impl TableScan<'_> {
             replaced.extend((0..rows.len()).map(|row| rows.id(row).to_owned()));
             let present = rows.retained(|row| rows.digest(row).is_some())?;
             tally.merge(ReleaseTally::of(&present));
-            taker.take(Box::new(|| Ok(present)))?;
+            receiver.take(Box::new(|| Ok(present)))?;
         }
         let shared = Arc::new((self.decoder.clone(), replaced, Mutex::new(tally)));
         let near = near_parts(&base, self.areas(), worker);
@@ -153,7 +153,7 @@ impl TableScan<'_> {
             let part = part?;
             let shared = Arc::clone(&shared);
             worker.count_many(about.rows)?;
-            taker.take_sized(
+            receiver.take_sized(
                 EXPANSION.saturating_mul(about.bytes as usize),
                 Box::new(move || {
                     let (decoder, replaced, tally) = &*shared;
@@ -167,7 +167,7 @@ impl TableScan<'_> {
                 }),
             )?;
         }
-        taker.flush()?;
+        receiver.flush()?;
         self.tally().map_or(Ok(()), |it| shared.2.lock().check(it))
     }
 
@@ -197,7 +197,7 @@ impl TableScan<'_> {
             return self.files.envelope_of(id, self.table, parts, self.worker);
         }
         let mut tombstone = None;
-        for rows in self.only(SoughtFeatures::of_id(id)).read(parts) {
+        for rows in self.only(IdFilter::of_id(id)).read(parts) {
             let rows = rows?;
             for row in 0..rows.len() {
                 let found = Some(rows.take(&[row as u32])?);
@@ -223,8 +223,8 @@ impl TableScan<'_> {
 impl<'a> TableScan<'a> {
     /// Selects some features.
     #[cfg(feature = "parquet")]
-    pub(super) fn only(mut self, sought: impl Into<Arc<SoughtFeatures>>) -> Self {
-        self.decoder.sought = Some(sought.into());
+    pub(super) fn only(mut self, filter: impl Into<Arc<IdFilter>>) -> Self {
+        self.decoder.filter = Some(filter.into());
         self
     }
 
@@ -236,7 +236,7 @@ impl<'a> TableScan<'a> {
 
     /// Returns what the current rows must add up to, if the scan selects all.
     fn tally(&self) -> Option<ReleaseTally> {
-        (self.areas().is_none() && self.decoder.sought.is_none()).then_some(self.table.tally)
+        (self.areas().is_none() && self.decoder.filter.is_none()).then_some(self.table.tally)
     }
 
     /// Returns the selected rows of each of some parts, without merging them.
@@ -282,8 +282,8 @@ impl<'a> TableScan<'a> {
     pub(super) fn merged(&self) -> Result<MergedRows, Fault> {
         let mut lists = self.worker.wait(self.files.lists_of(self.table))?;
         // Only the base is pruned: a change set can remove a sought feature anywhere.
-        if let Some(sought) = &self.decoder.sought {
-            lists[0].retain(|part| sought.may_be_in(part));
+        if let Some(filter) = &self.decoder.filter {
+            lists[0].retain(|part| filter.may_be_in(part));
         }
         let mut merged = self.merge_lists(lists)?;
         merged.tally = self.tally();

@@ -9,27 +9,27 @@ use geoclaim_table::{
 };
 
 use super::{
-    digests::{Basis, digests},
+    digests::{DigestScheme, digests},
     fit::RowFitter,
-    spill::{GeometryShelf, shelved_bytes},
-    unchanged_filter::RowSieve,
+    spill::{GeometrySpill, spilled_bytes},
+    unchanged_filter::UnchangedFilter,
 };
 use crate::release::ReleaseTally;
 
 /// Prepares batches for a staging, on any thread.
 #[derive(Clone)]
 pub(crate) struct Stager {
-    pub(crate) basis: Arc<Basis>,
-    pub(crate) shelf: GeometryShelf,
-    pub(super) sieve: Option<Arc<RowSieve>>,
-    /// The table that the rows of a placement are expected to be.
+    pub(crate) scheme: Arc<DigestScheme>,
+    pub(crate) spill: GeometrySpill,
+    pub(super) filter: Option<Arc<UnchangedFilter>>,
+    /// The table that the rows of a presort are expected to be.
     pub(crate) expected: Option<Arc<RowFitter>>,
 }
 
 /// A batch on its way into a staging.
 pub(crate) struct StagedRows {
     pub(crate) content: StagedContent,
-    /// That of all its rows, and of those that a sieve has left out.
+    /// That of all its rows, and of those that a filter has left out.
     pub(crate) tally: ReleaseTally,
     pub(super) left_out: ReleaseTally,
     pub(super) source: Arc<SourceFacts>,
@@ -41,10 +41,10 @@ pub(crate) enum StagedContent {
         encoded: EncodedRows,
         /// Ids, and the digests to compare.
         keys: Rows,
-        shelved_bytes: usize,
+        spilled_bytes: usize,
         indices: Option<Arc<[u32]>>,
     },
-    Placed(Rows),
+    Presorted(Rows),
 }
 
 /// Returns the tally of the rows that have none of some ascending indices.
@@ -69,27 +69,30 @@ impl Stager {
         (source, first): (Arc<SourceFacts>, u64),
     ) -> Result<StagedRows, Fault> {
         let geometries = rows.geometries.clone();
-        let mut whole = self.shelf.restored(rows)?;
+        let mut whole = self.spill.restored(rows)?;
         if !whole.is_empty() && whole.digest(0).is_none() {
             let all = digests(&whole, epsg);
             whole = whole.with_digests(all.into_iter());
         }
         let tally = ReleaseTally::of(&whole);
-        let indices = self.sieve.as_ref().and_then(|sieve| sieve.sift(&whole));
+        let indices = self
+            .filter
+            .as_ref()
+            .and_then(|filter| filter.rows_to_stage(&whole));
         let left_out = indices.as_ref().map(|staged| tally_without(&whole, staged));
-        let placed = self
+        let presorted = self
             .expected
             .as_ref()
-            .and_then(|table| table.placed(&whole));
-        let content = match placed {
-            Some(rows) => StagedContent::Placed(rows),
+            .and_then(|table| table.presorted(&whole));
+        let content = match presorted {
+            Some(rows) => StagedContent::Presorted(rows),
             None => {
                 let spelled = spelled.map(|geometries| Rows {
                     geometries,
                     ..whole.clone()
                 });
                 let compared =
-                    self.basis
+                    self.scheme
                         .digests(spelled.as_ref().unwrap_or(&whole), epsg, &source);
                 self.encoded(
                     Rows {
@@ -111,7 +114,7 @@ impl Stager {
     }
 
     /// `compared` has the digests to compare, if these are not those of the rows.
-    /// Only without them can a sieve have chosen some `indices`.
+    /// Only without them can a filter have chosen some `indices`.
     fn encoded(
         &self,
         mut rows: Rows,
@@ -121,7 +124,7 @@ impl Stager {
         if let Some(indices) = &indices {
             rows = rows.take(indices)?;
         }
-        let rows = self.shelf.put(rows)?;
+        let rows = self.spill.put(rows)?;
         let mut keys = HeadBuilder::with_capacity(rows.len(), 0);
         for row in 0..rows.len() {
             keys.push(RowHead {
@@ -133,7 +136,7 @@ impl Stager {
         Ok(StagedContent::Encoded {
             encoded: EncodedRows::of(&rows)?,
             keys: keys.with_nulls(&Arc::default()),
-            shelved_bytes: shelved_bytes(&rows),
+            spilled_bytes: spilled_bytes(&rows),
             indices: indices.map(Arc::from),
         })
     }

@@ -19,7 +19,7 @@ const HALF: usize = size_of::<RowDigest>() / 2;
 
 /// The terms in which rows are compared with those before them. What these could not record is no change.
 #[derive(Debug)]
-pub(crate) enum Basis {
+pub(crate) enum DigestScheme {
     Rows,
     /// A release of format 1 with this shape.
     Format1(TableShape),
@@ -47,7 +47,7 @@ pub(super) fn digests(rows: &Rows, epsg: u16) -> Vec<RowDigest> {
         .collect()
 }
 
-impl Basis {
+impl DigestScheme {
     /// Returns the digests to compare; `None` for those of the rows.
     pub(crate) fn digests(
         &self,

@@ -9,13 +9,13 @@ use tokio::runtime::Handle;
 
 use super::{
     batch::{StagedRows, Stager},
-    digests::Basis,
+    digests::DigestScheme,
     table::{StagedTable, Staging},
 };
 use crate::{
     base::worker::{OrderedWork, Worker},
     release::{
-        BatchTaker, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, fetch_body,
+        BatchReceiver, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, fetch_body,
         format::from_geojson::chosen_members, scan::format_1::FeatureBatch, scan_feature,
     },
 };
@@ -48,7 +48,7 @@ impl Restager<'_> {
     }
 }
 
-impl BatchTaker for Restager<'_> {
+impl BatchReceiver for Restager<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         self.working.push(move || {
@@ -188,7 +188,7 @@ impl ReleaseFiles {
             name: format!("release {number}"),
             ..SourceFacts::default()
         };
-        let mut staging = Staging::new(Basis::Rows, worker);
+        let mut staging = Staging::new(DigestScheme::Rows, worker);
         let shared = Restaging {
             files: self.clone(),
             table: table.clone(),

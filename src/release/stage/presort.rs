@@ -29,7 +29,7 @@ pub(super) struct BatchOrigin {
 }
 
 /// Collects such rows.
-pub(super) struct Placement {
+pub(super) struct Presort {
     pub(super) fitter: Arc<RowFitter>,
     parts: RowSort,
     index: RowSort,
@@ -39,7 +39,7 @@ pub(super) struct Placement {
 
 /// All such rows of a table.
 #[derive(Debug)]
-pub(crate) struct PlacedRows {
+pub(crate) struct PresortedRows {
     pub(crate) fitter: Arc<RowFitter>,
     /// The rows by their places.
     pub(crate) parts: SortedBatches,
@@ -51,7 +51,7 @@ pub(crate) struct PlacedRows {
 
 impl RowFitter {
     /// Returns the rows as the parts of a new table have them; `None` if one needs more care, or is faulty.
-    pub(super) fn placed(&self, rows: &Rows) -> Option<Rows> {
+    pub(super) fn presorted(&self, rows: &Rows) -> Option<Rows> {
         let is_same = |(own, expected): (&Column, &Column)| {
             own.name == expected.name && own.kind == expected.kind
         };
@@ -65,7 +65,7 @@ impl RowFitter {
     }
 }
 
-impl Placement {
+impl Presort {
     pub(super) fn new(fitter: RowFitter, spool: &Spool) -> Self {
         Self {
             fitter: Arc::new(fitter),
@@ -85,8 +85,8 @@ impl Placement {
         self.parts.push(rows)
     }
 
-    pub(super) fn finish(mut self) -> Result<PlacedRows, Fault> {
-        Ok(PlacedRows {
+    pub(super) fn finish(mut self) -> Result<PresortedRows, Fault> {
+        Ok(PresortedRows {
             fitter: self.fitter,
             parts: self.parts.finish()?,
             index: self.index.finish()?,
@@ -96,7 +96,7 @@ impl Placement {
     }
 }
 
-impl PlacedRows {
+impl PresortedRows {
     /// Returns the problem of the row with an id, with its place in its source.
     pub(crate) fn problem(&self, id: &str, why: &str) -> Result<Problem, Fault> {
         let mut heads = BatchCursor::new(self.index.all())?;

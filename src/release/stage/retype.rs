@@ -12,7 +12,7 @@ use geoclaim_table::{Rows, changes_digests};
 use super::{
     fit::{RowFitter, UnfitRow},
     table::{RowProblem, StagedTable, Staging},
-    unchanged_rows::{LargeForm, each_left_out, each_placed},
+    unchanged_rows::{LargeForm, each_left_out, each_presorted},
 };
 use crate::{base::worker::Worker, release::ReleasedTable};
 
@@ -27,7 +27,7 @@ fn are_affected(columns: &[SchemaColumn], wanted: &[Column]) -> bool {
 impl StagedTable {
     /// Returns the table of some sources with the digests that its rows have in the columns of a release.
     ///
-    /// Its batches are not all its rows: others are placed, or were left out as unchanged.
+    /// Its batches are not all its rows: others are presorted, or were left out as unchanged.
     pub(crate) fn conformed(
         self,
         sources: &[Arc<SourceFacts>],
@@ -42,7 +42,7 @@ impl StagedTable {
         }
         worker.begin("features typed");
         worker.count_to(self.keys.rows);
-        let mut staging = Staging::new(Arc::clone(&self.basis), worker);
+        let mut staging = Staging::new(Arc::clone(&self.scheme), worker);
         let stager = staging.stager(0, worker)?;
         let epsg = table.schema.system.epsg;
         let mut stage = |rows: Rows, origin| {
@@ -58,8 +58,8 @@ impl StagedTable {
             stage(fitted, (Arc::clone(&batch.source), batch.first))?;
         }
         let mut add = |rows| stage(rows, (Arc::default(), 0));
-        if let Some(placed) = &self.placed {
-            each_placed(placed, &fitter, worker, &mut add)?;
+        if let Some(presorted) = &self.presorted {
+            each_presorted(presorted, &fitter, worker, &mut add)?;
         }
         // A row that was left out has the types of the release before.
         let known = self.known.as_ref();

@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 
 use crate::parts::failed;
 
-/// Size from which a geometry is on the shelf, in bytes.
+/// Size from which a geometry is in the spill file, in bytes.
 const LEAST_BYTES: usize = 64 << 10;
 
 /// First byte of a place. That of WKB is 0 or 1.
@@ -20,14 +20,14 @@ const MARK: u8 = 0xFF;
 
 /// Holder of the large geometries of a table, for all threads.
 #[derive(Clone, Debug)]
-pub(crate) struct GeometryShelf(Arc<RwLock<ScratchFile>>);
+pub(crate) struct GeometrySpill(Arc<RwLock<ScratchFile>>);
 
-struct ShelfPlace {
+struct SpillRange {
     offset: u64,
     length: usize,
 }
 
-impl ShelfPlace {
+impl SpillRange {
     fn of(value: &[u8]) -> Option<Self> {
         let [offset, length] = value.strip_prefix(&[MARK])?.as_chunks().0 else {
             return None;
@@ -46,16 +46,16 @@ impl ShelfPlace {
 
 /// Returns the length of the WKB that the geometry of a row is or stands for.
 pub(crate) fn wkb_length(value: &[u8]) -> usize {
-    ShelfPlace::of(value).map_or(value.len(), |place| place.length)
+    SpillRange::of(value).map_or(value.len(), |place| place.length)
 }
 
-/// Returns the length of the geometries of some rows that are on a shelf.
-pub(crate) fn shelved_bytes(rows: &Rows) -> usize {
-    let places = rows.geometries.iter().flatten().filter_map(ShelfPlace::of);
+/// Returns the length of the geometries of some rows that are in a spill file.
+pub(crate) fn spilled_bytes(rows: &Rows) -> usize {
+    let places = rows.geometries.iter().flatten().filter_map(SpillRange::of);
     places.map(|place| place.length).sum()
 }
 
-impl GeometryShelf {
+impl GeometrySpill {
     pub(crate) fn new(spool: &Spool) -> Self {
         Self(Arc::new(RwLock::new(ScratchFile::new(spool))))
     }
@@ -77,17 +77,17 @@ impl GeometryShelf {
         Ok(Rows { geometries, ..rows })
     }
 
-    fn append(&self, wkb: &[u8]) -> Result<ShelfPlace, Fault> {
+    fn append(&self, wkb: &[u8]) -> Result<SpillRange, Fault> {
         let mut file = self.0.write();
         let offset = file.end();
         file.append(wkb).map_err(failed)?;
         let length = wkb.len();
-        Ok(ShelfPlace { offset, length })
+        Ok(SpillRange { offset, length })
     }
 
     /// Returns the WKB that the geometry of a row is or stands for.
     pub(crate) fn wkb<'v>(&self, value: &'v [u8]) -> Result<Cow<'v, [u8]>, Fault> {
-        let Some(place) = ShelfPlace::of(value) else {
+        let Some(place) = SpillRange::of(value) else {
             return Ok(Cow::Borrowed(value));
         };
         let mut wkb = vec![0; place.length];
@@ -97,7 +97,7 @@ impl GeometryShelf {
 
     /// Returns rows with WKB instead of places.
     pub(crate) fn restored(&self, rows: Rows) -> Result<Rows, Fault> {
-        if shelved_bytes(&rows) == 0 {
+        if spilled_bytes(&rows) == 0 {
             return Ok(rows);
         }
         let values = || rows.geometries.iter().map(Option::unwrap_or_default);
@@ -106,7 +106,7 @@ impl GeometryShelf {
         for value in values() {
             let wkb = &mut bytes[start..][..wkb_length(value)];
             start += wkb.len();
-            match ShelfPlace::of(value) {
+            match SpillRange::of(value) {
                 Some(place) => self.0.read().read(place.offset, wkb).map_err(failed)?,
                 None => wkb.copy_from_slice(value),
             }
@@ -137,11 +137,11 @@ mod tests {
             });
         }
         let rows = heads.with_nulls(&Arc::default());
-        let shelf = GeometryShelf::new(&Spool::default());
-        let light = shelf.put(shelf.put(rows.clone()).unwrap()).unwrap();
-        assert_eq!(shelf.0.read().end() as usize, large.len() + larger.len());
-        assert_eq!(shelved_bytes(&light), large.len() + larger.len());
-        assert_eq!(shelf.wkb(light.geometry(0).unwrap()).unwrap(), larger);
-        assert_eq!(shelf.restored(light).unwrap().geometries, rows.geometries);
+        let spill = GeometrySpill::new(&Spool::default());
+        let light = spill.put(spill.put(rows.clone()).unwrap()).unwrap();
+        assert_eq!(spill.0.read().end() as usize, large.len() + larger.len());
+        assert_eq!(spilled_bytes(&light), large.len() + larger.len());
+        assert_eq!(spill.wkb(light.geometry(0).unwrap()).unwrap(), larger);
+        assert_eq!(spill.restored(light).unwrap().geometries, rows.geometries);
     }
 }

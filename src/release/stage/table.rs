@@ -1,7 +1,7 @@
 //! A table in temporary files: its batches as they came, and the digests of its rows by their ids.
 //!
-//! Two kinds of rows need no such batch: those that a [sieve](super::unchanged_filter) finds unchanged, and those of a new table
-//! that are [placed](super::presort) at once.
+//! Two kinds of rows need no such batch: those that a [filter](super::unchanged_filter) finds
+//! unchanged, and those of a new table that are [presorted](super::presort) at once.
 
 use std::sync::Arc;
 
@@ -13,21 +13,21 @@ use geoclaim_table::{
 
 use super::{
     batch::{StagedContent, StagedRows, Stager},
-    digests::Basis,
+    digests::DigestScheme,
     fit::RowFitter,
-    presort::{BatchOrigin, PlacedRows, Placement},
+    presort::{BatchOrigin, Presort, PresortedRows},
     row_numbers::numbered,
-    spill::GeometryShelf,
-    unchanged_filter::{KnownRows, RowSieve},
+    spill::GeometrySpill,
+    unchanged_filter::{ParentIndex, UnchangedFilter},
 };
 use crate::{
     base::worker::Worker,
     release::{ReleaseFiles, ReleaseTally, ReleasedTable},
 };
 
-/// Size of an input from which it gets a sieve, in bytes. A smaller one stays in memory anyway, and
+/// Size of an input from which it gets a filter, in bytes. A smaller one stays in memory anyway, and
 /// if it is unchanged, it needs no index.
-const SIFTED_BYTES: usize = 4 << 20;
+const FILTERED_BYTES: usize = 4 << 20;
 
 /// Why rows cannot become part of a release.
 #[derive(Debug)]
@@ -57,18 +57,18 @@ impl From<RowProblem> for Fault {
 #[derive(Clone, Debug)]
 pub(crate) struct StagedBatch {
     stored: StoredRows,
-    shelved_bytes: usize,
+    spilled_bytes: usize,
     /// Its source, and the index of its first row there.
     pub(super) source: Arc<SourceFacts>,
     pub(super) first: u64,
-    /// The indices that its rows have had, if a sieve has left out others.
+    /// The indices that its rows have had, if a filter has left out others.
     indices: Option<Arc<[u32]>>,
     /// Numbers of its rows in the table.
     pub(crate) numbers: std::ops::Range<u64>,
 }
 
-/// A table of the release before, which is going to give a sieve.
-struct PendingSieve {
+/// A table of the release before, which is going to give a filter.
+struct PendingFilter {
     files: ReleaseFiles,
     table: ReleasedTable,
     /// Size of the input so far.
@@ -78,8 +78,8 @@ struct PendingSieve {
 /// Collects the batches of a table.
 pub(crate) struct Staging {
     stager: Stager,
-    pending: Option<PendingSieve>,
-    placement: Option<Placement>,
+    pending: Option<PendingFilter>,
+    presort: Option<Presort>,
     file: RowFile,
     batches: Vec<StagedBatch>,
     keys: RowSort,
@@ -94,31 +94,31 @@ pub(crate) struct Staging {
 #[derive(Clone, Debug)]
 pub(crate) struct StagedTable {
     file: Arc<RowFile>,
-    pub(crate) basis: Arc<Basis>,
-    pub(crate) shelf: GeometryShelf,
-    /// All rows, unless its staging has had a sieve or a placement.
+    pub(crate) scheme: Arc<DigestScheme>,
+    pub(crate) spill: GeometrySpill,
+    /// All rows, unless its staging has had a filter or a presort.
     pub(crate) batches: Arc<[StagedBatch]>,
-    pub(crate) known: Option<Arc<KnownRows>>,
-    pub(crate) placed: Option<Arc<PlacedRows>>,
-    /// The id, the digest to compare and the number of each row that no sieve has left out, by the ids.
+    pub(crate) known: Option<Arc<ParentIndex>>,
+    pub(crate) presorted: Option<Arc<PresortedRows>>,
+    /// The id, the digest to compare and the number of each row that no filter has left out, by the ids.
     pub(crate) keys: SortedBatches,
     pub(crate) tally: ReleaseTally,
-    /// The share of that which a sieve has left out.
+    /// The share of that which a filter has left out.
     pub(crate) left_out: ReleaseTally,
 }
 
 impl Staging {
-    pub(crate) fn new(basis: impl Into<Arc<Basis>>, worker: &Worker) -> Self {
+    pub(crate) fn new(scheme: impl Into<Arc<DigestScheme>>, worker: &Worker) -> Self {
         let spool = worker.spool();
         Self {
             stager: Stager {
-                basis: basis.into(),
-                shelf: GeometryShelf::new(spool),
-                sieve: None,
+                scheme: scheme.into(),
+                spill: GeometrySpill::new(spool),
+                filter: None,
                 expected: None,
             },
             pending: None,
-            placement: None,
+            presort: None,
             file: RowFile::new(spool),
             batches: Vec::new(),
             keys: RowSort::of_heads(by_id, spool),
@@ -131,8 +131,8 @@ impl Staging {
 
     /// Leaves out the rows that a table has, where that pays. The result can be compared only with that table.
     pub(crate) fn leave_out_known(&mut self, files: &ReleaseFiles, table: &ReleasedTable) {
-        if matches!(*self.stager.basis, Basis::Rows) {
-            self.pending = Some(PendingSieve {
+        if matches!(*self.stager.scheme, DigestScheme::Rows) {
+            self.pending = Some(PendingFilter {
                 files: files.clone(),
                 table: table.clone(),
                 bytes: 0,
@@ -141,28 +141,28 @@ impl Staging {
     }
 
     /// Sorts the next rows by their places at once, as those of a new table that is probably like `expected`.
-    pub(crate) fn place_as(&mut self, expected: &ReleasedTable, settings: &PublishSettings) {
-        if matches!(*self.stager.basis, Basis::Rows) && self.placement.is_none() {
-            let placement = Placement::new(RowFitter::new(expected, settings), &self.spool);
-            self.stager.expected = Some(Arc::clone(&placement.fitter));
-            self.placement = Some(placement);
+    pub(crate) fn presort_as(&mut self, expected: &ReleasedTable, settings: &PublishSettings) {
+        if matches!(*self.stager.scheme, DigestScheme::Rows) && self.presort.is_none() {
+            let presort = Presort::new(RowFitter::new(expected, settings), &self.spool);
+            self.stager.expected = Some(Arc::clone(&presort.fitter));
+            self.presort = Some(presort);
         }
     }
 
     /// Returns the stager for the next batch, which has about so many bytes.
     pub(crate) fn stager(&mut self, bytes: usize, worker: &Worker) -> Result<Stager, Fault> {
-        let is_due = |pending: &mut PendingSieve| {
+        let is_due = |pending: &mut PendingFilter| {
             pending.bytes += bytes;
-            pending.bytes >= SIFTED_BYTES
+            pending.bytes >= FILTERED_BYTES
         };
-        if let Some(PendingSieve { files, table, .. }) = self.pending.take_if(is_due) {
-            match worker.aside(|| KnownRows::read(files, table, worker)) {
+        if let Some(PendingFilter { files, table, .. }) = self.pending.take_if(is_due) {
+            match worker.aside(|| ParentIndex::read(files, table, worker)) {
                 // The comparison meets the damage again, unless the table is unchanged.
                 Err(fault) if fault.kind == FaultKind::Corrupt => {}
                 Err(fault) => return Err(fault),
                 Ok(None) => {}
                 Ok(Some(known)) => {
-                    self.stager.sieve = Some(Arc::new(RowSieve::new(Arc::new(known))?))
+                    self.stager.filter = Some(Arc::new(UnchangedFilter::new(Arc::new(known))?))
                 }
             }
         }
@@ -172,7 +172,7 @@ impl Staging {
     pub(crate) fn add(&mut self, rows: StagedRows) -> Result<(), Fault> {
         self.tally.merge(rows.tally);
         self.left_out.merge(rows.left_out);
-        let (StagedContent::Encoded { keys: heads, .. } | StagedContent::Placed(heads)) =
+        let (StagedContent::Encoded { keys: heads, .. } | StagedContent::Presorted(heads)) =
             &rows.content;
         let numbers = self.count..self.count + heads.len() as u64;
         if numbers.is_empty() {
@@ -183,14 +183,14 @@ impl Staging {
             StagedContent::Encoded {
                 encoded,
                 keys,
-                shelved_bytes,
+                spilled_bytes,
                 indices,
             } => {
                 let all = UInt64Array::from_iter_values(numbers.clone());
                 self.keys.push(numbered(keys, all))?;
                 self.batches.push(StagedBatch {
                     stored: self.file.append(encoded)?,
-                    shelved_bytes,
+                    spilled_bytes,
                     source: rows.source,
                     first: rows.first,
                     indices,
@@ -198,31 +198,31 @@ impl Staging {
                 });
                 Ok(())
             }
-            StagedContent::Placed(placed) => {
+            StagedContent::Presorted(presorted) => {
                 let origin = BatchOrigin {
                     source: rows.source,
                     first: rows.first,
                     numbers,
                 };
-                // Only the stager of a placement places rows.
-                let placement = self.placement.as_mut();
-                placement.map_or(Ok(()), |placement| placement.add(placed, origin))
+                // Only the stager of a presort sorts rows.
+                let presort = self.presort.as_mut();
+                presort.map_or(Ok(()), |presort| presort.add(presorted, origin))
             }
         }
     }
 
     pub(crate) fn finish(mut self) -> Result<StagedTable, Fault> {
-        let placed = self.placement.map(Placement::finish).transpose()?;
-        if let Some(placed) = &placed {
-            self.keys.adopt(placed.index.clone());
+        let presorted = self.presort.map(Presort::finish).transpose()?;
+        if let Some(presorted) = &presorted {
+            self.keys.adopt(presorted.index.clone());
         }
         Ok(StagedTable {
             file: Arc::new(self.file),
-            basis: self.stager.basis,
-            shelf: self.stager.shelf,
+            scheme: self.stager.scheme,
+            spill: self.stager.spill,
             batches: self.batches.into(),
-            known: self.stager.sieve.map(|sieve| Arc::clone(&sieve.known)),
-            placed: placed.map(Arc::new),
+            known: self.stager.filter.map(|filter| Arc::clone(&filter.known)),
+            presorted: presorted.map(Arc::new),
             keys: self.keys.finish()?,
             tally: self.tally,
             left_out: self.left_out,
@@ -243,16 +243,16 @@ impl StagedBatch {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.stored.bytes + self.shelved_bytes
+        self.stored.bytes + self.spilled_bytes
     }
 }
 
 impl StagedTable {
     pub(crate) fn read(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
-        self.shelf.restored(self.read_light(batch)?)
+        self.spill.restored(self.read_light(batch)?)
     }
 
-    /// Returns a batch whose large geometries stay on the shelf.
+    /// Returns a batch whose large geometries stay in the spill file.
     pub(crate) fn read_light(&self, batch: &StagedBatch) -> Result<Rows, Fault> {
         self.file.read(&batch.stored)
     }

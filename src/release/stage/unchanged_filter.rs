@@ -19,18 +19,18 @@ use geoclaim_table::{RowDigest, RowFile, RowHead, Rows, StoredRows};
 
 use crate::{
     base::worker::Worker,
-    release::{ChainLimit, ReleaseFiles, ReleasedTable},
+    release::{CompactionPolicy, ReleaseFiles, ReleasedTable},
 };
 
-/// Most features of a table that gets a sieve. Each needs 25 bytes of memory.
+/// Most features of a table that gets a filter. Each needs 25 bytes of memory.
 const MOST_FEATURES: u64 = 10_000_000;
 
 /// The table of the release before, and which of its rows the input has.
 #[derive(Debug)]
-pub(crate) struct KnownRows {
+pub(crate) struct ParentIndex {
     pub(crate) files: ReleaseFiles,
     pub(crate) table: ReleasedTable,
-    limit: ChainLimit,
+    limit: CompactionPolicy,
     /// The heads of its rows in the order of the ids, so that its index is downloaded once.
     file: RowFile,
     batches: Vec<StoredRows>,
@@ -40,9 +40,9 @@ pub(crate) struct KnownRows {
     replaced: Option<Vec<RowDigest>>,
 }
 
-/// A row in a [`RowSieve`].
+/// A row in an [`UnchangedFilter`].
 #[derive(Debug, PartialEq)]
-struct SieveEntry {
+struct RowFingerprint {
     /// The digest covers the id too. With this hash beside it, a row is less likely to pass for any other
     /// one than for its own earlier version.
     id_hash: u32,
@@ -51,22 +51,22 @@ struct SieveEntry {
 
 /// Hash table that finds the position of a row. Those of the standard library need up to twice the memory.
 #[derive(Debug)]
-struct EntryTable {
+struct FingerprintTable {
     hasher: RandomState,
-    entries: Vec<SieveEntry>,
+    entries: Vec<RowFingerprint>,
     /// Positions in `entries`. At least half are [`Self::FREE`].
     slots: Vec<u32>,
 }
 
 /// Finder of the known rows, for all threads.
 #[derive(Debug)]
-pub(super) struct RowSieve {
-    pub(super) known: Arc<KnownRows>,
+pub(super) struct UnchangedFilter {
+    pub(super) known: Arc<ParentIndex>,
     columns: Arc<[Column]>,
-    entries: EntryTable,
+    entries: FingerprintTable,
 }
 
-impl EntryTable {
+impl FingerprintTable {
     const FREE: u32 = u32::MAX;
 
     /// Creates the table of about `count` rows.
@@ -93,14 +93,14 @@ impl EntryTable {
         Ok(table)
     }
 
-    fn entry(&self, rows: &Rows, row: usize) -> SieveEntry {
-        SieveEntry {
+    fn entry(&self, rows: &Rows, row: usize) -> RowFingerprint {
+        RowFingerprint {
             id_hash: self.hasher.hash_one(rows.id(row)) as u32,
             digest: rows.digest(row).unwrap_or_default(),
         }
     }
 
-    fn first_slot(&self, entry: &SieveEntry) -> usize {
+    fn first_slot(&self, entry: &RowFingerprint) -> usize {
         ((u64::from(entry.id_hash) * self.slots.len() as u64) >> 32) as usize
     }
 
@@ -123,7 +123,7 @@ impl EntryTable {
     }
 }
 
-impl KnownRows {
+impl ParentIndex {
     /// Downloads the index of a table; `None` if that is too long, or if the next release needs all rows anyway.
     pub(crate) fn read(
         files: ReleaseFiles,
@@ -163,7 +163,7 @@ impl KnownRows {
         Self {
             files,
             table,
-            limit: ChainLimit::NEW_BASE,
+            limit: CompactionPolicy::NEW_BASE,
             file: RowFile::new(worker.spool()),
             batches: Vec::new(),
             is_met: Vec::new(),
@@ -201,17 +201,17 @@ impl KnownRows {
     }
 }
 
-impl RowSieve {
-    pub(super) fn new(known: Arc<KnownRows>) -> Result<Self, Fault> {
+impl UnchangedFilter {
+    pub(super) fn new(known: Arc<ParentIndex>) -> Result<Self, Fault> {
         Ok(Self {
-            entries: EntryTable::of(known.heads(), known.is_met.len())?,
+            entries: FingerprintTable::of(known.heads(), known.is_met.len())?,
             columns: known.table.columns(),
             known,
         })
     }
 
     /// Returns the indices of the rows that must be staged; `None` for all.
-    pub(super) fn sift(&self, rows: &Rows) -> Option<Vec<u32>> {
+    pub(super) fn rows_to_stage(&self, rows: &Rows) -> Option<Vec<u32>> {
         if rows.is_empty() || !self.has_columns_of(rows) {
             return None;
         }
@@ -276,7 +276,8 @@ mod tests {
     #[test]
     fn a_row_is_found_only_by_its_own_id_and_digest_although_all_digests_collide() {
         for count in [0, 1, 2, 50] {
-            let table = EntryTable::of([Ok(rows_of(0..count, |_| 0))].into_iter(), 0).unwrap();
+            let table =
+                FingerprintTable::of([Ok(rows_of(0..count, |_| 0))].into_iter(), 0).unwrap();
             let input = rows_of(0..2 * count + 1, |id| u8::from(id % 3 == 1));
             for id in 0..input.len() {
                 let expected = (id < count && id % 3 != 1).then_some(id);

@@ -7,13 +7,13 @@ use geoclaim_table::{HeadBuilder, RowHead, Rows};
 
 use super::{
     fit::{RowFitter, RowRole, UnfitRow},
-    presort::PlacedRows,
+    presort::PresortedRows,
     table::{RowProblem, StagedTable},
-    unchanged_filter::{KnownRows, RowSieve},
+    unchanged_filter::{ParentIndex, UnchangedFilter},
 };
 use crate::{
     base::worker::{OrderedWork, Worker},
-    release::{BatchTaker, LazyBatch},
+    release::{BatchReceiver, LazyBatch},
 };
 
 /// Receiver of fitted rows.
@@ -27,9 +27,9 @@ pub(crate) enum LargeForm {
     Wkb,
 }
 
-/// Takes the rows of the release before that a sieve has recognised.
-struct Recovery<'a> {
-    sieve: Arc<RowSieve>,
+/// Takes the rows of the release before that a filter has recognised.
+struct UnchangedReader<'a> {
+    filter: Arc<UnchangedFilter>,
     fitter: &'a Arc<RowFitter>,
     form: LargeForm,
     add: AddRows<'a>,
@@ -50,7 +50,7 @@ fn unchanged(rows: &Rows, fitter: &RowFitter) -> Result<Rows, Fault> {
     Ok(Rows { flags, ..fitted }.with_rank(RowRole::Unchanged as u8))
 }
 
-impl Recovery<'_> {
+impl UnchangedReader<'_> {
     fn collect(&mut self, is_ending: bool) -> Result<(), Fault> {
         while let Some(rows) = self.working.take(is_ending)? {
             self.pass(rows?)?;
@@ -60,7 +60,7 @@ impl Recovery<'_> {
 
     fn pass(&mut self, rows: Rows) -> Result<(), Fault> {
         self.count += rows.len() as u64;
-        let KnownRows { files, table, .. } = &*self.sieve.known;
+        let ParentIndex { files, table, .. } = &*self.filter.known;
         if self.form == LargeForm::Claim {
             return (self.add)(rows);
         }
@@ -82,14 +82,14 @@ impl Recovery<'_> {
     }
 }
 
-impl BatchTaker for Recovery<'_> {
+impl BatchReceiver for UnchangedReader<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
-        let sieve = Arc::clone(&self.sieve);
+        let filter = Arc::clone(&self.filter);
         let fitter = Arc::clone(self.fitter);
         self.working.push(move || {
             let rows = rows()?;
             unchanged(
-                &rows.retained(|row| sieve.has_left_out(&rows, row))?,
+                &rows.retained(|row| filter.has_left_out(&rows, row))?,
                 &fitter,
             )
         });
@@ -101,7 +101,7 @@ impl BatchTaker for Recovery<'_> {
     }
 }
 
-/// Passes the rows that a sieve has left out to `add`. They come from the parts of the release before.
+/// Passes the rows that a filter has left out to `add`. They come from the parts of the release before.
 pub(crate) fn each_left_out(
     staged: &StagedTable,
     fitter: &Arc<RowFitter>,
@@ -121,8 +121,8 @@ pub(crate) fn each_left_out(
     // A claim names the system and the edges.
     let keeps_claims = old.system.epsg == new.system.epsg && old.edges == new.edges;
     worker.begin("unchanged features read from the store");
-    let mut recovery = Recovery {
-        sieve: Arc::new(RowSieve::new(Arc::clone(known))?),
+    let mut reader = UnchangedReader {
+        filter: Arc::new(UnchangedFilter::new(Arc::clone(known))?),
         fitter,
         form: if keeps_claims { form } else { LargeForm::Wkb },
         add,
@@ -131,9 +131,9 @@ pub(crate) fn each_left_out(
         count: 0,
     };
     let scan = known.files.scan(&known.table, worker);
-    scan.each_batch(&mut recovery)?;
-    recovery.flush()?;
-    if recovery.count == count {
+    scan.each_batch(&mut reader)?;
+    reader.flush()?;
+    if reader.count == count {
         return Ok(());
     }
     let detail =
@@ -141,20 +141,20 @@ pub(crate) fn each_left_out(
     Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
 }
 
-/// Passes the rows that were placed for another table to `add`.
-pub(crate) fn each_placed(
-    placed: &PlacedRows,
+/// Passes the rows that were presorted for another table to `add`.
+pub(crate) fn each_presorted(
+    presorted: &PresortedRows,
     fitter: &RowFitter,
     worker: &Worker,
     add: AddRows<'_>,
 ) -> Result<(), RowProblem> {
-    for rows in placed.parts.all() {
+    for rows in presorted.parts.all() {
         let rows = rows?;
         worker.count_many(rows.len() as u64)?;
         match fitter.fitted(&rows) {
             Ok(fitted) => add(fitted)?,
             Err(UnfitRow { row, why }) => {
-                let problem = placed.problem(rows.id(row), &why)?;
+                let problem = presorted.problem(rows.id(row), &why)?;
                 return Err(RowProblem::Row(Box::new(problem)));
             }
         }

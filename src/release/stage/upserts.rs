@@ -1,6 +1,6 @@
 //! Makes a whole table of some staged upserts, some deleted ids, and the table that they change.
 //!
-//! The rows that neither names count as left out, like those that a [sieve](super::unchanged_filter) finds unchanged.
+//! The rows that neither names count as left out, like those that a [filter](super::unchanged_filter) finds unchanged.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use geoclaim_table::{BatchCursor, Rows, SortedBatches};
 
 use super::{
     compare::{Comparer, TableComparison},
-    digests::Basis,
+    digests::DigestScheme,
     table::{RowProblem, StagedBatch, StagedTable, Staging},
-    unchanged_filter::KnownRows,
+    unchanged_filter::ParentIndex,
 };
 use crate::{
     base::worker::Worker,
-    release::{BatchTaker, LazyBatch, ReleaseFiles, ReleaseTally, ReleasedTable},
+    release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleaseTally, ReleasedTable},
 };
 
 /// Receiver of some geometries as WKB. Returns `false` if it wants no more.
@@ -23,14 +23,14 @@ type TakeGeometries<'a> = &'a mut dyn FnMut(&[&[u8]]) -> bool;
 
 /// Passes on the geometries of the rows that the changes leave alone.
 struct UntouchedGeometries<'a> {
-    known: &'a KnownRows,
+    known: &'a ParentIndex,
     take: TakeGeometries<'a>,
     /// The id and the claim of each large one.
     large: Vec<(String, String)>,
     is_done: bool,
 }
 
-impl BatchTaker for UntouchedGeometries<'_> {
+impl BatchReceiver for UntouchedGeometries<'_> {
     fn take(&mut self, rows: LazyBatch) -> Result<(), Fault> {
         let rows = rows()?;
         let mut geometries = Vec::new();
@@ -88,7 +88,7 @@ impl StagedTable {
     ) -> Result<Self, RowProblem> {
         worker.begin("features typed");
         worker.count_to(self.keys.rows);
-        let mut staging = Staging::new(Basis::Rows, worker);
+        let mut staging = Staging::new(DigestScheme::Rows, worker);
         let stager = staging.stager(0, worker)?;
         for batch in self.batches.iter() {
             let rows = convert(self.read(batch)?, batch)?;
@@ -127,7 +127,7 @@ impl StagedTable {
             comparer.meet_left_out(old)
         })?;
         let comparison = comparer.finish()?;
-        let known = KnownRows::without(replaced, files.clone(), table.clone(), worker);
+        let known = ParentIndex::without(replaced, files.clone(), table.clone(), worker);
         self.known = Some(Arc::new(known));
         self.left_out = untouched;
         self.tally.merge(untouched);
@@ -144,21 +144,21 @@ impl StagedTable {
         let Some(known) = self.known.as_deref().filter(|_| self.left_out.features > 0) else {
             return Ok(());
         };
-        let mut taker = UntouchedGeometries {
+        let mut receiver = UntouchedGeometries {
             known,
             take,
             large: Vec::new(),
             is_done: false,
         };
-        let read = files.scan(table, worker).each_batch(&mut taker);
-        if taker.is_done {
+        let read = files.scan(table, worker).each_batch(&mut receiver);
+        if receiver.is_done {
             return Ok(());
         }
         read?;
-        for (id, claim) in &taker.large {
+        for (id, claim) in &receiver.large {
             worker.count()?;
             let wkb = files.large_geometry(table, id, claim, worker.spool())?;
-            if !(taker.take)(&[&wkb[..]]) {
+            if !(receiver.take)(&[&wkb[..]]) {
                 break;
             }
         }

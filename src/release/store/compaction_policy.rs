@@ -19,13 +19,13 @@ const FREE_BYTES: u64 = 256 << 10;
 
 /// Bounds of the change sets of a table in the next release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ChainLimit {
+pub(crate) struct CompactionPolicy {
     /// Most change sets in the manifest, and so after a base.
     pub(crate) sets: usize,
     pub(super) needs_base: bool,
 }
 
-impl ChainLimit {
+impl CompactionPolicy {
     pub(crate) const NEW_BASE: Self = Self {
         sets: MOST_SETS,
         needs_base: true,
@@ -52,13 +52,18 @@ impl ChainLimit {
 
 impl ReleaseFiles {
     /// Returns the limit for the table that follows this one.
-    pub(crate) async fn chain_limit(&self, table: &ReleasedTable) -> Result<ChainLimit, Fault> {
+    pub(crate) async fn chain_limit(
+        &self,
+        table: &ReleasedTable,
+    ) -> Result<CompactionPolicy, Fault> {
         if table.is_format_1 {
-            return Ok(ChainLimit::NEW_BASE);
+            return Ok(CompactionPolicy::NEW_BASE);
         }
         let lists = match self.lists_of(table).await {
             // A release must not build on a list that is damaged.
-            Err(fault) if fault.kind == FaultKind::Corrupt => return Ok(ChainLimit::NEW_BASE),
+            Err(fault) if fault.kind == FaultKind::Corrupt => {
+                return Ok(CompactionPolicy::NEW_BASE);
+            }
             lists => lists?,
         };
         let mut sizes = lists.iter().map(|parts| {
@@ -66,7 +71,7 @@ impl ReleaseFiles {
             sizes.fold(0, u64::saturating_add)
         });
         let base_bytes = sizes.next().unwrap_or(0);
-        Ok(ChainLimit::of(
+        Ok(CompactionPolicy::of(
             base_bytes,
             sizes.fold(0, u64::saturating_add),
         ))
@@ -79,15 +84,15 @@ mod tests {
 
     #[test]
     fn a_cheaper_base_is_renewed_sooner() {
-        let sets =
-            [0, 20 << 10, 200 << 10, 1 << 20, u64::MAX].map(|base| ChainLimit::of(base, 0).sets);
+        let sets = [0, 20 << 10, 200 << 10, 1 << 20, u64::MAX]
+            .map(|base| CompactionPolicy::of(base, 0).sets);
         assert_eq!(sets, [8, 8, 20, 32, 32]);
     }
 
     #[test]
     fn heavy_change_sets_need_a_base() {
-        assert!(!ChainLimit::of(4 << 10, 30 << 10).needs_base);
-        assert!(!ChainLimit::of(10 << 20, 4 << 20).needs_base);
-        assert!(ChainLimit::of(10 << 20, 6 << 20).needs_base);
+        assert!(!CompactionPolicy::of(4 << 10, 30 << 10).needs_base);
+        assert!(!CompactionPolicy::of(10 << 20, 4 << 20).needs_base);
+        assert!(CompactionPolicy::of(10 << 20, 6 << 20).needs_base);
     }
 }

@@ -27,7 +27,7 @@ const AHEAD_FILES: usize = 8 * TRANSFERS;
 
 /// The files that a job is going to read of one table.
 #[derive(Debug, Default)]
-pub(crate) struct TableNeeds {
+pub(crate) struct PrefetchPlan {
     /// Lists whose parts it reads, as far as these meet the areas.
     lists: Vec<String>,
     areas: Option<Arc<AreaSet>>,
@@ -35,7 +35,7 @@ pub(crate) struct TableNeeds {
     texts: Vec<String>,
 }
 
-impl TableNeeds {
+impl PrefetchPlan {
     pub(crate) fn of_changes(sets: &[ChangeSet], areas: Option<Arc<AreaSet>>) -> Self {
         Self {
             lists: sets.iter().map(|set| set.parts.clone()).collect(),
@@ -69,9 +69,9 @@ impl TableNeeds {
 /// Fetches the lists of the next tables at once, and then the parts of as many as fit in memory.
 ///
 /// It only saves round trips: a file that it cannot get is left to its reader, which reports why.
-pub(crate) struct ReadAhead {
+pub(crate) struct Prefetcher {
     files: ReleaseFiles,
-    tables: Vec<TableNeeds>,
+    tables: Vec<PrefetchPlan>,
     /// Most lists, and most parts, that it fetches at once for several tables.
     most_files: usize,
     /// Index of the first table that it has not prepared.
@@ -80,9 +80,9 @@ pub(crate) struct ReadAhead {
     parts: BTreeSet<String>,
 }
 
-impl ReadAhead {
+impl Prefetcher {
     /// `files` and its clones then find what it fetches.
-    pub(crate) fn new(files: &ReleaseFiles, tables: Vec<TableNeeds>) -> Self {
+    pub(crate) fn new(files: &ReleaseFiles, tables: Vec<PrefetchPlan>) -> Self {
         Self {
             files: files.clone(),
             tables,
@@ -93,7 +93,7 @@ impl ReadAhead {
     }
 
     /// Does the same for a job that can skip tables. It adds only as many files as cost no round trip.
-    pub(crate) fn of_possible(files: &ReleaseFiles, tables: Vec<TableNeeds>) -> Self {
+    pub(crate) fn of_possible(files: &ReleaseFiles, tables: Vec<PrefetchPlan>) -> Self {
         let mut ahead = Self::new(files, tables);
         ahead.most_files = TRANSFERS;
         ahead
@@ -155,7 +155,7 @@ impl ReadAhead {
         self.keep(downloads, TEXT_BYTES + AHEAD_BYTES).await
     }
 
-    fn near_parts(&self, needs: &TableNeeds) -> Vec<PartFile> {
+    fn near_parts(&self, needs: &PrefetchPlan) -> Vec<PartFile> {
         let mut near = Vec::new();
         for list in &needs.lists {
             let text = self.files.0.fetched.get(list).unwrap_or_default();
@@ -200,7 +200,7 @@ impl ReadAhead {
     }
 }
 
-impl Drop for ReadAhead {
+impl Drop for Prefetcher {
     fn drop(&mut self) {
         self.forget_parts();
     }

@@ -11,8 +11,8 @@ use crate::{
     release::{
         GeometryClaim, ReleasedTable,
         format::bbox::{for_box, is_compact},
-        shelved_bytes,
-        stage::spill::{GeometryShelf, wkb_length},
+        spilled_bytes,
+        stage::spill::{GeometrySpill, wkb_length},
     },
 };
 
@@ -25,14 +25,14 @@ struct LargeRow {
 /// Collects such rows.
 pub(super) struct LargeRows {
     /// Has the geometries for which rows have a place.
-    pub(super) shelf: GeometryShelf,
+    pub(super) spill: GeometrySpill,
     file: RowFile,
     list: Vec<LargeRow>,
 }
 
 /// What the threads that make bodies share.
 struct BodyMaker {
-    shelf: GeometryShelf,
+    spill: GeometrySpill,
     file: RowFile,
     table: ReleasedTable,
     settings: PublishSettings,
@@ -41,7 +41,7 @@ struct BodyMaker {
 impl LargeRows {
     pub(super) fn new(spool: &Spool) -> Self {
         Self {
-            shelf: GeometryShelf::new(spool),
+            spill: GeometrySpill::new(spool),
             file: RowFile::new(spool),
             list: Vec::new(),
         }
@@ -56,10 +56,10 @@ impl LargeRows {
         for row in (0..rows.len()).filter(|row| is_large(*row)) {
             let one = rows.take(&[row as u32])?;
             let stored = self.file.append(EncodedRows::of(&one)?)?;
-            let bytes = stored.bytes + shelved_bytes(&one);
+            let bytes = stored.bytes + spilled_bytes(&one);
             self.list.push(LargeRow { stored, bytes });
         }
-        self.shelf.restored(rows.retained(|row| !is_large(row))?)
+        self.spill.restored(rows.retained(|row| !is_large(row))?)
     }
 
     /// Makes the bodies, several at the same time. Passes each to `take` with its row, which then has a claim.
@@ -74,7 +74,7 @@ impl LargeRows {
         worker.count_to(self.list.len() as u64);
         let budget_bytes = settings.spool.from_bytes;
         let maker = Arc::new(BodyMaker {
-            shelf: self.shelf,
+            spill: self.spill,
             file: self.file,
             table,
             settings,
@@ -106,7 +106,7 @@ impl BodyMaker {
     fn make(&self, stored: &StoredRows) -> Result<(Rows, Body), Fault> {
         let rows = self.file.read(stored)?;
         let head = rows.head(0);
-        let wkb = self.shelf.wkb(head.geometry.unwrap_or_default())?;
+        let wkb = self.spill.wkb(head.geometry.unwrap_or_default())?;
         let mut settings = for_box(&self.settings, head.bbox);
         if head.bbox.is_some_and(|bbox| is_compact(&wkb, bbox)) {
             settings.to_mut().measure.cover_bytes = 0;

@@ -19,7 +19,7 @@ use crate::{
             fit::{RowFitter, RowRole},
             row_numbers::number_of,
             table::StagedBatch,
-            unchanged_rows::{LargeForm, each_left_out, each_placed},
+            unchanged_rows::{LargeForm, each_left_out, each_presorted},
         },
     },
 };
@@ -69,7 +69,7 @@ impl Rewrite {
         }
         worker.begin("features prepared");
         worker.count_to(self.table.keys.rows);
-        writer.use_shelf(&self.table.shelf);
+        writer.use_spill(&self.table.spill);
         let this = Arc::new(self);
         let mut earlier = BatchCursor::new(this.comparison.earlier.all())?;
         let mut working = OrderedWork::<Result<[Rows; 2], RowProblem>>::new(worker);
@@ -115,13 +115,15 @@ impl Rewrite {
             }
             writer.add(heads.with_nulls(&this.fitter.columns))?;
         }
-        if let Some(placed) = &this.table.placed {
-            if placed.fitter.is_like(&this.fitter)
-                && writer.adopt(&placed.parts, &placed.index, placed.extent)
+        if let Some(presorted) = &this.table.presorted {
+            if presorted.fitter.is_like(&this.fitter)
+                && writer.adopt(&presorted.parts, &presorted.index, presorted.extent)
             {
-                worker.count_many(placed.parts.rows)?;
+                worker.count_many(presorted.parts.rows)?;
             } else {
-                each_placed(placed, &this.fitter, worker, &mut |rows| writer.add(rows))?;
+                each_presorted(presorted, &this.fitter, worker, &mut |rows| {
+                    writer.add(rows)
+                })?;
             }
         }
         if takes_all {
@@ -173,7 +175,7 @@ impl Rewrite {
             } else {
                 RowRole::Unchanged
             } as u8;
-            let wkb = head.geometry.map(|value| self.table.shelf.wkb(value));
+            let wkb = head.geometry.map(|value| self.table.spill.wkb(value));
             let wkb = wkb.transpose()?;
             if let Some(old) = old.filter(|it| self.has_geometry_of(it, wkb.as_deref(), head.claim))
             {

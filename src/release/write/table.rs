@@ -21,13 +21,13 @@ use crate::{
         uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
     },
     release::{
-        BodyStorage, ChainLimit, ChangeSet, GeometryClaim, ReleaseFiles, ReleasedTable,
+        BodyStorage, ChangeSet, CompactionPolicy, GeometryClaim, ReleaseFiles, ReleasedTable,
         format::{
             bbox::{by_place, edges_of, joined},
             manifest::Base,
             part::{self, LONG_ROW_BYTES},
         },
-        stage::{fit::RowRole, spill::GeometryShelf},
+        stage::{fit::RowRole, spill::GeometrySpill},
         store::claims::large_bytes,
     },
 };
@@ -85,7 +85,7 @@ impl TableWriter {
     pub(crate) fn new(
         mut table: ReleasedTable,
         (number, parent): (u64, Option<(&ReleasedTable, String)>),
-        limit: ChainLimit,
+        limit: CompactionPolicy,
         settings: &PublishSettings,
         worker: &Worker,
     ) -> Self {
@@ -128,7 +128,7 @@ impl TableWriter {
         let mut writer = Self::new(
             table,
             (number, Some(parent)),
-            ChainLimit::NEW_BASE,
+            CompactionPolicy::NEW_BASE,
             settings,
             worker,
         );
@@ -172,8 +172,8 @@ impl TableWriter {
     }
 
     /// Says where the large geometries of the next rows are.
-    pub(super) fn use_shelf(&mut self, shelf: &GeometryShelf) {
-        self.large.shelf = shelf.clone();
+    pub(super) fn use_spill(&mut self, spill: &GeometrySpill) {
+        self.large.spill = spill.clone();
     }
 
     /// Adds small rows that are sorted by their places, with their heads by their ids. Returns `false` and adds

@@ -144,9 +144,9 @@ fn check_geometries(
     table: &ReleasedTable,
 ) -> Result<(), Fault> {
     let (old, new, name) = (&table.schema, &upserts.table.schema, &source.name);
-    let survey = &upserts.facts.survey;
+    let stats = &upserts.facts.stats;
     if old.lacks_geometry {
-        if survey.kinds.is_empty() && survey.empty_kinds.is_empty() {
+        if stats.kinds.is_empty() && stats.empty_kinds.is_empty() {
             return Ok(());
         }
         return Err(needs_whole_table(
@@ -171,7 +171,7 @@ fn check_geometries(
             "give the upserts the format of the whole table",
         ));
     }
-    if survey.kinds.is_empty() {
+    if stats.kinds.is_empty() {
         return Ok(());
     }
     let (was, is) = (&old.system, &new.system);

@@ -15,17 +15,17 @@ use crate::{
     base::worker::Worker,
     dataset::push::{
         draft::table::StagedInput,
-        input::statistics::{RowSurvey, Surveyor},
+        input::statistics::{RowStatistics, StatisticsCollector},
         schema::shape::only,
     },
     release::{GeometryTypeRule, ReleaseFiles, ReleasedTable, StagedTable},
 };
 
 /// Returns the kinds that count for the type of a table with a rule.
-fn typical_kinds(survey: &RowSurvey, rule: GeometryTypeRule) -> BTreeSet<GeometryKind> {
-    let kinds = survey.kinds.iter();
+fn typical_kinds(stats: &RowStatistics, rule: GeometryTypeRule) -> BTreeSet<GeometryKind> {
+    let kinds = stats.kinds.iter();
     match rule {
-        GeometryTypeRule::Listed => kinds.chain(&survey.empty_kinds).copied().collect(),
+        GeometryTypeRule::Listed => kinds.chain(&stats.empty_kinds).copied().collect(),
         GeometryTypeRule::Inferred => kinds.map(|it| GeometryKind::flat(it.base)).collect(),
     }
 }
@@ -37,8 +37,8 @@ pub(super) fn widen(
     rule: Option<GeometryTypeRule>,
     allows_other_kinds: bool,
 ) -> Result<(), Fault> {
-    let survey = &upserts.facts.survey;
-    let kinds = &survey.kinds;
+    let stats = &upserts.facts.stats;
+    let kinds = &stats.kinds;
     let widened = |old: TableHeights, has: fn(&GeometryKind) -> bool| match old {
         TableHeights::None if !kinds.iter().any(has) => old,
         TableHeights::All if kinds.iter().all(has) => old,
@@ -48,7 +48,7 @@ pub(super) fn widen(
     shape.measures = widened(shape.measures, |kind| kind.has_measures);
     shape
         .extended_types
-        .extend(survey.extended_types.iter().cloned());
+        .extend(stats.extended_types.iter().cloned());
     let Some(old) = shape.geometry_type.as_deref().and_then(GeometryKind::named) else {
         return Ok(());
     };
@@ -68,7 +68,7 @@ pub(super) fn widen(
         return Err(refusal(&cause, "check the input, or allow this").about(Setting::SchemaChange));
     }
     if let Some(rule) = rule {
-        let found = typical_kinds(survey, rule);
+        let found = typical_kinds(stats, rule);
         if found.iter().any(|own| own.base != old.base)
             || (rule == GeometryTypeRule::Listed && shape.has_mixed_dimensions())
         {
@@ -86,15 +86,19 @@ pub(super) fn widen(
 }
 
 /// Returns a shape without the room that some geometries do not need. Its type stays unless there is a `rule`.
-fn narrowed(wide: &TableShape, survey: &RowSurvey, rule: Option<GeometryTypeRule>) -> TableShape {
+fn narrowed(
+    wide: &TableShape,
+    stats: &RowStatistics,
+    rule: Option<GeometryTypeRule>,
+) -> TableShape {
     let mut shape = wide.clone();
     if let Some(rule) = rule {
-        shape.geometry_type = only(typical_kinds(survey, rule)).map(|it| it.base.name().to_owned());
+        shape.geometry_type = only(typical_kinds(stats, rule)).map(|it| it.base.name().to_owned());
     }
     let counts_empty = rule == Some(GeometryTypeRule::Listed);
     let ordinate = |old: TableHeights, has: fn(&GeometryKind) -> bool| {
-        let empty = survey.empty_kinds.iter().filter(|_| counts_empty);
-        let found = BTreeSet::from_iter(survey.kinds.iter().chain(empty).map(has));
+        let empty = stats.empty_kinds.iter().filter(|_| counts_empty);
+        let found = BTreeSet::from_iter(stats.kinds.iter().chain(empty).map(has));
         match (old, found.contains(&true), found.contains(&false)) {
             (TableHeights::Some, false, _) => TableHeights::None,
             (TableHeights::Some, true, false) => TableHeights::All,
@@ -106,14 +110,14 @@ fn narrowed(wide: &TableShape, survey: &RowSurvey, rule: Option<GeometryTypeRule
     let own = shape.geometry_type.clone();
     shape
         .extended_types
-        .retain(|name| survey.extended_types.contains(name) || own.as_ref() == Some(name));
+        .retain(|name| stats.extended_types.contains(name) || own.as_ref() == Some(name));
     shape
 }
 
-/// Returns the shape that the rows of a changed table need, of those that `wide` allows. `upserts` is their survey.
+/// Returns the shape that the rows of a changed table need, of those that `wide` allows. `upserts` has their statistics.
 pub(super) fn needed_shape(
     wide: TableShape,
-    (upserts, staged): (RowSurvey, &StagedTable),
+    (upserts, staged): (RowStatistics, &StagedTable),
     (files, old): (&ReleaseFiles, &ReleasedTable),
     worker: &Worker,
 ) -> Result<TableShape, Fault> {
@@ -122,20 +126,20 @@ pub(super) fn needed_shape(
         wide.geometry_type.is_none()
             && (*rule == GeometryTypeRule::Listed || old.schema.geometry_type.is_some())
     });
-    let is_open = |survey: &RowSurvey| {
-        narrowed(&wide, survey, rule) != wide || (rule.is_some() && survey.kinds.is_empty())
+    let is_open = |stats: &RowStatistics| {
+        narrowed(&wide, stats, rule) != wide || (rule.is_some() && stats.kinds.is_empty())
     };
     if !is_open(&upserts) {
         return Ok(wide);
     }
     let (source, ids) = (SourceFacts::default(), IdRule::Member);
-    let mut surveyor = Surveyor::new(&source, &ids);
-    surveyor.survey = upserts;
+    let mut collector = StatisticsCollector::new(&source, &ids);
+    collector.stats = upserts;
     staged.each_untouched_geometry((files, old), worker, &mut |geometries| {
         for wkb in geometries {
-            surveyor.add_geometry(wkb, WGS_84);
+            collector.add_geometry(wkb, WGS_84);
         }
-        is_open(&surveyor.survey)
+        is_open(&collector.stats)
     })?;
-    Ok(narrowed(&wide, &surveyor.survey, rule))
+    Ok(narrowed(&wide, &collector.stats, rule))
 }

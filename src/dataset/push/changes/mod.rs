@@ -214,7 +214,7 @@ impl PushJob {
                 rows: None,
                 description: None,
                 is_declared: false,
-                objections: Vec::new(),
+                violations: Vec::new(),
             });
         }
         check_changeable(old, &input)?;
@@ -254,16 +254,16 @@ impl PushJob {
         }
         let is_same = comparison.counts.sum() == 0;
         if !is_same {
-            let rows = (upserts.facts.survey, &staged);
+            let rows = (upserts.facts.stats, &staged);
             table.schema = geometries::needed_shape(shape, rows, released, worker)?;
             table.rules.has_derived_shape = true;
         }
         table.earlier_tally = old.earlier_tally.filter(|_| is_same);
         let unchanged = is_same.then(|| self.unchanged(&table, true, before));
         Ok(unchanged.flatten().unwrap_or_else(|| ExaminedTable {
-            objections: self
+            violations: self
                 .guards
-                .objections(&old.name, &comparison, Vec::new(), true),
+                .violations(&old.name, &comparison, Vec::new(), true),
             is_declared: false,
             description: None,
             rows: Some(ComparedRows {

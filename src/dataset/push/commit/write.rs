@@ -16,8 +16,8 @@ use crate::{
     },
     parts::UploadQueue,
     release::{
-        Ancestors, BodyStorage, ChainLimit, Release, ReleaseDate, ReleaseFiles, ReleasedTable,
-        Rewrite, TableWriter,
+        Ancestors, BodyStorage, CompactionPolicy, Release, ReleaseDate, ReleaseFiles,
+        ReleasedTable, Rewrite, TableWriter,
     },
 };
 
@@ -79,7 +79,7 @@ impl PushJob {
                 );
                 let limit = match parent {
                     Some(parent) if !self.resends => worker.wait(files.chain_limit(parent))?,
-                    _ => ChainLimit::NEW_BASE,
+                    _ => CompactionPolicy::NEW_BASE,
                 };
                 let mut writer = TableWriter::new(table.clone(), place, limit, &settings, worker);
                 if has_topic {

@@ -26,12 +26,12 @@ use crate::{
         schema::{earlier_rules::recall, exported::complete_description, ids::check_successor},
     },
     notice::NoticeList,
-    release::{ReadAhead, Release, ReleaseFiles, ReleasedTable, TableNeeds},
+    release::{PrefetchPlan, Prefetcher, Release, ReleaseFiles, ReleasedTable},
     state::CurrentState,
 };
 
 /// Number of rows from which a table probably needs its index while it is read, to leave out the unchanged ones.
-const SIFTED_ROWS: u64 = 10_000;
+const FILTERED_ROWS: u64 = 10_000;
 
 /// Returns the metadata of a table's source. An export gets what its format has lost from the release before.
 fn description_of(
@@ -172,9 +172,9 @@ impl PushJob {
             Renamings::new(before, &Vec::from_iter(inputs.iter().map(|it| &it.name)));
         let needs = inputs.iter().map(|input| {
             let earlier = before.table(&input.name);
-            earlier.map(TableNeeds::of_comparison).unwrap_or_default()
+            earlier.map(PrefetchPlan::of_comparison).unwrap_or_default()
         });
-        let mut ahead = ReadAhead::of_possible(&before.files, needs.collect());
+        let mut ahead = Prefetcher::of_possible(&before.files, needs.collect());
         let mut unread = Refusals::default();
         for (at, input) in inputs.into_iter().enumerate() {
             let name = input.name.clone();
@@ -187,7 +187,7 @@ impl PushJob {
             let earlier_rows = before
                 .table(&name)
                 .map_or(0, |earlier| earlier.tally.features);
-            if earlier_rows >= SIFTED_ROWS {
+            if earlier_rows >= FILTERED_ROWS {
                 worker.wait(ahead.reach(at))?;
             }
             let read = self.read(input, &rules, before, notices, worker);
@@ -275,14 +275,14 @@ impl PushJob {
         // With the wrong ids, the counts of a table mean nothing.
         let tables = candidate.tables.iter();
         let tables = tables.filter(|it| !refusals.concern(&it.table.name));
-        let of_tables = tables.flat_map(|it| it.objections.clone());
-        let objections = self
+        let of_tables = tables.flat_map(|it| it.violations.clone());
+        let violations = self
             .guards
             .of_schema(lost.collect())
             .into_iter()
             .chain(of_tables);
         let features = candidate.tables.iter().map(|it| it.table.tally.features);
-        let of_guards = Guards::refusal(objections.collect());
+        let of_guards = Guards::refusal(violations.collect());
         for fault in of_guards
             .into_iter()
             .chain(self.check_features(features.sum()).err())

@@ -20,11 +20,11 @@ use crate::{
     dataset::push::{
         PushJob,
         announce::features_of_topic,
-        guards::limits::Objection,
+        guards::limits::GuardViolation,
         input::{
             read::{Input, InputFacts},
             tables::InputTable,
-            type_conflicts::Misfits,
+            type_conflicts::TypeConflicts,
         },
         schema::{
             exported::own_layer,
@@ -35,7 +35,7 @@ use crate::{
     },
     notice::{InputSameness, NoticeList},
     release::{
-        Basis, Comparer, DatasetRules, InputRules, Release, ReleaseFiles, ReleasedTable,
+        Comparer, DatasetRules, DigestScheme, InputRules, Release, ReleaseFiles, ReleasedTable,
         RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
     },
     state::CurrentState,
@@ -61,7 +61,7 @@ pub(crate) struct ExaminedTable {
     pub(crate) description: Option<Vec<u8>>,
     /// Whether its source has a list of columns.
     pub(crate) is_declared: bool,
-    pub(crate) objections: Vec<Objection>,
+    pub(crate) violations: Vec<GuardViolation>,
 }
 
 pub(crate) struct ComparedRows {
@@ -114,7 +114,7 @@ impl PushJob {
                 rows: None,
                 description: None,
                 is_declared: false,
-                objections: Vec::new(),
+                violations: Vec::new(),
             }
         })
     }
@@ -169,10 +169,10 @@ impl PushJob {
             if before.is_of_earlier_version() && table.schema.system.is_edited_from(&shape.system) {
                 shape.system = table.schema.system.clone();
             }
-            breaks(&shape, &table, &facts.excused(it), &facts.misfits)
+            breaks(&shape, &table, &facts.excused(it), &facts.conflicts)
         });
         Ok(ExaminedTable {
-            objections: self.guards.objections(
+            violations: self.guards.violations(
                 &table.name,
                 &comparison,
                 breaks.unwrap_or_default(),
@@ -247,10 +247,10 @@ impl PushJob {
         rules.set_id_rule(&ids.rule);
         let name = input.name;
         let (reader, sources) = self.by_rules(input.sources, &mut rules, &known)?;
-        let basis = match earlier {
-            Some(table) if table.has_values_of_format_1() => Basis::Format1(table.schema.clone()),
-            None if before.topic.is_some() => Basis::Topic(Box::new(reader.settings().clone())),
-            _ => Basis::Rows,
+        let scheme = match earlier {
+            Some(it) if it.has_values_of_format_1() => DigestScheme::Format1(it.schema.clone()),
+            None if before.topic.is_some() => DigestScheme::Topic(reader.settings().clone().into()),
+            _ => DigestScheme::Rows,
         };
         let infers_anew = self.guards.allows_schema_change && self.changes.is_none();
         let standing = if infers_anew { None } else { earlier };
@@ -273,7 +273,7 @@ impl PushJob {
             key: ids.key.clone(),
             hides_key: ids.hides_key,
             own_layer: continued.map(|table| own_layer(self.connection.topic_name(), table)),
-            has_geojson: !matches!(basis, Basis::Rows)
+            has_geojson: !matches!(scheme, DigestScheme::Rows)
                 && before.topic.as_ref().is_none_or(|it| !it.is_empty()),
             assumes_wgs84: has_topic || system.is_some_and(|system| system.epsg == WGS_84),
             system: system.cloned(),
@@ -284,7 +284,7 @@ impl PushJob {
             role,
         };
         let read = self
-            .input(basis, earlier, before, worker)
+            .input(scheme, earlier, before, worker)
             .read(&reader, sources, so_far);
         let mut notes = reader.input_notes();
         // The notes can explain the failure. Otherwise, the caller knows which ones are new.
@@ -297,7 +297,7 @@ impl PushJob {
         rules.id_source = Some(ids.source_in(&facts));
         let shape = ShapeFacts {
             sources: &facts.sources,
-            survey: &facts.survey,
+            stats: &facts.stats,
             before: earlier.map(|it| &it.schema),
             infers_anew,
             is_export: is_export && !ids.is_requested,
@@ -342,11 +342,12 @@ impl PushJob {
         let Some(before) = earlier.map(|it| &it.schema) else {
             return Ok(());
         };
-        input.facts.misfits = Misfits::find(before, &input.table.schema, &input.rows, worker)?;
+        input.facts.conflicts =
+            TypeConflicts::find(before, &input.table.schema, &input.rows, worker)?;
         if self.guards.allows_schema_change {
             input
                 .notes
-                .extend(input.facts.misfits.notes(before, &input.table));
+                .extend(input.facts.conflicts.notes(before, &input.table));
         }
         Ok(())
     }
@@ -354,21 +355,21 @@ impl PushJob {
     /// Returns the input of a table, which stages only the rows that it must.
     fn input<'a>(
         &'a self,
-        basis: Basis,
+        scheme: DigestScheme,
         earlier: Option<&ReleasedTable>,
         before: &Predecessor,
         worker: &'a Worker,
     ) -> Input<'a> {
-        let mut staging = Staging::new(basis, worker);
+        let mut staging = Staging::new(scheme, worker);
         if let Some(table) = earlier
             && self.can_start_over()
         {
             staging.leave_out_known(&before.files, table);
         }
         let has_topic = !self.connection.place().is_nowhere();
-        let is_placed = earlier.is_none() && !has_topic && !self.stages_all;
-        let placing = is_placed.then(|| self.settings.clone());
-        Input::new(staging, placing, self.on_problem.as_ref(), worker)
+        let is_presorted = earlier.is_none() && !has_topic && !self.stages_all;
+        let presorting = is_presorted.then(|| self.settings.clone());
+        Input::new(staging, presorting, self.on_problem.as_ref(), worker)
     }
 
     /// Returns the error for a problem that shows after the input was read.

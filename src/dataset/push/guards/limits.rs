@@ -10,20 +10,20 @@ use geoclaim_common::{
 use super::refusals::{NAMED, OF_INPUT, of_table};
 use crate::{DeleteLimit, base::selection::listed, release::TableComparison};
 
-/// Number of objections that an error names, in all tables together.
+/// Number of violations that an error names, in all tables together.
 const ALL_NAMED: usize = 3 * NAMED;
 
 /// Why a release is refused.
 #[derive(Clone, Debug)]
-pub(crate) struct Objection {
+pub(crate) struct GuardViolation {
     cause: String,
     /// Setting that allows the release.
     setting: Setting,
-    /// Name of the table; empty if it has none, or if the objection is to the whole release.
+    /// Name of the table; empty if it has none, or if the violation concerns the whole release.
     table: String,
 }
 
-impl Objection {
+impl GuardViolation {
     fn new(cause: impl Into<String>, setting: Setting) -> Self {
         Self {
             cause: cause.into(),
@@ -84,14 +84,14 @@ impl Guards {
         ))
     }
 
-    /// Returns their objections to a table. `breaks` is what its shape loses.
-    pub(crate) fn objections(
+    /// Returns how a table violates them. `breaks` is what its shape loses.
+    pub(crate) fn violations(
         &self,
         table: &str,
         comparison: &TableComparison,
         breaks: Vec<String>,
         has_chosen_ids: bool,
-    ) -> Vec<Objection> {
+    ) -> Vec<GuardViolation> {
         let own = self.of_tables.get(table).copied().unwrap_or_default();
         let deletions = Self::of_deletions(own.max_delete.unwrap_or(self.max_delete), comparison);
         let counts = comparison.counts;
@@ -100,21 +100,21 @@ impl Guards {
         let other_ids = if has_chosen_ids {
             let cause =
                 "all its ids are new, perhaps because the options choose other ids than before";
-            Objection::new(cause, Setting::MaxDelete)
+            GuardViolation::new(cause, Setting::MaxDelete)
         } else {
             let cause =
                 "all its ids are new, as if they came from another column or were numbered anew";
-            Objection::new(cause, Setting::IdRule)
+            GuardViolation::new(cause, Setting::IdRule)
         };
         let all = [
             has_other_ids.then_some(other_ids),
-            deletions.map(|cause| Objection::new(cause, Setting::MaxDelete)),
+            deletions.map(|cause| GuardViolation::new(cause, Setting::MaxDelete)),
             Self::of_changes(own.max_change.or(self.max_change), comparison)
-                .map(|cause| Objection::new(cause, Setting::MaxChange)),
+                .map(|cause| GuardViolation::new(cause, Setting::MaxChange)),
         ];
-        let named = |objection| Objection {
+        let named = |violation| GuardViolation {
             table: table.to_owned(),
-            ..objection
+            ..violation
         };
         let of_schema = self.of_schema(breaks).into_iter();
         of_schema
@@ -123,14 +123,14 @@ impl Guards {
             .collect()
     }
 
-    /// Returns the error for some objections.
-    pub(crate) fn refusal(objections: Vec<Objection>) -> Option<Fault> {
-        let hint = if objections.iter().any(Objection::is_of_table_limit) {
+    /// Returns the error for some violations.
+    pub(crate) fn refusal(violations: Vec<GuardViolation>) -> Option<Fault> {
+        let hint = if violations.iter().any(GuardViolation::is_of_table_limit) {
             "; a table can have a limit of its own"
         } else {
             ""
         };
-        let mut causes = Vec::from_iter(objections.iter().map(Objection::text));
+        let mut causes = Vec::from_iter(violations.iter().map(GuardViolation::text));
         let others = causes.split_off(causes.len().min(ALL_NAMED)).len();
         causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
         if causes.is_empty() {
@@ -140,18 +140,18 @@ impl Guards {
             "{OF_INPUT}: {}; {NOTHING_SENT}; check the input, or allow this{hint}",
             causes.join(FURTHER_CAUSE)
         );
-        let settings = objections.iter().map(|objection| objection.setting);
+        let settings = violations.iter().map(|violation| violation.setting);
         Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
     }
 
-    pub(crate) fn of_schema(&self, mut breaks: Vec<String>) -> Vec<Objection> {
+    pub(crate) fn of_schema(&self, mut breaks: Vec<String>) -> Vec<GuardViolation> {
         if self.allows_schema_change {
             return Vec::new();
         }
         let others = breaks.split_off(breaks.len().min(NAMED)).len();
         breaks.extend((others > 0).then(|| format!("{others} more columns or tables differ")));
-        let objection = |cause| Objection::new(cause, Setting::SchemaChange);
-        breaks.into_iter().map(objection).collect()
+        let violation = |cause| GuardViolation::new(cause, Setting::SchemaChange);
+        breaks.into_iter().map(violation).collect()
     }
 
     fn of_deletions(

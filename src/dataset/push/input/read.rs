@@ -14,9 +14,9 @@ use geoclaim_producer::{
 use geoclaim_table::{RowFile, StoredRows};
 
 use super::{
-    statistics::RowSurvey,
-    type_conflicts::Misfits,
-    validate::{AcceptedBatch, AcceptedRows, BatchAcceptor},
+    statistics::RowStatistics,
+    type_conflicts::TypeConflicts,
+    validate::{BatchValidator, ValidatedBatch, ValidatedRows},
 };
 use crate::{
     base::{
@@ -30,7 +30,7 @@ use crate::{
 /// Rows whose types are known only at the end of the input.
 struct UntypedBatch {
     stored: StoredRows,
-    shelved_bytes: usize,
+    spilled_bytes: usize,
     source: Arc<SourceFacts>,
     first: u64,
 }
@@ -40,20 +40,20 @@ pub(crate) struct InputRows {
     staging: Staging,
     untyped_file: RowFile,
     untyped: Vec<UntypedBatch>,
-    /// The settings of a new table whose rows may be placed, until its columns are known.
-    placing: Option<PublishSettings>,
+    /// The settings of a new table whose rows may be presorted, until its columns are known.
+    presorting: Option<PublishSettings>,
 }
 
 /// What an input shows about its table.
 #[derive(Default)]
 pub(crate) struct InputFacts {
     pub(crate) sources: Vec<Arc<SourceFacts>>,
-    pub(crate) survey: RowSurvey,
+    pub(crate) stats: RowStatistics,
     /// Columns that the release before has dropped, and that a source lacks, each with whether all do.
     pub(crate) gone_columns: BTreeMap<String, bool>,
     /// The properties of each source that is GeoJSON, by its name.
     pub(crate) properties: BTreeMap<String, BTreeSet<String>>,
-    pub(crate) misfits: Misfits,
+    pub(crate) conflicts: TypeConflicts,
 }
 
 impl InputFacts {
@@ -75,10 +75,10 @@ pub(crate) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// With `placing`, the input is a new table with these settings, of which only a base is wanted.
+    /// With `presorting`, the input is a new table with these settings, of which only a base is wanted.
     pub(crate) fn new(
         staging: Staging,
-        placing: Option<PublishSettings>,
+        presorting: Option<PublishSettings>,
         on_problem: Option<&'a ProblemHandler>,
         worker: &'a Worker,
     ) -> Self {
@@ -86,7 +86,7 @@ impl<'a> Input<'a> {
             staging,
             untyped_file: RowFile::new(worker.spool()),
             untyped: Vec::new(),
-            placing,
+            presorting,
         };
         Self {
             rows,
@@ -110,7 +110,7 @@ impl<'a> Input<'a> {
     ) -> Result<(InputRows, InputFacts), Fault> {
         let worker = self.worker;
         worker.begin("features read");
-        let mut accepting = OrderedWork::<Result<AcceptedBatch, Fault>>::new(worker);
+        let mut accepting = OrderedWork::<Result<ValidatedBatch, Fault>>::new(worker);
         // The size of the files says nothing about the features in a box.
         let is_whole = sources.iter().all(|it| it.chosen_box().is_none());
         // An empty file of upserts says nothing about the table, whatever its columns are.
@@ -133,18 +133,18 @@ impl<'a> Input<'a> {
                 sources.push(Arc::clone(&batch.source));
             }
             if batch.rows.is_some()
-                && let Some(settings) = self.rows.placing.take()
+                && let Some(settings) = self.rows.presorting.take()
                 && let Some(expected) = expected_table(&batch.source)
             {
-                self.rows.staging.place_as(&expected, &settings);
+                self.rows.staging.presort_as(&expected, &settings);
             }
             let typed_bytes = batch.rows.as_ref().map_or(0, |it| it.memory());
             let is_large = batch.bytes + typed_bytes >= LARGE_BYTES;
-            let acceptor = BatchAcceptor {
+            let validator = BatchValidator {
                 reader: Arc::clone(reader),
                 stager: self.rows.staging.stager(typed_bytes, worker)?,
             };
-            accepting.push(move || acceptor.accept(batch));
+            accepting.push(move || validator.accept(batch));
             while let Some(batch) = accepting.take(is_large)? {
                 self.add(batch?)?;
             }
@@ -158,15 +158,15 @@ impl<'a> Input<'a> {
         Ok((self.rows, self.facts))
     }
 
-    fn add(&mut self, batch: AcceptedBatch) -> Result<(), Fault> {
-        if let Some(AcceptedRows::Untyped { source, .. }) = &batch.rows {
-            let columns = batch.survey.properties.clone().columns();
+    fn add(&mut self, batch: ValidatedBatch) -> Result<(), Fault> {
+        if let Some(ValidatedRows::Untyped { source, .. }) = &batch.rows {
+            let columns = batch.stats.properties.clone().columns();
             let names = self.facts.properties.entry(source.name.clone());
             names
                 .or_default()
                 .extend(columns.into_iter().map(|it| it.name));
         }
-        self.facts.survey.merge(batch.survey);
+        self.facts.stats.merge(batch.stats);
         for problem in batch.problems {
             self.on_problem.iter().for_each(|tell| tell(&problem));
             self.faulty.get_or_insert((0, problem)).0 += 1;
@@ -174,17 +174,17 @@ impl<'a> Input<'a> {
         self.valid += batch.valid;
         self.worker.count_many(batch.valid)?;
         match batch.rows.filter(|_| self.faulty.is_none()) {
-            Some(AcceptedRows::Typed(rows)) => self.rows.staging.add(*rows),
-            Some(AcceptedRows::Untyped {
+            Some(ValidatedRows::Typed(rows)) => self.rows.staging.add(*rows),
+            Some(ValidatedRows::Untyped {
                 encoded,
-                shelved_bytes,
+                spilled_bytes,
                 source,
                 first,
             }) => {
                 let stored = self.rows.untyped_file.append(encoded)?;
                 self.rows.untyped.push(UntypedBatch {
                     stored,
-                    shelved_bytes,
+                    spilled_bytes,
                     source,
                     first,
                 });
@@ -240,15 +240,15 @@ impl InputRows {
     ) -> Result<StagedTable, RowProblem> {
         worker.begin("features typed");
         worker.count_to(self.untyped.iter().map(|it| it.stored.rows as u64).sum());
-        if let Some(settings) = &self.placing {
-            self.staging.place_as(table, settings);
+        if let Some(settings) = &self.presorting {
+            self.staging.presort_as(table, settings);
         }
         let shared = Arc::new((self.untyped_file, table.columns(), table.schema.clone()));
         let mut typing = OrderedWork::new(worker);
         let count = self.untyped.len();
         for (at, batch) in self.untyped.into_iter().enumerate() {
             worker.count_many(batch.stored.rows as u64)?;
-            let bytes = batch.stored.bytes + batch.shelved_bytes;
+            let bytes = batch.stored.bytes + batch.spilled_bytes;
             let waits = bytes >= LARGE_BYTES || at + 1 == count;
             let stager = self.staging.stager(bytes, worker)?;
             let shared = Arc::clone(&shared);

@@ -10,7 +10,7 @@ use crate::{Notice, Source, dataset::push::PushJob, notice::NoticeList};
 
 /// Whether a push can read its input again.
 #[derive(Default)]
-pub(crate) enum SecondReading {
+pub(crate) enum PushRestart {
     /// The first reading has not begun.
     #[default]
     Undecided,
@@ -23,34 +23,34 @@ pub(crate) enum SecondReading {
 impl PushJob {
     /// Keeps the sources for a second reading, once the addresses among them are downloaded.
     pub(crate) fn keep_sources(&self) {
-        let mut second = self.second_reading.lock();
-        if matches!(*second, SecondReading::Undecided) {
+        let mut second = self.restart.lock();
+        if matches!(*second, PushRestart::Undecided) {
             let sources = Source::again(&self.sources.lock());
             let sources = sources.filter(|it| !it.is_empty() && !self.stages_all && !self.resends);
-            *second = sources.map_or(SecondReading::Impossible, SecondReading::Possible);
+            *second = sources.map_or(PushRestart::Impossible, PushRestart::Possible);
         }
     }
 
     /// Returns whether unchanged rows need not be staged.
     pub(crate) fn can_start_over(&self) -> bool {
-        matches!(*self.second_reading.lock(), SecondReading::Possible(_))
+        matches!(*self.restart.lock(), PushRestart::Possible(_))
     }
 
     /// Notes the fault of a step that reads nothing from the store but rows that were not staged.
     pub(crate) fn note_lost_rows(&self, fault: &Fault) {
-        let mut second = self.second_reading.lock();
-        if let SecondReading::Possible(sources) = &mut *second
+        let mut second = self.restart.lock();
+        if let PushRestart::Possible(sources) = &mut *second
             && fault.kind == FaultKind::Corrupt
         {
-            *second = SecondReading::Due(std::mem::take(sources));
+            *second = PushRestart::Due(std::mem::take(sources));
         }
     }
 
     /// Makes the job ready for a second reading, if that is due after a fault. Returns the list for
     /// its notices, which drops those that the first reading has given.
     pub(crate) fn start_over(&self, fault: &Fault, notices: &NoticeList) -> Option<NoticeList> {
-        let second = std::mem::replace(&mut *self.second_reading.lock(), SecondReading::Impossible);
-        let SecondReading::Due(sources) = second else {
+        let second = std::mem::replace(&mut *self.restart.lock(), PushRestart::Impossible);
+        let PushRestart::Due(sources) = second else {
             return None;
         };
         *self.sources.lock() = sources;

@@ -15,7 +15,7 @@ use super::long_integers::LongIntegers;
 
 /// Findings about some rows.
 #[derive(Debug, Default)]
-pub(crate) struct RowSurvey {
+pub(crate) struct RowStatistics {
     /// Properties of the sources that are GeoJSON.
     pub(crate) properties: PropertySurvey,
     /// Types of the geometries that have a position, and of the others.
@@ -38,15 +38,15 @@ pub(crate) struct RowSurvey {
     pub(crate) long_integers: LongIntegers,
 }
 
-/// Adds the rows of one source to a survey.
-pub(crate) struct Surveyor<'a> {
+/// Adds the rows of one source to the statistics.
+pub(crate) struct StatisticsCollector<'a> {
     source: &'a SourceFacts,
     id_column: &'a str,
     /// Type and system of the last geometry.
     last_geometry: Option<(GeometryKind, u16)>,
     /// Whether the last id has been in its column.
     last_id: Option<bool>,
-    pub(crate) survey: RowSurvey,
+    pub(crate) stats: RowStatistics,
 }
 
 /// Returns the number that an id is, if it is a whole one from 0 on in its usual digits.
@@ -55,7 +55,7 @@ fn number_of(id: &str) -> Option<i64> {
     id.parse().ok().filter(|_| is_usual)
 }
 
-impl<'a> Surveyor<'a> {
+impl<'a> StatisticsCollector<'a> {
     pub(crate) fn new(source: &'a SourceFacts, id_rule: &'a IdRule) -> Self {
         let of_source = source
             .schema
@@ -69,7 +69,7 @@ impl<'a> Surveyor<'a> {
             },
             last_geometry: None,
             last_id: None,
-            survey: RowSurvey::default(),
+            stats: RowStatistics::default(),
         }
     }
 
@@ -81,30 +81,30 @@ impl<'a> Surveyor<'a> {
         if !kind.base.is_simple()
             && let Ok(tree) = GeometryTree::read(geometry)
         {
-            self.survey.add_extended(&tree);
+            self.stats.add_extended(&tree);
         }
         if wkb::is_empty(geometry) {
-            self.survey.empty_kinds.insert(kind);
+            self.stats.empty_kinds.insert(kind);
             return false;
         }
         if self.last_geometry.replace((kind, epsg)) != Some((kind, epsg)) {
-            self.survey.kinds.insert(kind);
-            self.survey.systems.insert(epsg);
+            self.stats.kinds.insert(kind);
+            self.stats.systems.insert(epsg);
         }
-        if epsg == NO_CODE && !self.survey.exceeds_degrees {
+        if epsg == NO_CODE && !self.stats.exceeds_degrees {
             let [west, south, east, north] = wkb::bounds(geometry)
                 .flatten()
                 .unwrap_or_default()
                 .map(f64::abs);
-            self.survey.exceeds_degrees = west.max(east) > 360.0 || south.max(north) > 90.0;
+            self.stats.exceeds_degrees = west.max(east) > 360.0 || south.max(north) > 90.0;
         }
         true
     }
 
     fn add_id(&mut self, number: Option<i64>, is_in_column: bool) {
-        self.survey.has_text_ids |= number.is_none();
+        self.stats.has_text_ids |= number.is_none();
         if self.last_id.replace(is_in_column) != Some(is_in_column) {
-            self.survey
+            self.stats
                 .id_columns
                 .insert(is_in_column.then(|| self.id_column.to_owned()));
         }
@@ -120,7 +120,7 @@ impl<'a> Surveyor<'a> {
             let is_longer =
                 |text: &str| text.len() > *width as usize && text.chars().count() > *width as usize;
             if texts.iter().flatten().any(is_longer) {
-                self.survey.overlong.insert(column.name.clone());
+                self.stats.overlong.insert(column.name.clone());
             }
         }
     }
@@ -129,7 +129,7 @@ impl<'a> Surveyor<'a> {
     pub(super) fn add_filled(&mut self, rows: &Rows) {
         for (column, values) in rows.columns.iter().zip(&rows.cells) {
             if self.source.key.is_exported && values.null_count() < values.len() {
-                self.survey.filled.insert(column.name.clone());
+                self.stats.filled.insert(column.name.clone());
             }
         }
     }
@@ -160,12 +160,12 @@ impl<'a> Surveyor<'a> {
             .and_then(|it| scalar_text(it.1.get().as_bytes()))
             .is_some_and(|it| it == id);
         self.add_id(number_of(id), is_in_column);
-        self.survey.properties.add_members(members);
+        self.stats.properties.add_members(members);
         Ok(())
     }
 }
 
-impl RowSurvey {
+impl RowStatistics {
     fn add_extended(&mut self, geometry: &GeometryTree) {
         if geometry.kind.is_extended() && !self.extended_types.contains(geometry.kind.name()) {
             self.extended_types.insert(geometry.kind.name().to_owned());

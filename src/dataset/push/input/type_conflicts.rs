@@ -21,9 +21,9 @@ const SHOWN_CHARS: usize = 80;
 
 /// For each column, a clause with the first feature whose value the earlier type cannot hold.
 #[derive(Default)]
-pub(crate) struct Misfits(BTreeMap<String, String>);
+pub(crate) struct TypeConflicts(BTreeMap<String, String>);
 
-impl Misfits {
+impl TypeConflicts {
     /// Reads the rows again, but only if a column has become text or JSON.
     pub(crate) fn find(
         before: &TableShape,
@@ -50,7 +50,7 @@ impl Misfits {
             let rows = staged.read_light(batch)?;
             let is_csv = batch.source().schema.is_some();
             for old in &sought {
-                found.extend(first_misfit(&rows, old, is_csv).map(|it| (old.name.clone(), it)));
+                found.extend(first_conflict(&rows, old, is_csv).map(|it| (old.name.clone(), it)));
             }
             sought.retain(|old| !found.contains_key(&old.name));
         }
@@ -87,7 +87,7 @@ impl Misfits {
     }
 }
 
-fn first_misfit(rows: &Rows, old: &SchemaColumn, is_csv: bool) -> Option<String> {
+fn first_conflict(rows: &Rows, old: &SchemaColumn, is_csv: bool) -> Option<String> {
     let column = rows.columns.iter().position(|it| it.name == old.name)?;
     (0..rows.len()).find_map(|row| {
         let value = match FieldValue::at(rows, column, row) {

@@ -18,24 +18,25 @@ use geoclaim_table::{
     },
 };
 
-use super::statistics::{RowSurvey, Surveyor};
+use super::statistics::{RowStatistics, StatisticsCollector};
 use crate::release::{
-    Basis, StagedRows, Stager, feature_head, scan_feature, shelved_bytes, untyped, with_spelled,
+    DigestScheme, StagedRows, Stager, feature_head, scan_feature, spilled_bytes, untyped,
+    with_spelled,
 };
 
 /// What a batch of an input is checked with.
-pub(super) struct BatchAcceptor {
+pub(super) struct BatchValidator {
     pub(super) reader: Arc<TableReader>,
     pub(super) stager: Stager,
 }
 
 /// The rows of a batch without a fault.
-pub(super) enum AcceptedRows {
+pub(super) enum ValidatedRows {
     Typed(Box<StagedRows>),
     Untyped {
         encoded: EncodedRows,
-        /// Length of the geometries that are on the shelf instead.
-        shelved_bytes: usize,
+        /// Length of the geometries that are in the spill file instead.
+        spilled_bytes: usize,
         source: Arc<SourceFacts>,
         /// Index of the first row in its source.
         first: u64,
@@ -43,19 +44,19 @@ pub(super) enum AcceptedRows {
 }
 
 /// A checked batch.
-pub(super) struct AcceptedBatch {
-    pub(super) rows: Option<AcceptedRows>,
+pub(super) struct ValidatedBatch {
+    pub(super) rows: Option<ValidatedRows>,
     /// Number of valid rows.
     pub(super) valid: u64,
     pub(super) problems: Vec<Problem>,
-    pub(super) survey: RowSurvey,
+    pub(super) stats: RowStatistics,
 }
 
 /// A batch that is being checked.
-struct Acceptance<'a> {
+struct BatchValidation<'a> {
     reader: &'a TableReader,
     source: &'a SourceFacts,
-    surveyor: Surveyor<'a>,
+    collector: StatisticsCollector<'a>,
     problems: Vec<Problem>,
     valid: u64,
     /// Number of valid rows without coordinates.
@@ -64,8 +65,8 @@ struct Acceptance<'a> {
     spelled: Option<BinaryBuilder>,
 }
 
-impl BatchAcceptor {
-    pub(super) fn accept(&self, batch: InputBatch) -> Result<AcceptedBatch, Fault> {
+impl BatchValidator {
+    pub(super) fn accept(&self, batch: InputBatch) -> Result<ValidatedBatch, Fault> {
         let InputBatch {
             source,
             first,
@@ -73,61 +74,61 @@ impl BatchAcceptor {
             bodies,
             ..
         } = batch;
-        let mut acceptance = Acceptance {
+        let mut validation = BatchValidation {
             reader: &self.reader,
             source: &source,
-            surveyor: Surveyor::new(&source, &self.reader.settings().id_rule),
+            collector: StatisticsCollector::new(&source, &self.reader.settings().id_rule),
             problems: Vec::new(),
             valid: 0,
             placeless: 0,
-            spelled: (!matches!(*self.stager.basis, Basis::Rows)).then(BinaryBuilder::new),
+            spelled: (!matches!(*self.stager.scheme, DigestScheme::Rows)).then(BinaryBuilder::new),
         };
         let is_typed = rows.is_some();
         let rows = match rows {
-            Some(rows) => acceptance.of_table(rows, bodies, first),
-            None => acceptance.of_geojson(bodies),
+            Some(rows) => validation.of_table(rows, bodies, first),
+            None => validation.of_geojson(bodies),
         };
-        self.reader.note_without_geometry(acceptance.placeless);
-        let Acceptance {
-            surveyor,
+        self.reader.note_without_geometry(validation.placeless);
+        let BatchValidation {
+            collector,
             problems,
             valid,
             spelled,
             ..
-        } = acceptance;
+        } = validation;
         let spelled = spelled.map(|mut it| it.finish());
-        let survey = surveyor.survey;
+        let stats = collector.stats;
         let rows = if rows.is_empty() || !problems.is_empty() {
             None
         } else if is_typed {
             // A table with several systems is refused later.
-            let epsg = survey.systems.first().copied().unwrap_or_default();
+            let epsg = stats.systems.first().copied().unwrap_or_default();
             let staged = self.stager.stage(rows, spelled, epsg, (source, first))?;
-            Some(AcceptedRows::Typed(Box::new(staged)))
+            Some(ValidatedRows::Typed(Box::new(staged)))
         } else {
-            let rows = self.stager.shelf.put(rows)?;
-            let shelved_bytes = shelved_bytes(&rows);
+            let rows = self.stager.spill.put(rows)?;
+            let spilled_bytes = spilled_bytes(&rows);
             let encoded = EncodedRows::of(&spelled.into_iter().fold(rows, with_spelled))?;
-            Some(AcceptedRows::Untyped {
+            Some(ValidatedRows::Untyped {
                 encoded,
-                shelved_bytes,
+                spilled_bytes,
                 source,
                 first,
             })
         };
-        Ok(AcceptedBatch {
+        Ok(ValidatedBatch {
             rows,
             valid,
             problems,
-            survey,
+            stats,
         })
     }
 }
 
-impl Acceptance<'_> {
+impl BatchValidation<'_> {
     /// Adds the geometry of a row, and the one that GeoJSON gives it.
     fn add_geometry(&mut self, geometry: Option<&[u8]>, spelled: Option<&[u8]>, epsg: u16) {
-        let has_place = geometry.is_some_and(|it| self.surveyor.add_geometry(it, epsg));
+        let has_place = geometry.is_some_and(|it| self.collector.add_geometry(it, epsg));
         self.placeless += u64::from(!has_place && !self.source.geometries.is_absent);
         self.spelled
             .iter_mut()
@@ -184,7 +185,7 @@ impl Acceptance<'_> {
                 .properties
                 .and_then(|at| str::from_utf8(&body.raw.bytes[at]).ok());
             all.append_option(properties);
-            match self.surveyor.add_feature(&id, properties.unwrap_or("{}")) {
+            match self.collector.add_feature(&id, properties.unwrap_or("{}")) {
                 Ok(()) => self.valid += 1,
                 Err(why) => self
                     .problems
@@ -227,10 +228,10 @@ impl Acceptance<'_> {
         if let Some(heads) = heads {
             rows = rows.with_heads(heads);
         }
-        self.surveyor.add_ids(&rows);
-        self.surveyor.add_widths(&rows);
-        self.surveyor.add_filled(&rows);
-        self.surveyor.survey.long_integers.add(&rows);
+        self.collector.add_ids(&rows);
+        self.collector.add_widths(&rows);
+        self.collector.add_filled(&rows);
+        self.collector.stats.long_integers.add(&rows);
         let before = self.problems.len();
         for (row, why) in oversized(&rows, self.reader.settings().body_bytes) {
             if !rows.id(row).is_empty() {

@@ -8,7 +8,7 @@ use geoclaim_common::{
 use geoclaim_producer::publish::table::SourceFacts;
 use geoclaim_table::{common_type_of, inferred_type, keeps, with_known_types};
 
-use crate::dataset::push::input::statistics::RowSurvey;
+use crate::dataset::push::input::statistics::RowStatistics;
 
 /// A column in one source, or in all GeoJSON.
 struct SourceColumn<'a> {
@@ -27,7 +27,7 @@ pub(super) struct InputColumns {
 /// What decides the columns of an input.
 pub(super) struct ColumnFacts<'a> {
     pub(super) sources: Vec<&'a SourceFacts>,
-    pub(super) survey: &'a RowSurvey,
+    pub(super) stats: &'a RowStatistics,
     /// The columns of the release before.
     pub(super) before: &'a [SchemaColumn],
     /// Whether types are taken as they are, and not from those columns.
@@ -90,7 +90,7 @@ impl<'a> ColumnFacts<'a> {
                 source: Some(source),
             }));
         }
-        let properties = &self.survey.properties;
+        let properties = &self.stats.properties;
         for mut column in properties.clone().columns() {
             let untyped = self.sources.iter().filter(|source| !source.has_types);
             let known = untyped
@@ -124,8 +124,8 @@ impl<'a> ColumnFacts<'a> {
         }
         let kinds = Vec::from_iter(distinct.iter().map(|part| &part.column.kind));
         let common = common_type_of(kinds.iter().copied());
-        let mut common = self.survey.long_integers.held_by(name, &common);
-        let values = self.survey.properties.values(name);
+        let mut common = self.stats.long_integers.held_by(name, &common);
+        let values = self.stats.properties.values(name);
         // GeoJSON can have such integers too.
         if common == CellType::Float64 && values.is_some_and(|values| !values.fit(&common)) {
             common = CellType::Numeric;
@@ -180,7 +180,7 @@ impl<'a> ColumnFacts<'a> {
     /// would have to give one of them a suffix.
     fn is_empty_spelling(&self, at: usize, columns: &[Column]) -> bool {
         let Column { name, kind } = &columns[at];
-        if *kind != CellType::Null || self.survey.properties.values(name).is_some() {
+        if *kind != CellType::Null || self.stats.properties.values(name).is_some() {
             return false;
         }
         let replaces = |(place, other): (usize, &Column)| {
@@ -201,7 +201,7 @@ impl<'a> ColumnFacts<'a> {
 
     /// In GeoJSON, neither the order of members nor null against absent is a change.
     fn continue_geojson(&self, columns: &mut Vec<Column>) {
-        let is_empty = self.survey.id_columns.is_empty();
+        let is_empty = self.stats.id_columns.is_empty();
         let is_present = |earlier: &SchemaColumn| {
             columns.iter().any(|now| {
                 let is_respelled =

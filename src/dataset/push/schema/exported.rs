@@ -6,7 +6,7 @@ use geoclaim_table::{TableKey, TableShape, description::TableDescription};
 
 use crate::{
     base::worker::Worker,
-    dataset::push::input::statistics::RowSurvey,
+    dataset::push::input::statistics::RowStatistics,
     release::{ReleaseFiles, ReleasedTable},
 };
 
@@ -20,13 +20,13 @@ pub(crate) fn own_layer(dataset: &str, table: &ReleasedTable) -> WrittenLayer {
 }
 
 /// Gives the shape of an export the details of the one `before`, as far as its rows allow that.
-pub(super) fn continue_shape(shape: &mut TableShape, before: &TableShape, survey: &RowSurvey) {
+pub(super) fn continue_shape(shape: &mut TableShape, before: &TableShape, stats: &RowStatistics) {
     for column in &mut shape.columns {
         let Some(old) = before.columns.iter().find(|old| old.name == column.name) else {
             continue;
         };
         // An export writes a column without a type as text.
-        let is_still_empty = old.kind == ColumnType::Null && !survey.filled.contains(&old.name);
+        let is_still_empty = old.kind == ColumnType::Null && !stats.filled.contains(&old.name);
         if column.kind == ColumnType::Text && (is_still_empty || old.kind == ColumnType::Text) {
             column.clone_from(old);
         }
@@ -37,7 +37,7 @@ pub(super) fn continue_shape(shape: &mut TableShape, before: &TableShape, survey
     }
     let holds_ids = match before.key {
         TableKey::Column(_) => false,
-        TableKey::Whole(_) => !survey.has_text_ids,
+        TableKey::Whole(_) => !stats.has_text_ids,
         TableKey::Text => true,
     };
     if holds_ids {

@@ -23,7 +23,7 @@ pub(crate) fn type_rule(facts: &InputFacts) -> Option<GeometryTypeRule> {
         return None;
     }
     if sources.iter().all(|it| it.geometries.lists_kinds) {
-        let mut found = facts.survey.kinds.iter();
+        let mut found = facts.stats.kinds.iter();
         let is_exact = declared.is_none_or(|kind| found.all(|own| own.base == kind.base));
         return is_exact.then_some(GeometryTypeRule::Listed);
     }
@@ -78,7 +78,7 @@ impl ShapeFacts<'_> {
     }
 
     pub(super) fn geometry_type(&self) -> Option<String> {
-        let found = BTreeSet::from_iter(self.survey.kinds.iter().map(|kind| kind.base));
+        let found = BTreeSet::from_iter(self.stats.kinds.iter().map(|kind| kind.base));
         let holds = |base: &WkbType| {
             found
                 .iter()
@@ -119,8 +119,8 @@ impl ShapeFacts<'_> {
         before: Option<TableHeights>,
     ) -> TableHeights {
         let holds = |ordinate: &TableHeights| match ordinate {
-            TableHeights::None => !self.survey.kinds.iter().any(has),
-            TableHeights::All => self.survey.kinds.iter().all(has),
+            TableHeights::None => !self.stats.kinds.iter().any(has),
+            TableHeights::All => self.stats.kinds.iter().all(has),
             TableHeights::Some => true,
         };
         if let Some(before) = before.filter(holds)
@@ -130,11 +130,11 @@ impl ShapeFacts<'_> {
         }
         let declared = self.declared();
         let empty = self
-            .survey
+            .stats
             .empty_kinds
             .iter()
             .filter(|_| declared.is_none() && self.has_types());
-        let found = BTreeSet::from_iter(self.survey.kinds.iter().chain(empty).map(has));
+        let found = BTreeSet::from_iter(self.stats.kinds.iter().chain(empty).map(has));
         match (
             only(&found).copied().or(declared.as_ref().map(has)),
             found.len(),
@@ -150,7 +150,7 @@ impl ShapeFacts<'_> {
         let own = self
             .geometry_type()
             .filter(|name| GeometryKind::named(name).is_some_and(GeometryKind::is_extended));
-        self.survey
+        self.stats
             .extended_types
             .iter()
             .cloned()
@@ -173,21 +173,20 @@ impl ShapeFacts<'_> {
 
     pub(crate) fn system(&self) -> Result<ReferenceSystem, Fault> {
         let before = self.before.map(|it| &it.system);
-        let is_in_degrees =
-            !self.survey.exceeds_degrees && before.is_none_or(|it| !it.is_unknown());
+        let is_in_degrees = !self.stats.exceeds_degrees && before.is_none_or(|it| !it.is_unknown());
         let declared = self
             .sources
             .iter()
             .filter_map(|it| it.geometries.system.as_ref());
         let declared =
             Vec::from_iter(declared.filter(|it| {
-                self.survey.systems.is_empty() || self.survey.systems.contains(&it.epsg)
+                self.stats.systems.is_empty() || self.stats.systems.contains(&it.epsg)
             }));
         // Only a table declares a system without a code.
         let is_undeclared =
             |code: &&u16| **code != NO_CODE && declared.iter().all(|it| it.epsg != **code);
         let undeclared = self
-            .survey
+            .stats
             .systems
             .iter()
             .filter(is_undeclared)
@@ -206,7 +205,7 @@ impl ShapeFacts<'_> {
                 found.push(system);
             }
         }
-        if found.len() > 1 && !self.survey.systems.is_empty() {
+        if found.len() > 1 && !self.stats.systems.is_empty() {
             let names = Vec::from_iter(found.iter().map(ToString::to_string)).join(", ");
             return Err(Fault::malformed(format!(
                 "cannot push the input: a table has one CRS, but it has {names}; transform it with ogr2ogr -t_srs"

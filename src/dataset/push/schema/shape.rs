@@ -22,14 +22,14 @@ use super::{
     exported::continue_shape,
 };
 use crate::{
-    dataset::push::input::{statistics::RowSurvey, type_conflicts::Misfits},
+    dataset::push::input::{statistics::RowStatistics, type_conflicts::TypeConflicts},
     release::{InputRules, ReleasedTable},
 };
 
 /// An input, and the shape before it.
 pub(crate) struct ShapeFacts<'a> {
     pub(crate) sources: &'a [Arc<SourceFacts>],
-    pub(crate) survey: &'a RowSurvey,
+    pub(crate) stats: &'a RowStatistics,
     pub(crate) before: Option<&'a TableShape>,
     /// Whether inferred types are taken as they are, and not from the shape before.
     pub(crate) infers_anew: bool,
@@ -54,15 +54,15 @@ fn joined(warnings: &[String]) -> String {
 
 /// Returns the columns and the system that a new table has unless its rows or further sources say otherwise.
 pub(crate) fn expected_table(source: &Arc<SourceFacts>) -> Option<ReleasedTable> {
-    let mut survey = RowSurvey::default();
+    let mut stats = RowStatistics::default();
     if !source.geometries.is_absent {
-        survey
+        stats
             .systems
             .insert(ReferenceSystem::of_body(source.crs).epsg);
     }
     let facts = ShapeFacts {
         sources: std::slice::from_ref(source),
-        survey: &survey,
+        stats: &stats,
         before: None,
         infers_anew: false,
         is_export: false,
@@ -76,7 +76,7 @@ pub(crate) fn expected_table(source: &Arc<SourceFacts>) -> Option<ReleasedTable>
 impl ShapeFacts<'_> {
     /// Returns the shape, and adds what the publisher must know about its types to `notes`.
     pub(crate) fn shape(&self, notes: &InputNotes) -> Result<TableShape, Fault> {
-        if self.survey.properties.has_others() {
+        if self.stats.properties.has_others() {
             let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; choose the columns";
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
@@ -121,7 +121,7 @@ impl ShapeFacts<'_> {
         if let Some(before) = self.before
             && self.is_export
         {
-            continue_shape(&mut shape, before, self.survey);
+            continue_shape(&mut shape, before, self.stats);
         }
         Ok(shape)
     }
@@ -143,7 +143,7 @@ impl ShapeFacts<'_> {
         let width = |column: &SchemaColumn| {
             let name = &column.name;
             let declared = only(self.sources.iter().map(|it| it.widths.get(name))).flatten()?;
-            (column.kind == ColumnType::Text && !self.survey.overlong.contains(name))
+            (column.kind == ColumnType::Text && !self.stats.overlong.contains(name))
                 .then(|| (name.clone(), *declared))
         };
         columns.iter().filter_map(width).collect()
@@ -168,7 +168,7 @@ impl ShapeFacts<'_> {
     fn columns(&self) -> InputColumns {
         let facts = ColumnFacts {
             sources: self.sources.iter().map(Arc::as_ref).collect(),
-            survey: self.survey,
+            stats: self.stats,
             before: self.before.map_or(&[][..], |shape| &shape.columns),
             infers_anew: self.infers_anew,
         };
@@ -177,7 +177,7 @@ impl ShapeFacts<'_> {
 
     fn key(&self, columns: &[SchemaColumn]) -> TableKey {
         use ColumnType::{Decimal, Int16, Int32, Int64, Text, Uint64, Uuid};
-        let (survey, before) = (self.survey, self.before.map(|it| &it.key));
+        let (stats, before) = (self.stats, self.before.map(|it| &it.key));
         let of_sources = only(
             self.sources
                 .iter()
@@ -186,18 +186,18 @@ impl ShapeFacts<'_> {
         .flatten();
         let kind_of = |name: &String| columns.iter().find(|it| it.name == *name).map(|it| it.kind);
         let column = match before {
-            Some(TableKey::Column(name)) if survey.id_columns.is_empty() => Some(name.clone()),
-            Some(key) if survey.id_columns.is_empty() => return key.clone(),
-            None if survey.id_columns.is_empty() => of_sources.clone(),
-            _ => only(&survey.id_columns).cloned().flatten(),
+            Some(TableKey::Column(name)) if stats.id_columns.is_empty() => Some(name.clone()),
+            Some(key) if stats.id_columns.is_empty() => return key.clone(),
+            None if stats.id_columns.is_empty() => of_sources.clone(),
+            _ => only(&stats.id_columns).cloned().flatten(),
         };
         let is_key = |name: &String| match kind_of(name) {
-            Some(Decimal | Uint64) => !survey.has_text_ids,
+            Some(Decimal | Uint64) => !stats.has_text_ids,
             kind => matches!(kind, Some(Int16 | Int32 | Int64 | Text | Uuid)),
         };
         match column.filter(is_key) {
             Some(name) => TableKey::Column(name),
-            None if survey.has_text_ids
+            None if stats.has_text_ids
                 || (before == Some(&TableKey::Text) && !self.infers_anew) =>
             {
                 TableKey::Text
@@ -212,7 +212,7 @@ pub(crate) fn breaks(
     before: &TableShape,
     table: &ReleasedTable,
     excused: &[String],
-    misfits: &Misfits,
+    conflicts: &TypeConflicts,
 ) -> Vec<String> {
     let now = &table.schema;
     let mut found = Vec::new();
@@ -228,7 +228,7 @@ pub(crate) fn breaks(
             Some(now)
                 if !keeps(&old.typed().kind, &now.typed().kind) && !excused.contains(name) =>
             {
-                found.push(misfits.describe(old, now))
+                found.push(conflicts.describe(old, now))
             }
             Some(_) => {}
         }
