@@ -250,6 +250,58 @@ fn the_library_uses_only_lower_layers_and_keeps_streams_and_datasets_apart() {
     );
 }
 
+/// Returns the imports within a folder that lead to a later one of its `layers`.
+fn imports_upwards(imports: &Imports<'_>, folder: &str, layers: &[&str]) -> Vec<String> {
+    let layer_of = |file: &str| {
+        let name = file.strip_prefix(folder)?.split(['/', '.']).next()?;
+        let layer = layers.iter().position(|layer| *layer == name);
+        assert!(layer.is_some() || name == "mod", "{file} is in no layer");
+        layer
+    };
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for (from, imported) in imports {
+        let Some(layer) = layer_of(from) else {
+            continue;
+        };
+        seen.insert(layer);
+        for to in imported.keys() {
+            if layer_of(to).is_some_and(|other| other > layer) {
+                found.push(format!("{from} -> {to}"));
+            }
+        }
+    }
+    assert_eq!(seen.len(), layers.len(), "{folder} lacks a layer");
+    found
+}
+
+#[test]
+fn the_folders_of_releases_and_pushes_use_only_lower_ones() {
+    let sources = sources();
+    let imports = imports(&sources);
+    let layers = [
+        "format",
+        "store",
+        "scan",
+        "partition",
+        "stage",
+        "write",
+        "history",
+    ];
+    assert_eq!(
+        imports_upwards(&imports, "src/release/", &layers),
+        [] as [&str; 0]
+    );
+    let layers = [
+        "input", "schema", "guards", "announce", "draft", "changes", "preview", "commit",
+    ];
+    // The one exception: the rows of a new table are sorted while they are read.
+    assert_eq!(
+        imports_upwards(&imports, "src/dataset/push/", &layers),
+        ["src/dataset/push/input/read.rs -> src/dataset/push/schema/shape.rs"]
+    );
+}
+
 #[test]
 fn an_import_upwards_or_between_streams_and_datasets_is_found() {
     let files = [
