@@ -224,7 +224,8 @@ impl Connection {
             return Ok(Arc::clone(client));
         }
         if self.store.is_empty() {
-            let detail = "cannot open the store: its URL is empty; name a directory or a bucket";
+            let detail =
+                "cannot open the store: its URL is empty; hint: name a directory or a bucket";
             return Err(Fault::configuration(detail).about(Setting::Store));
         }
         let store = open(&self.store)?;

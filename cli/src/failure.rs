@@ -2,7 +2,7 @@
 
 use std::{process::ExitCode, sync::OnceLock};
 
-use geoclaim::{Fault, FaultKind, Setting};
+use geoclaim::{Fault, FaultKind, Setting, common::message::unmarked};
 use serde::Serialize;
 
 /// Exit status if something was rejected, dead-lettered, failed or found wrong.
@@ -100,12 +100,13 @@ pub(crate) fn option(setting: Setting) -> &'static str {
     }
 }
 
-/// Returns a text of the library, followed by the options for the settings that it is about.
+/// Returns a text of the library without its marks, followed by the options for its settings.
 pub(crate) fn with_options(text: &str) -> String {
     let (sentence, settings) = Setting::split(text);
+    let sentence = unmarked(sentence);
     let options: Vec<&str> = settings.into_iter().map(option).collect();
     match options.is_empty() {
-        true => sentence.to_owned(),
+        true => sentence,
         false => format!("{sentence} ({})", options.join(" or ")),
     }
 }
@@ -233,11 +234,11 @@ impl Failure {
     pub(crate) fn without_feature(action: &str, feature: &str) -> Self {
         if matches!(feature, "kafka" | "load-test") && !geoclaim::common::platform::HAS_KAFKA {
             return Self::misuse(format!(
-                "cannot {action}: geoclaim has the feature {feature} only on Linux; run it there, or use push and pull, or --local"
+                "cannot {action}: geoclaim has the feature {feature} only on Linux; hint: run it there, or use push and pull, or --local"
             ));
         }
         let detail = format!(
-            "cannot {action}: it is not compiled in; build geoclaim with the feature {feature}"
+            "cannot {action}: it is not compiled in; hint: build geoclaim with the feature {feature}"
         );
         Fault::configuration(detail)
             .about(Setting::CargoFeatures)
@@ -294,7 +295,7 @@ mod tests {
 
     #[test]
     fn data_of_the_user_is_not_rewritten() {
-        let fault = Fault::configuration("cannot open publish_deadline/x: denied; check it");
+        let fault = Fault::configuration("cannot open publish_deadline/x: denied; hint: check it");
         assert_eq!(
             Failure::from(fault.about(Setting::Store)).message,
             "cannot open publish_deadline/x: denied; check it (--store)"

@@ -39,7 +39,10 @@ use std::{ffi::OsString, io, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
-use geoclaim::common::platform::{self, allocator};
+use geoclaim::common::{
+    message::unmarked,
+    platform::{self, allocator},
+};
 
 use args::secrets::refuse_secrets;
 use commands::Command;
@@ -209,14 +212,17 @@ fn exit(error: &clap::Error) -> ! {
         let typed = error.to_string();
         // The query of a web address can be a token.
         let words = Vec::from_iter(typed.split('\'').map(geoclaim::store::without_token));
-        let text = words.join("'");
+        let mut text = words.join("'");
         // The usage follows after an empty line.
         let mistake = text.split("\n\n").next().unwrap_or_default();
         let mistake = mistake.strip_prefix("error: ").unwrap_or(mistake);
         let lines = Vec::from_iter(mistake.lines().map(str::trim));
         output::failures::json_of(&Failure::misuse(lines.join(" ")));
-        if text != typed {
-            eprint!("{text}");
+        if unmarked(&text) != typed {
+            if text == typed && output::logging::shows_colour() {
+                text = error.render().ansi().to_string();
+            }
+            eprint!("{}", unmarked(&text));
             std::process::exit(error.exit_code());
         }
     }
@@ -272,7 +278,7 @@ fn refuse_unclosed_path(typed: &[OsString]) -> Result<(), Failure> {
     let mut texts = typed.iter().filter_map(|it| it.to_str());
     match texts.find_map(platform::unclosed_path) {
         Some(path) => Err(Failure::misuse(format!(
-            "cannot use the path {path}: the backslash at its end hides the closing quote; leave that backslash out"
+            "cannot use the path {path}: the backslash at its end hides the closing quote; hint: leave that backslash out"
         ))),
         None => Ok(()),
     }

@@ -28,7 +28,7 @@ pub(crate) fn has_happened() -> bool {
 pub(crate) fn run(arguments: &[OsString], changes: &VariableChanges) -> Result<ExitCode, Failure> {
     let cannot = |error: io::Error| {
         Failure::wrong(format!(
-            "cannot start the program with its settings: {error}; set them in the environment instead"
+            "cannot start the program with its settings: {error}; hint: set them in the environment instead"
         ))
     };
     let mut command = invocation::command().map_err(cannot)?;

@@ -6,7 +6,10 @@
 
 use std::{error::Error, fmt, time::Duration};
 
-use crate::{Setting, limits};
+use crate::{
+    Setting, limits,
+    message::{MessageParts, unmarked},
+};
 
 /// Kind of a fault, which decides how the caller continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -134,16 +137,39 @@ impl Fault {
         Setting::split(&self.detail).0
     }
 
-    /// Adds further advice to the detail, before the names of the settings.
+    /// Adds further advice to the detail, after `; hint: ` and before the names of the settings.
     #[must_use]
     pub fn advising(self, advice: &str) -> Self {
-        let advised = Self::new(self.kind, format!("{}; {advice}", self.message()));
-        self.settings().into_iter().fold(advised, Self::about)
+        self.adding(&format!("hint: {advice}"))
     }
 
-    /// Returns the detail as one line for a log or a dead letter. Control characters are escaped,
-    /// and the text is cut after about [`limits::ERROR_TEXT_BYTES`].
+    /// Adds an alternative to the last hint. If there is none, the alternative becomes a hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offering(self, alternative: &str) -> Self {
+        if MessageParts::of(self.message()).hints.is_empty() {
+            return self.advising(alternative);
+        }
+        self.adding(alternative)
+    }
+
+    /// Adds a clause that continues the cause or the last hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn adding(self, clause: &str) -> Self {
+        let longer = Self::new(self.kind, format!("{}; {clause}", self.message()));
+        self.settings().into_iter().fold(longer, Self::about)
+    }
+
+    /// Returns the detail as one line for a log or a dead letter, without the marks of its hints.
+    /// Control characters are escaped, and the text is cut after about [`limits::ERROR_TEXT_BYTES`].
     pub fn one_line(&self) -> String {
+        Self::new(self.kind, unmarked(&self.detail)).marked_line()
+    }
+
+    /// Returns [one line](Self::one_line) that keeps its marks, to be the cause of another fault.
+    #[doc(hidden)]
+    pub fn marked_line(&self) -> String {
         let mut line = String::new();
         let (message, settings) = Setting::split(&self.detail);
         for character in message.chars() {

@@ -6,7 +6,8 @@
 use crate::message::blank_quoted;
 
 /// Follows an I/O error of SQLite, which can also mean that a quota is reached.
-pub(crate) const FAILING_DISK: &str = "; its disk is full or fails; make room, or check the disk";
+pub(crate) const FAILING_DISK: &str =
+    "; its disk is full or fails; hint: make room, or check the disk";
 
 /// Causes in the words of Linux, macOS, musl and SQLite.
 const CAUSES: [&str; 5] = [
@@ -52,11 +53,11 @@ mod tests {
     fn the_words_of_the_system_and_of_databases_count() {
         for message in [
             "No space left on device (os error 28)",
-            "cannot write a: Disk quota exceeded (os error 122); make room",
+            "cannot write a: Disk quota exceeded (os error 122); hint: make room",
             r#"cannot spool: No space left on device (os error 28) at path "/a: b""#,
-            "cannot use a.gpkg: database or disk is full; make room on the disk of this file",
+            "cannot use a.gpkg: database or disk is full; hint: make room on the disk of this file",
             &format!("cannot use a.gpkg: disk I/O error{FAILING_DISK}"),
-            r#"cannot write: PostgreSQL: konnte Datei "a" nicht erweitern [53100]; pull again"#,
+            r#"cannot write: PostgreSQL: konnte Datei "a" nicht erweitern [53100]; hint: pull again"#,
         ] {
             assert!(is_cause_of(message), "{message}");
         }
@@ -66,8 +67,8 @@ mod tests {
     fn the_same_words_in_a_name_do_not_count() {
         for words in CAUSES.into_iter().chain([FAILING_DISK, SQL_STATE]) {
             for name in [words.to_owned(), format!("a: {words}.csv")] {
-                let of_file = format!("cannot read {name}: it is empty; check it");
-                let of_feature = format!("cannot use the id {name:?}; choose another");
+                let of_file = format!("cannot read {name}: it is empty; hint: check it");
+                let of_feature = format!("cannot use the id {name:?}; hint: choose another");
                 assert!(!is_cause_of(&of_file), "{of_file}");
                 assert!(!is_cause_of(&of_feature), "{of_feature}");
             }

@@ -220,7 +220,7 @@ impl Setting {
     /// ```
     /// use geoclaim_common::Setting;
     ///
-    /// let text = Setting::Store.after("cannot open store/x: no such directory; check the path");
+    /// let text = Setting::Store.after("cannot open store/x: no such directory; hint: check the path");
     /// let (sentence, settings) = Setting::split(&text);
     /// assert!(sentence.ends_with("check the path"));
     /// assert_eq!(settings, [Setting::Store]);

@@ -121,7 +121,8 @@ impl ConsumeSettings {
     /// [`geoclaim_common::FaultKind::Configuration`] if a setting is 0 that must be above 0, or the
     /// memory budget is below 64 KiB.
     pub fn validate(&self) -> Result<(), Fault> {
-        let zero = |what| Fault::configuration(format!("cannot consume: {what} is 0; raise it"));
+        let zero =
+            |what| Fault::configuration(format!("cannot consume: {what} is 0; hint: raise it"));
         if self.concurrency == 0 {
             return Err(zero("the concurrency").about(Setting::Concurrency));
         }
@@ -133,7 +134,7 @@ impl ConsumeSettings {
         }
         if self.budget_bytes < MIN_BUDGET {
             return Err(Fault::configuration(format!(
-                "cannot consume with a memory budget of {} bytes: records need at least 64 KiB; raise it, for example to 64MiB",
+                "cannot consume with a memory budget of {} bytes: records need at least 64 KiB; hint: raise it, for example to 64MiB",
                 self.budget_bytes
             )).about(Setting::BudgetBytes));
         }

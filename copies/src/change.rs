@@ -278,7 +278,7 @@ impl TableStatus {
     pub(crate) fn parse(table: &str, text: Option<&str>) -> Result<Self, Fault> {
         serde_json::from_str(text.unwrap_or_default()).map_err(|why| {
             let detail = format!(
-                "cannot read the table {table}: {why}; upgrade geoclaim, or drop this table and its layer, and pull again"
+                "cannot read the table {table}: {why}; hint: upgrade geoclaim, or drop this table and its layer, and pull again"
             );
             Fault::malformed(detail)
         })

@@ -54,7 +54,7 @@ impl GroupChange<'_> {
             .map(|it| it.0);
         match new.find(|it| is_table_of_qgis(it.rsplit('.').next().unwrap_or_default())) {
             Some(layer) => Err(Fault::configuration(format!(
-                "cannot write the layer {layer:?}: QGIS would run code from a table of this name; leave out that table, or give its layer another name"
+                "cannot write the layer {layer:?}: QGIS would run code from a table of this name; hint: leave out that table, or give its layer another name"
             ))),
             None => Ok(()),
         }
@@ -84,7 +84,7 @@ impl GroupChange<'_> {
 /// Returns the error for a layer that must go, although something of the user needs it.
 pub(crate) fn needed(layer: &str, object: &str) -> Fault {
     let detail = format!(
-        "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; rename the layer to keep it (with the new name of its table, it goes on following that), or remove that, and pull again"
+        "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; hint: rename the layer to keep it (with the new name of its table, it goes on following that), or remove that, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)
 }

@@ -158,7 +158,7 @@ fn wait<T>(work: impl Future<Output = T>) -> T {
 }
 
 fn not_compiled() -> Fault {
-    let detail = "cannot use the copy: its kind is not compiled in; build geoclaim with the feature gpkg or postgis";
+    let detail = "cannot use the copy: its kind is not compiled in; hint: build geoclaim with the feature gpkg or postgis";
     Fault::configuration(detail).about(Setting::CargoFeatures)
 }
 

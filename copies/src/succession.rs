@@ -171,7 +171,7 @@ impl<'a, 'c> Succession<'a, 'c> {
             found.or_else(|| (new.is_empty() || keeps_values(&same_row)).then(|| same_row.clone()));
         let Some(pairs) = found else {
             let detail = format!(
-                "cannot pull into the layer {layer:?}: its ids now come from another place, and your own columns or tables have values for rows whose features cannot be found again; the copy is unchanged; pull into a new layer and move your values there, or remove them and pull again"
+                "cannot pull into the layer {layer:?}: its ids now come from another place, and your own columns or tables have values for rows whose features cannot be found again; the copy is unchanged; hint: pull into a new layer and move your values there, or remove them and pull again"
             );
             return Err(Fault::new(FaultKind::Rejected, detail));
         };

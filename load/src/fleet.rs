@@ -19,7 +19,9 @@ pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
         Fault::configuration(format!("cannot cut {area} into regions: {why}"))
     };
     if area.crosses_antimeridian() {
-        return Err(cannot(&"it crosses the antimeridian; give another box"));
+        return Err(cannot(
+            &"it crosses the antimeridian; hint: give another box",
+        ));
     }
     let between = |from: f64, to: f64, step: u16, steps: u16| match step == steps {
         true => to,

@@ -94,7 +94,7 @@ impl LoadTest {
             .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
         {
             return Err(Fault::configuration(
-                "cannot start the load test: the rate is not above 0; raise it",
+                "cannot start the load test: the rate is not above 0; hint: raise it",
             ));
         }
         let checked = target.check.take().map(|(features, writes)| {

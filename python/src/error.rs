@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use geoclaim::{Fault, FaultKind, Setting};
+use geoclaim::{Fault, FaultKind, Setting, common::message::unmarked};
 use pyo3::{import_exception, prelude::*};
 
 import_exception!(geoclaim._errors, Error);
@@ -13,6 +13,7 @@ import_exception!(geoclaim._errors, UnavailableError);
 /// Returns a text of the library, followed by the arguments for the settings that it is about.
 pub(crate) fn with_arguments(text: &str) -> String {
     let (sentence, settings) = Setting::split(text);
+    let sentence = unmarked(sentence);
     let argument = |setting: Setting| match setting {
         Setting::IdRule => Some("id=, or id_rule= of push"),
         Setting::MemberIds => Some("id_rule=\"member\""),
@@ -62,7 +63,7 @@ pub(crate) fn with_arguments(text: &str) -> String {
     };
     let arguments: Vec<&str> = settings.into_iter().filter_map(argument).collect();
     match arguments.is_empty() {
-        true => sentence.to_owned(),
+        true => sentence,
         false => format!("{sentence} ({})", arguments.join(" or ")),
     }
 }

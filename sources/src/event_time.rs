@@ -86,7 +86,7 @@ fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{} is more than a day ahead, and would hide all changes of the feature until then; check the clocks of the source and the publisher",
+        "{} is more than a day ahead, and would hide all changes of the feature until then; hint: check the clocks of the source and the publisher",
         time.to_rfc3339()
     ))
 }
@@ -94,7 +94,7 @@ fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
 fn unreadable(text: &str, number: &str) -> String {
     let shown = String::from_iter(text.chars().take(40));
     format!(
-        "{shown:?} is no RFC 3339 time and no {number}; give such a number, or a time with an offset, such as 2026-08-08T10:00:00Z"
+        "{shown:?} is no RFC 3339 time and no {number}; hint: give such a number, or a time with an offset, such as 2026-08-08T10:00:00Z"
     )
 }
 

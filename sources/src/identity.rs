@@ -93,7 +93,7 @@ impl IdRule {
                     "cannot use the properties {names:?} as the id: one of them has no string or number"
                 ),
                 _ => Setting::IdRule.after(
-                    "the feature has no id; take the id from a property, or from the content",
+                    "the feature has no id; hint: take the id from a property, or from the content",
                 ),
             }),
         }
@@ -265,7 +265,7 @@ mod tests {
         .unwrap_err();
         assert_eq!(
             error,
-            "the feature has no id; take the id from a property, or from the content (setting `id_rule`)"
+            "the feature has no id; hint: take the id from a property, or from the content (setting `id_rule`)"
         );
     }
 }

@@ -73,7 +73,7 @@ impl EventMetadata {
         }
         match self.occurred_at.map(Timestamp::as_millis) {
             Some(millis) if !VALID_MILLIS.contains(&millis) => Err(Fault::malformed(format!(
-                "cannot use the event time: {millis} ms since 1970 is not in the years 1 to 9999; check its unit"
+                "cannot use the event time: {millis} ms since 1970 is not in the years 1 to 9999; hint: check its unit"
             ))),
             _ => Ok(()),
         }
@@ -149,14 +149,16 @@ fn value_of<'a>(
 ) -> Result<&'a [u8], String> {
     let found = properties.and_then(|at| member(body, at.clone(), name));
     match found.map(|at| &body[at]) {
-        None => Err("the feature does not have it; correct the name, or add the property".into()),
-        Some(b"null") => Err("it is null; give it a value".into()),
+        None => {
+            Err("the feature does not have it; hint: correct the name, or add the property".into())
+        }
+        Some(b"null") => Err("it is null; hint: give it a value".into()),
         Some(value) => Ok(value),
     }
 }
 
 fn text_of(json: &[u8]) -> Result<String, String> {
-    scalar_text(json).ok_or_else(|| "it is no string or number; convert it to one".into())
+    scalar_text(json).ok_or_else(|| "it is no string or number; hint: convert it to one".into())
 }
 
 fn parse_id(json: &[u8]) -> Result<String, String> {

@@ -17,7 +17,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
         return Ok(());
     }
     let detail = format!(
-        "cannot use {name:?} as the name of a dataset; use up to 200 letters, digits, \".\", \"_\" and \"-\""
+        "cannot use {name:?} as the name of a dataset; hint: use up to 200 letters, digits, \".\", \"_\" and \"-\""
     );
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
@@ -86,7 +86,7 @@ impl DatasetAddress {
         }
         let name = &self.name;
         Err(Fault::configuration(format!(
-            "cannot write to the dataset {name}: an http(s) URL is read-only; give the directory or the bucket that the server offers, such as DIR/{RELEASES}/{name}/ or s3://BUCKET/{RELEASES}/{name}/"
+            "cannot write to the dataset {name}: an http(s) URL is read-only; hint: give the directory or the bucket that the server offers, such as DIR/{RELEASES}/{name}/ or s3://BUCKET/{RELEASES}/{name}/"
         )))
     }
 }
@@ -98,7 +98,7 @@ impl FromStr for DatasetAddress {
         // The message lacks the text, which can contain a password.
         let address = Self::split(text).ok_or_else(|| {
             Fault::configuration(format!(
-                "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; write STORE/{RELEASES}/NAME/, or give the address of a whole store as the store"
+                "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; hint: write STORE/{RELEASES}/NAME/, or give the address of a whole store as the store"
             ))
         })?;
         check_name(&address.name).map_err(|fault| Fault::configuration(fault.message()))?;

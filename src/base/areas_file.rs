@@ -152,7 +152,7 @@ fn with_advice_for_areas(problem: &str) -> String {
         _ => return sentence.to_owned(),
     };
     let cause = sentence.rsplit_once(';').map_or(sentence, |it| it.0);
-    format!("{cause}; {advice}")
+    format!("{cause}; hint: {advice}")
 }
 
 /// Returns whether a file begins like WKT or a box. Its commas would make it look like CSV.

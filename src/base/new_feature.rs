@@ -78,7 +78,7 @@ impl NewFeature {
         let wrong = |cause: &dyn fmt::Display| {
             cannot(
                 &name,
-                format!("its properties are no JSON object: {cause}; pass a struct or a map"),
+                format!("its properties are no JSON object: {cause}; hint: pass a struct or a map"),
             )
         };
         let properties = &*properties.map_err(|error| wrong(&error))?;
@@ -107,7 +107,7 @@ impl NewFeature {
             return Err(cannot(
                 name,
                 format!(
-                    "its position {position:?} is not finite; correct it, or leave out the geometry"
+                    "its position {position:?} is not finite; hint: correct it, or leave out the geometry"
                 ),
             ));
         }
@@ -180,7 +180,7 @@ pub(crate) fn id_of(id: impl Serialize) -> Result<(String, Value), Fault> {
         Value::String(text) => text.clone(),
         Value::Number(number) if !number.is_f64() => number.to_string(),
         _ => {
-            let detail = "cannot use the id of a feature: it is no text and no integer of 64 bits; convert it to a text";
+            let detail = "cannot use the id of a feature: it is no text and no integer of 64 bits; hint: convert it to a text";
             return Err(Fault::malformed(detail));
         }
     };

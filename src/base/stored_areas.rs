@@ -46,7 +46,7 @@ pub(crate) fn restored_areas(areas: &[StoredArea], written: Option<&StoredWritte
         Some(written) if areas.is_empty() => Err(AreaError {
             area: "the areas".to_owned(),
             problem: format!(
-                "they are in {}, and the dataset is not; give areas in its CRS, or in WGS 84",
+                "they are in {}, and the dataset is not; hint: give areas in its CRS, or in WGS 84",
                 written.system()
             ),
         }),

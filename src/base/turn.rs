@@ -131,7 +131,7 @@ impl Turn {
                 let _ = tokio::time::timeout(LEASE / 4, leases.release(lease)).await;
                 done.map_err(|_| {
                     Fault::unavailable(
-                        "cannot continue to publish the whole dataset: its lease in the store has expired, so another publisher may have begun; check the store, and repeat the job",
+                        "cannot continue to publish the whole dataset: its lease in the store has expired, so another publisher may have begun; hint: check the store, and repeat the job",
                     )
                 })?
             }

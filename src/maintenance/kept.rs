@@ -59,7 +59,7 @@ impl KeptSnapshots {
                 Some(_) => Err(Fault::new(
                     FaultKind::Corrupt,
                     format!(
-                        "cannot read the snapshots in {}: there is no manifest; restore it, or write a new snapshot",
+                        "cannot read the snapshots in {}: there is no manifest; hint: restore it, or write a new snapshot",
                         snapshots.folder
                     ),
                 )),
@@ -89,7 +89,7 @@ impl KeptSnapshots {
             && let Some((_, folder)) = stray.iter().find(|(of, _)| !obsolete.contains(of))
         {
             let detail = format!(
-                "cannot read the parts in {folder}: they have no manifest, and the newest snapshot is incomplete; restore the manifest, or delete them"
+                "cannot read the parts in {folder}: they have no manifest, and the newest snapshot is incomplete; hint: restore the manifest, or delete them"
             );
             return Err(Fault::new(FaultKind::Corrupt, detail));
         }
@@ -151,7 +151,7 @@ impl KeptSnapshots {
                 _ => "its digest is wrong",
             };
             let detail = format!(
-                "cannot read {key} of a snapshot: {why}; restore the file, or write a new snapshot"
+                "cannot read {key} of a snapshot: {why}; hint: restore the file, or write a new snapshot"
             );
             Err(Fault::new(FaultKind::Corrupt, detail))
         };
@@ -176,7 +176,7 @@ impl KeptSnapshots {
             return Ok(span);
         };
         Err(Fault::configuration(format!(
-            "cannot continue {} with topic {topic}: {why}; resend the whole dataset and delete missing features; {REFILLING}",
+            "cannot continue {} with topic {topic}: {why}; hint: resend the whole dataset and delete missing features; hint: {REFILLING}",
             self.snapshots.key(newest.number)
         )).about(Setting::Resend))
     }
@@ -305,6 +305,6 @@ fn advise(fault: Fault, snapshots: &Snapshots, number: u64, is_replaced: bool) -
     }
     let cause = without_advice(fault.message());
     let key = snapshots.key(number);
-    let detail = format!("{cause}; a newer snapshot has replaced it, so delete {key}");
+    let detail = format!("{cause}; hint: a newer snapshot has replaced it, so delete {key}");
     Fault::new(fault.kind, detail)
 }

@@ -53,7 +53,7 @@ pub(super) async fn remove_staged(
     blocking(move || {
         let cannot = |error: std::io::Error| {
             Fault::configuration(format!(
-                "cannot clean {folder}: {error}; check its permissions"
+                "cannot clean {folder}: {error}; hint: check its permissions"
             ))
         };
         let mut files = own_staging_files(&root, &folder, &|_| true).map_err(cannot)?;

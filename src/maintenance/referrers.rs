@@ -104,7 +104,7 @@ impl Referrers {
         }
         let facts = facts_of(kafka, topic).await?.ok_or_else(|| {
             Fault::configuration(format!(
-                "cannot forget topics: topic {topic} does not exist at {}; name an existing one",
+                "cannot forget topics: topic {topic} does not exist at {}; hint: name an existing one",
                 kafka.brokers
             ))
             .about(Setting::Topic)
@@ -121,7 +121,7 @@ impl Referrers {
             let exists = is_kafka && facts_of(kafka, name).await?.is_some();
             if is_here && exists {
                 return Err(Fault::configuration(format!(
-                    "cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; let the sweep read it",
+                    "cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; hint: let the sweep read it",
                     kafka.brokers
                 ))
                 .about(Setting::AlsoTopics));

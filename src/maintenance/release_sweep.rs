@@ -96,7 +96,7 @@ impl ReleaseSweep {
         let (connection, store) = (&self.connection, self.connection.readable_store().await?);
         let (names, own) = (datasets(&store).await?, connection.topic_name());
         if names.is_empty() {
-            let detail = "cannot sweep without brokers: the store has no dataset, and a stream needs Kafka for its sweep; connect to the brokers";
+            let detail = "cannot sweep without brokers: the store has no dataset, and a stream needs Kafka for its sweep; hint: connect to the brokers";
             return Err(Fault::configuration(detail).about(Setting::Brokers));
         }
         if !self.takes_all && !names.contains(own) {
@@ -290,7 +290,7 @@ impl ReleaseSweep {
             if at % 100 == 99 && has_topics(store).await? {
                 return Err(Fault::new(
                     FaultKind::Fenced,
-                    "cannot continue the sweep: a topic has begun to use the store; sweep with its brokers",
+                    "cannot continue the sweep: a topic has begun to use the store; hint: sweep with its brokers",
                 ));
             }
             store::found(deleter.delete(key).await)?;

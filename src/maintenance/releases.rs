@@ -163,7 +163,7 @@ impl SweepContext {
 
     fn spare(&self, files: &ReleaseFiles, rule: KeepReleases) {
         self.spared.lock().insert(format!(
-            "cannot erase the dataset {} along with others: it has a longer retention ({}); run `geoclaim sweep {} --keep-releases 1 --delete` to erase its history too",
+            "cannot erase the dataset {} along with others: it has a longer retention ({}); hint: run `geoclaim sweep {} --keep-releases 1 --delete` to erase its history too",
             name_of(files),
             rule.in_words(),
             self.address(files)
@@ -178,7 +178,7 @@ impl SweepContext {
     fn damage(&self, files: &ReleaseFiles, first: &DamagedFile) -> Fault {
         let address = self.address(files);
         let detail = format!(
-            "cannot sweep the dataset {}: {first}; `geoclaim verify {address} --no-copy` names all damage and its repair",
+            "cannot sweep the dataset {}: {first}; hint: `geoclaim verify {address} --no-copy` names all damage and its repair",
             name_of(files)
         );
         Fault::new(FaultKind::Corrupt, detail)

@@ -101,7 +101,7 @@ impl ReferenceLog for StateLog {
             let kept = kept.ok_or_else(|| {
                 let folder = &self.snapshots.folder;
                 Fault::unavailable(format!(
-                    "cannot read the snapshots in {folder}: they were deleted during the sweep; run it again"
+                    "cannot read the snapshots in {folder}: they were deleted during the sweep; hint: run it again"
                 ))
             })?;
             let visit = |found: SnapshotClaim| {

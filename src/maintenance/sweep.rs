@@ -121,7 +121,7 @@ impl Connection {
         let delivery = kafka.delivery_timeout()?;
         if deadline <= delivery {
             return Err(Fault::configuration(format!(
-                "cannot sweep with a publish deadline of {} s: publishers can take {} s to deliver a record; lower \
+                "cannot sweep with a publish deadline of {} s: publishers can take {} s to deliver a record; hint: lower \
                  message.timeout.ms for the publishers and here, or raise the deadline",
                 deadline.as_secs(),
                 delivery.as_secs()
@@ -214,7 +214,8 @@ impl OpenSweep {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Swept> {
         Box::pin(async move {
             let (status, mut shutdown) = (self.status(), pin!(shutdown));
-            let stopped = || Fault::unavailable("the sweep was stopped; run it again to continue");
+            let stopped =
+                || Fault::unavailable("the sweep was stopped; hint: run it again to continue");
             let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
             let prepared = tokio::select! {
                 prepared = async { self.write_snapshots().await.and(datasets(&turns.store).await) } => prepared,

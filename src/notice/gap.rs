@@ -51,21 +51,21 @@ pub enum CopyGap {
 pub(crate) const COMPLETING: &str = "publish the whole dataset and delete missing features";
 
 /// The same for a topic that a router feeds.
-pub(crate) const REFILLING: &str = "for a regional topic, run its router instead, which refills it; if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";
+pub(crate) const REFILLING: &str = "for a regional topic, run its router instead, which refills it; hint: if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";
 
 impl fmt::Display for CopyGap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
-            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
-            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; {COMPLETING}; {REFILLING}"),
-            Self::FailedFeatures => "features could not be applied, and the log has the reasons; remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
-            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; check the address of the store; if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; {REFILLING}"),
-            Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; begin anew, with a new group and without the features that you have".to_owned(),
-            Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
-            Self::OtherTopic => "the group has read another topic of the same router or its source, so removals can be missing; begin anew, with a new group and without the features that you have".to_owned(),
-            Self::UnroutedArea => "the regional topic may not get all features of the areas; run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
-            Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; give all members of one copy the same areas, and give each copy its own group"),
-            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
+            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; hint: {COMPLETING}; hint: {REFILLING}"),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; hint: remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
+            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; hint: check the address of the store; hint: if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"),
+            Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; hint: begin anew, with a new group and without the features that you have".to_owned(),
+            Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; hint: begin anew, with a new group and without the features that you have".to_owned(),
+            Self::OtherTopic => "the group has read another topic of the same router or its source, so removals can be missing; hint: begin anew, with a new group and without the features that you have".to_owned(),
+            Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
+            Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
+            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })
     }
 }

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use geoclaim_common::{Setting, message::without_advice};
+use geoclaim_common::{
+    Setting,
+    message::{unmarked, without_advice},
+};
 
 use super::{
     Notice,
@@ -22,7 +25,8 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const REPLAY: &str = "read the topic once from its start";
         let replay = |text: String| Setting::Replay.after(text);
-        f.write_str(&match self {
+        // A cause can be the text of a fault.
+        f.write_str(&unmarked(&match self {
             Self::AlreadyRead { group, events: 0 } => format!("nothing new: group {group} has read all events before"),
             Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read all {events} events before; a replay reads them again")),
             Self::EmptyTopic => "the topic has no events yet; publish some, or check its name".to_owned(),
@@ -133,6 +137,6 @@ impl fmt::Display for Notice {
             Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot save the checkpoint of the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
             Self::LocalStore { directory } => format!("large features go to the local directory {directory}; consumers on other machines need access to it"),
-        })
+        }))
     }
 }

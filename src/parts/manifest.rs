@@ -175,7 +175,7 @@ impl Manifest {
         let file: ManifestFile<'_> = serde_json::from_slice(text).map_err(|why| damaged(&why))?;
         if file.format != FORMAT {
             return Err(Fault::configuration(format!(
-                "cannot read {key}: it has format {}, and this geoclaim reads format {FORMAT}; upgrade geoclaim",
+                "cannot read {key}: it has format {}, and this geoclaim reads format {FORMAT}; hint: upgrade geoclaim",
                 file.format
             )));
         }

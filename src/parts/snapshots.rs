@@ -165,7 +165,7 @@ impl Snapshots {
             }
         }
         Err(Fault::unavailable(format!(
-            "cannot write {key}: the store keeps reporting a conflict with another request; try again"
+            "cannot write {key}: the store keeps reporting a conflict with another request; hint: try again"
         )))
     }
 
@@ -221,7 +221,7 @@ pub(crate) fn missing(key: &Path) -> Fault {
         return damaged(key, &"it is missing");
     }
     let detail = format!(
-        "cannot read {key}{MISSING_FILE} if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
+        "cannot read {key}{MISSING_FILE} hint: if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
     );
     Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
 }
@@ -229,10 +229,10 @@ pub(crate) fn missing(key: &Path) -> Fault {
 pub(crate) fn damaged(key: &Path, why: &dyn Display) -> Fault {
     let detail = match key.as_ref().starts_with(STATE) {
         true => format!(
-            "cannot read {key} of a snapshot: {why}; restore the file, or resend the whole dataset and delete missing features; delete a regional topic instead, so that its router refills it"
+            "cannot read {key} of a snapshot: {why}; hint: restore the file, or resend the whole dataset and delete missing features; hint: delete a regional topic instead, so that its router refills it"
         ),
         false => format!(
-            "cannot read {key}: {why}; check that the server gives the file and no login page, restore the file, or let the publisher push all features again"
+            "cannot read {key}: {why}; hint: check that the server gives the file and no login page, restore the file, or let the publisher push all features again"
         ),
     };
     Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)

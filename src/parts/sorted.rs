@@ -261,5 +261,7 @@ pub(crate) fn failed(error: io::Error) -> Fault {
 }
 
 pub(crate) fn damaged() -> Fault {
-    Fault::unavailable("cannot read a temporary file: it is damaged; check the disk of TMPDIR")
+    Fault::unavailable(
+        "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR",
+    )
 }

@@ -132,13 +132,13 @@ impl ReadReport {
     pub fn check(&self) -> Result<(), Fault> {
         let why = match &self.first_unreadable {
             Some(first) => format!(
-                "cannot read {} of {} features, such as {first}; publish them again",
+                "cannot read {} of {} features, such as {first}; hint: publish them again",
                 self.unreadable,
                 self.unreadable + self.features
             ),
             None if self.state_complete => return Ok(()),
             None => format!(
-                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; write a snapshot (geoclaim snapshot), then {COMPLETING}; {REFILLING}"
+                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"
             ),
         };
         Err(Fault::new(FaultKind::Missing, why))

@@ -32,7 +32,7 @@ impl RegionFeature {
         let text = self.properties.as_deref().unwrap_or("null");
         let read = match serde_json::from_str(text) {
             Err(_) if self.change != FeatureChange::Upsert => {
-                let cause = "it has left or was deleted; look at its `change` first";
+                let cause = "it has left or was deleted; hint: look at its `change` first";
                 return Err(self.cannot("properties", cause));
             }
             // A map, or a struct with only optional fields, also fits a feature without properties.

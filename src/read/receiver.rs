@@ -128,8 +128,8 @@ impl FeatureReceiver {
         let mut report = self.report.lock();
         report.unreadable += count;
         let first = || match fault.kind {
-            FaultKind::Missing => format!("{id:?}: {MISSING_BODY}: {}", fault.one_line()),
-            _ => format!("{id:?}: {}", fault.one_line()),
+            FaultKind::Missing => format!("{id:?}: {MISSING_BODY}: {}", fault.marked_line()),
+            _ => format!("{id:?}: {}", fault.marked_line()),
         };
         report.first_unreadable.get_or_insert_with(first);
     }

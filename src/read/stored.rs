@@ -28,7 +28,7 @@ pub(super) async fn last_snapshot(
 }
 
 fn no_snapshot() -> Fault {
-    let detail = "cannot read from the store alone: it has no snapshot; write one (geoclaim snapshot), or connect to the topic";
+    let detail = "cannot read from the store alone: it has no snapshot; hint: write one (geoclaim snapshot), or connect to the topic";
     Fault::new(FaultKind::Missing, detail)
 }
 
@@ -57,7 +57,7 @@ async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
         ([only], _) => return Ok((**only).to_owned()),
         (_, Some(name)) if all.is_empty() => {
             let detail = format!(
-                "{}; check the name and the store; if it is a stream, connect to its topic",
+                "{}; hint: check the name and the store; hint: if it is a stream, connect to its topic",
                 not_found(name)
             );
             return Err(Fault::new(FaultKind::Missing, detail));
@@ -67,7 +67,7 @@ async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
         _ => "cannot read from the store alone: it has snapshots of several topics".to_owned(),
     };
     let names = all.join(", ");
-    let detail = format!("{why}; name one of {names}");
+    let detail = format!("{why}; hint: name one of {names}");
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 

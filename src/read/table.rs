@@ -306,7 +306,7 @@ impl RowSelector {
     fn judge_wkb(&self, head: RowHead<'_>, body: Bytes) -> Result<Verdict, Fault> {
         if wkb::bounds(&body).is_none() {
             return Err(Fault::malformed(format!(
-                "cannot read the feature {:?}: its body is no valid WKB; let the publisher push all features again",
+                "cannot read the feature {:?}: its body is no valid WKB; hint: let the publisher push all features again",
                 head.id
             )));
         }

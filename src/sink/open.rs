@@ -150,7 +150,7 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
     if directory.is_some_and(|directory| !directory.is_dir()) {
-        return cannot("its directory does not exist; create it");
+        return cannot("its directory does not exist; hint: create it");
     }
     // A file with a log is a database, and its start can still be in the log.
     if geoclaim_common::sqlite::log_of(path).exists() {
@@ -159,7 +159,7 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
     // A new database is empty at first.
     let start = file_start(path).filter(|start| !start.is_empty());
     match start.is_some_and(|start| other_format(&start) != Some("GeoPackage")) {
-        true => cannot("it is not a GeoPackage; choose another name"),
+        true => cannot("it is not a GeoPackage; hint: choose another name"),
         false => Ok(()),
     }
 }

@@ -46,12 +46,12 @@ impl OutputOptions {
     ) -> Result<TopicSink, Fault> {
         if self.regional_partitions.is_some() {
             return Err(wrong(format!(
-                "cannot set the regional partitions of topic {name}: only a router has regional topics; put {{area}} into the name, or leave the number out"
+                "cannot set the regional partitions of topic {name}: only a router has regional topics; hint: put {{area}} into the name, or leave the number out"
             )).about(Setting::RegionalPartitions));
         }
         let (input, group) = context.input.ok_or_else(|| {
             wrong(format!(
-                "cannot write to topic {name}: this sink needs a consumer that reads Kafka; use another sink, or connect to brokers"
+                "cannot write to topic {name}: this sink needs a consumer that reads Kafka; hint: use another sink, or connect to brokers"
             ))
             .about(Setting::Brokers)
         })?;
@@ -77,7 +77,7 @@ impl OutputOptions {
             let facts = wanted.ensure(&kafka, || {
                 if !creates {
                     let detail = format!(
-                        "cannot write to topic {name}: it does not exist at {}; check its name, or let the consumer create it",
+                        "cannot write to topic {name}: it does not exist at {}; hint: check its name, or let the consumer create it",
                         kafka.brokers
                     );
                     return Err(Fault::configuration(detail).about(Setting::CreateTopic));

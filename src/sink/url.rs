@@ -17,7 +17,7 @@ use geoclaim_consumer::{
     ledger::{PostgisLedger, PostgisWrites},
 };
 
-const EXPECTED: &str = "unknown kind of sink; give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
+const EXPECTED: &str = "unknown kind of sink; hint: give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
      gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)";
 
 /// Destination of a consumer. Any text converts into it; [`SinkUrl::check`] reports a wrong one.
@@ -119,7 +119,7 @@ impl SinkUrl {
             return Ok(());
         }
         let detail = format!(
-            "cannot use the sink: it is not compiled in; build geoclaim with the feature {feature}"
+            "cannot use the sink: it is not compiled in; hint: build geoclaim with the feature {feature}"
         );
         Err(Fault::configuration(detail).about(Setting::CargoFeatures))
     }
@@ -172,7 +172,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open_layer(url, layer, consumer).await?)),
             _ => Err(self.refusal(
-                "cannot read features from this sink: it stores none; use gpkg:FILE or postgres://…",
+                "cannot read features from this sink: it stores none; hint: use gpkg:FILE or postgres://…",
             )),
         }
     }
@@ -196,7 +196,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisLedger::open_layer(url, layer).await?)),
             _ => Err(self.refusal(
-                "cannot read a ledger from this sink: it has none; use gpkg:FILE or postgres://…",
+                "cannot read a ledger from this sink: it has none; hint: use gpkg:FILE or postgres://…",
             )),
         }
     }
@@ -212,7 +212,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisWrites::install(url, name).await?)),
             _ => Err(self.refusal(
-                "cannot log the writes to this sink: it stores no features; use gpkg:FILE or postgres://…",
+                "cannot log the writes to this sink: it stores no features; hint: use gpkg:FILE or postgres://…",
             )),
         }
     }

@@ -94,12 +94,12 @@ impl SnapshotJob {
         };
         if span.is_compacted && !self.is_only_due {
             return Err(cannot(
-                "compaction can delete the newest state of a feature; set cleanup.policy=delete",
+                "compaction can delete the newest state of a feature; hint: set cleanup.policy=delete",
             ));
         }
         let store = self.connection.readable_store().await?;
         if !self.is_only_due && CurrentState::has_lifecycle(&self.connection).await {
-            let why = "a lifecycle rule of the bucket would delete its bodies; remove the rule, and let the sweep delete bodies";
+            let why = "a lifecycle rule of the bucket would delete its bodies; hint: remove the rule, and let the sweep delete bodies";
             return Err(cannot(why).about(Setting::Store));
         }
         self.run_in(&store, false).await
@@ -150,7 +150,7 @@ impl SnapshotJob {
             }
         }
         Err(Fault::unavailable(
-            "cannot write a snapshot: other jobs keep writing newer ones; try again",
+            "cannot write a snapshot: other jobs keep writing newer ones; hint: try again",
         ))
     }
 }

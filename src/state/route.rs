@@ -112,7 +112,7 @@ impl RouteRecord {
         let record = text.map(|it| serde_json::from_slice(&it)).transpose();
         record.map_err(|error| {
             let detail = format!(
-                "cannot read {key}: {error}; restart the router of {topic}, which writes it again, or delete the file"
+                "cannot read {key}: {error}; hint: restart the router of {topic}, which writes it again, or delete the file"
             );
             Fault::new(FaultKind::Corrupt, detail)
         })
@@ -216,7 +216,7 @@ impl TopicRoute {
         };
         let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
         Err(Fault::configuration(format!(
-            "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; take that area or a part of it, or {action} topic {source}"
+            "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; hint: take that area or a part of it, or {action} topic {source}"
         )))
     }
 
@@ -244,7 +244,7 @@ impl TopicRoute {
     pub(crate) async fn check_resynced(&self, areas: &AreaSet) -> Result<(), Fault> {
         match self.growth(Some(areas)).await? {
             Some(cause) => Err(Fault::unavailable(format!(
-                "cannot read the areas: {cause}; check that the router runs, and try again"
+                "cannot read the areas: {cause}; hint: check that the router runs, and try again"
             ))),
             None => Ok(()),
         }
@@ -262,7 +262,7 @@ impl TopicRoute {
         }
         let (topic, area) = (&self.topic, &self.record.area);
         Err(Fault::unavailable(format!(
-            "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; {advice}"
+            "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; hint: {advice}"
         )))
     }
 
@@ -299,7 +299,7 @@ pub(crate) async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
     let topic = state.connection.topic_name();
     match RouteRecord::read(&state.snapshots.store, topic).await? {
         Some(record) if !record.is_retired => Err(Fault::configuration(format!(
-            "cannot publish to topic {topic}: a router feeds it, and it would differ from its source; publish to topic {}, or, if that router is gone for good, delete {} in the store",
+            "cannot publish to topic {topic}: a router feeds it, and it would differ from its source; hint: publish to topic {}, or, if that router is gone for good, delete {} in the store",
             record.source, file.location
         ))),
         _ => Ok(()),
@@ -318,7 +318,7 @@ pub(crate) async fn deleted_topic(connection: &Connection, store: &Store) -> Opt
         return None;
     }
     let detail = format!(
-        "cannot use topic {topic}: it does not exist, or was deleted; run the router of {}, which creates and fills it within a minute, and then try again",
+        "cannot use topic {topic}: it does not exist, or was deleted; hint: run the router of {}, which creates and fills it within a minute, and then try again",
         record.source
     );
     Some(Fault::new(FaultKind::Missing, detail))

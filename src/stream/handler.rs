@@ -67,7 +67,7 @@ impl RegionEvent {
         let world = Arc::new(AreaSet::world());
         let Some(state) = StateRow::examine_body(body.clone(), BodyCrs::Wgs84, None, &world)?
         else {
-            let detail = "cannot make an upsert: a feature without coordinates is in no area; give it a geometry";
+            let detail = "cannot make an upsert: a feature without coordinates is in no area; hint: give it a geometry";
             return Err(Fault::malformed(detail));
         };
         let member = &body[state.members.id.clone().unwrap_or_default()];

@@ -117,9 +117,9 @@ impl LayerOwners {
             Vec::from_iter(keys().map(ToString::to_string)).join(", "),
         );
         let why = match (all.len(), named.len()) {
-            (0, _) => "the layer has no owners; check the sink and the layer".to_owned(),
-            (_, 0) => format!("the layer has no such owner; give one of {ids}"),
-            _ => format!("several owners have this name; give one of {ids}"),
+            (0, _) => "the layer has no owners; hint: check the sink and the layer".to_owned(),
+            (_, 0) => format!("the layer has no such owner; hint: give one of {ids}"),
+            _ => format!("several owners have this name; hint: give one of {ids}"),
         };
         Err(Fault::configuration(format!(
             "cannot remove the owner {owner:?}: {why}"
@@ -133,6 +133,6 @@ fn bookkeeping(sink: &dyn Sink) -> Result<&dyn Bookkeeping, Fault> {
 }
 
 fn no_owners() -> Fault {
-    let detail = "cannot find the owners of this sink: it does not keep features; use gpkg:FILE or postgres://…";
+    let detail = "cannot find the owners of this sink: it does not keep features; hint: use gpkg:FILE or postgres://…";
     Fault::configuration(detail).about(Setting::Sink)
 }

@@ -77,13 +77,13 @@ impl WantedTopic<'_> {
     }
 }
 
-/// Returns `CAUSE; WHAT TO DO` if the settings of a topic do not show that the broker keeps all
+/// Returns `CAUSE; hint: WHAT TO DO` if the settings of a topic do not show that the broker keeps all
 /// its records. Blocks.
 pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Option<String>, Fault> {
     let settings = settings_of_topic(kafka, topic)?;
     if !settings.contains_key("retention.ms") {
         return Ok(Some(format!(
-            "the broker does not tell whether it keeps all records; grant DescribeConfigs for the topic {topic}, which needs retention.ms=-1 and retention.bytes=-1"
+            "the broker does not tell whether it keeps all records; hint: grant DescribeConfigs for the topic {topic}, which needs retention.ms=-1 and retention.bytes=-1"
         )));
     }
     let mut found = Vec::new();
@@ -96,6 +96,7 @@ pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Optio
     }
     let found = found.join(" and ");
     let needed = needed.join(" and ");
-    let cause = format!("the broker deletes its records, because it has {found}; set {needed}");
+    let cause =
+        format!("the broker deletes its records, because it has {found}; hint: set {needed}");
     Ok((!found.is_empty()).then_some(cause))
 }

@@ -81,13 +81,13 @@ impl LocalDirectory {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if topic.is_empty() || topic.starts_with('.') || !topic.chars().all(is_allowed) {
             return Err(Fault::configuration(format!(
-                "cannot use {topic:?} as the name of a topic; use letters, digits, \".\", \"_\" and \"-\""
+                "cannot use {topic:?} as the name of a topic; hint: use letters, digits, \".\", \"_\" and \"-\""
             )));
         }
         let name = format!("{topic}.topic");
         if let Some(flaw) = platform::name_flaw(&name) {
             return Err(Fault::configuration(format!(
-                "cannot use {topic:?} as the name of a topic: {flaw}; choose another one"
+                "cannot use {topic:?} as the name of a topic: {flaw}; hint: choose another one"
             )));
         }
         Ok(self.0.join(name))

@@ -95,7 +95,7 @@ impl TopicPlace {
                 return no_topic();
             }
             let detail = format!(
-                "cannot {action} with a local directory: it needs Kafka; connect to brokers"
+                "cannot {action} with a local directory: it needs Kafka; hint: connect to brokers"
             );
             Fault::configuration(detail).about(Setting::Brokers)
         })?;
@@ -165,7 +165,7 @@ Self::Nowhere => Err(no_topic()),
                 let partitions = || match new_partitions {
                     Some(partitions) => Ok(partitions),
                     None => Err(Fault::configuration(format!(
-                        "cannot publish: topic {topic} does not exist at {}; create it, or let the publisher create it",
+                        "cannot publish: topic {topic} does not exist at {}; hint: create it, or let the publisher create it",
                         kafka.brokers
                     ))
                     .about(Setting::CreateTopic)),
@@ -316,7 +316,7 @@ Self::Nowhere => Err(no_topic()),
 
 /// Returns the error for a job that needs a topic, on a connection that has only a store.
 pub(crate) fn no_topic() -> Fault {
-    let detail = "cannot use the topic: the connection has only a store; connect to brokers or to a local directory, or use push and pull";
+    let detail = "cannot use the topic: the connection has only a store; hint: connect to brokers or to a local directory, or use push and pull";
     Fault::configuration(detail).about(geoclaim_common::Setting::Brokers)
 }
 

@@ -101,7 +101,7 @@ impl RowFile {
         let decoded = StreamDecoder::new().decode(&mut Buffer::from(bytes));
         let batch = decoded.ok().flatten().ok_or_else(|| {
             Fault::unavailable(
-                "cannot read a temporary file: it is damaged; check the disk of TMPDIR",
+                "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR",
             )
         })?;
         let columns = Arc::clone(&stored.columns);

@@ -28,12 +28,14 @@ fn read_chosen(
         Failure::misuse(format!("cannot read --aoi {short}: {cause}"))
     };
     match areas_file(aoi) {
-        None if filter.is_some() => Err(wrong("it has no properties for --aoi-where; give a file")),
+        None if filter.is_some() => Err(wrong(
+            "it has no properties for --aoi-where; hint: give a file",
+        )),
         None => AreaForms::of_typed(aoi)
             .checked(needs_wgs84)
             .map_err(|error| wrong(&with_advice_for_text(&error.problem))),
         Some(_) if is_missing(aoi) => Err(wrong(
-            "no such file; give an existing file, a bounding box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
+            "no such file; hint: give an existing file, a bounding box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
         )),
         Some(file) => Ok(geoclaim::read_area_forms(file, filter, needs_wgs84)?),
     }
@@ -46,7 +48,7 @@ fn with_advice_for_text(problem: &str) -> String {
         .filter(|(_, advice)| advice.contains("-s_srs") || advice.contains("-a_srs"))
     {
         Some((cause, _)) => format!(
-            "{cause}; name the CRS that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
+            "{cause}; hint: name the CRS that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
         ),
         None => problem.to_owned(),
     }
@@ -92,7 +94,7 @@ impl FilterArgs {
             .all(|it| tables.insert(split_table(it).map(|it| it.0)))
         {
             return Err(Failure::misuse(
-                "cannot use --where twice for one table; join the filters with AND",
+                "cannot use --where twice for one table; hint: join the filters with AND",
             ));
         }
         let general = self.filter.iter().find(|it| split_table(it).is_none());
@@ -214,7 +216,7 @@ impl AreaArgs {
     pub(crate) fn read_chosen(&self, filters: &FilterArgs) -> Result<AreaForms, Failure> {
         let missing = || {
             Failure::misuse(
-                "cannot compare the copy: it has no pulled layer, and a layer of consume does not remember its areas; give --aoi and the other options of its consumer",
+                "cannot compare the copy: it has no pulled layer, and a layer of consume does not remember its areas; hint: give --aoi and the other options of its consumer",
             )
         };
         let aoi = self.value().ok_or_else(missing)?;
@@ -234,7 +236,7 @@ impl AreaArgs {
         areas.into_chosen(ids).map_err(|missing| {
             let missing = missing.join(", ");
             Failure::misuse(format!(
-                "cannot use --areas-only: {} has no area {missing}; use ids of the file",
+                "cannot use --areas-only: {} has no area {missing}; hint: use ids of the file",
                 self.text()
             ))
         })

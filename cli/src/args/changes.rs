@@ -60,12 +60,12 @@ impl ChangeArgs {
             let readers = files.filter(|file| file.as_os_str() == "-").count();
             if readers == 0 && input.files.is_empty() && has_standard_input() {
                 return Err(Failure::misuse(
-                    "cannot push only the deletions: standard input has data; name - to take it as the upserts, or close it",
+                    "cannot push only the deletions: standard input has data; hint: name - to take it as the upserts, or close it",
                 ));
             }
             if readers > 1 {
                 return Err(Failure::misuse(
-                    "cannot read standard input twice; name a file for the upserts or for --deleted",
+                    "cannot read standard input twice; hint: name a file for the upserts or for --deleted",
                 ));
             }
             job = job.deleted(input.id_lists(&self.deleted)?);

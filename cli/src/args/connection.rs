@@ -75,7 +75,7 @@ impl Property {
     fn pair(&self) -> Result<(String, String), Fault> {
         let (name, value) = self.0.split_once('=').ok_or_else(|| {
             Fault::configuration(
-                "cannot read a Kafka property: it has no \"=\"; write NAME=VALUE after -X",
+                "cannot read a Kafka property: it has no \"=\"; hint: write NAME=VALUE after -X",
             )
         })?;
         Ok((name.trim().to_owned(), value.to_owned()))
@@ -162,7 +162,7 @@ impl ConnectionArgs {
     pub(crate) fn place(&self) -> Result<TopicPlace, Failure> {
         match (&self.local, &self.brokers) {
             (Some(_), Some(_)) => Err(Failure::misuse(
-                "cannot connect: --local (GEOCLAIM_LOCAL) and --brokers (GEOCLAIM_BROKERS) are both set; remove one of them",
+                "cannot connect: --local (GEOCLAIM_LOCAL) and --brokers (GEOCLAIM_BROKERS) are both set; hint: remove one of them",
             )),
             (Some(directory), None) => Ok(TopicPlace::Local(LocalDirectory::new(directory))),
             #[cfg(feature = "kafka")]
@@ -170,7 +170,7 @@ impl ConnectionArgs {
             #[cfg(not(feature = "kafka"))]
             (None, Some(_)) => Err(Failure::without_feature("connect to Kafka", "kafka")),
             (None, None) => Err(Failure::misuse(
-                "cannot connect: no brokers; give --brokers HOST:PORT, or --local DIR to work without Kafka",
+                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or --local DIR to work without Kafka",
             )),
         }
     }
@@ -198,12 +198,12 @@ impl ConnectionArgs {
     pub(crate) fn connect_to_kafka(&self) -> Result<Connection, Failure> {
         if self.is_empty() {
             return Err(Failure::misuse(
-                "cannot connect: no brokers; give --brokers HOST:PORT, or set GEOCLAIM_BROKERS",
+                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or set GEOCLAIM_BROKERS",
             ));
         }
         if self.place()?.is_local() {
             return Err(Failure::misuse(
-                "cannot use --local: this command needs Kafka; give --brokers HOST:PORT instead",
+                "cannot use --local: this command needs Kafka; hint: give --brokers HOST:PORT instead",
             ));
         }
         self.connect()
@@ -246,15 +246,15 @@ impl ConnectionArgs {
             None if self.local.is_some() => Ok(Connection::LOCAL_TOPIC),
             // With a name, the dataset would become the store of another one.
             None if crate::failure::is_of_datasets() && has_url_as_store() => Err(Failure::misuse(
-                "cannot choose a dataset: the store is the URL of a dataset; give that URL as an argument, without --store",
+                "cannot choose a dataset: the store is the URL of a dataset; hint: give that URL as an argument, without --store",
             )),
             None if crate::failure::is_of_datasets() && self.brokers.is_none() => {
                 Err(Failure::misuse(
-                    "cannot choose a dataset: none is named; give --dataset NAME, or set GEOCLAIM_TOPIC",
+                    "cannot choose a dataset: none is named; hint: give --dataset NAME, or set GEOCLAIM_TOPIC",
                 ))
             }
             None => Err(Failure::misuse(
-                "cannot connect: no topic; give --topic NAME, or set GEOCLAIM_TOPIC",
+                "cannot connect: no topic; hint: give --topic NAME, or set GEOCLAIM_TOPIC",
             )),
         }
     }
@@ -269,7 +269,7 @@ impl ConnectionArgs {
     pub(crate) fn store(&self) -> Result<String, Failure> {
         self.optional_store().ok_or_else(|| {
             Failure::misuse(
-                "cannot connect: no store; give --store URL, such as --store file:///DIR, or set GEOCLAIM_STORE",
+                "cannot connect: no store; hint: give --store URL, such as --store file:///DIR, or set GEOCLAIM_STORE",
             )
         })
     }

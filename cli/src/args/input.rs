@@ -114,7 +114,7 @@ pub(crate) struct InputArgs {
 /// Parses a reference system, and checks that it can be transformed.
 pub(crate) fn parse_crs(text: &str) -> Result<BodyCrs, String> {
     let epsg = reproject::named(text).map_err(|cause| match reproject::code(text) {
-        Ok(_) => format!("{cause}; transform the file with ogr2ogr -s_srs {text} -t_srs EPSG:4326 FILE.geojson FILE"),
+        Ok(_) => format!("{cause}; hint: transform the file with ogr2ogr -s_srs {text} -t_srs EPSG:4326 FILE.geojson FILE"),
         Err(_) => cause,
     })?;
     Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg))
@@ -161,7 +161,7 @@ impl InputArgs {
         let has_general_key = self.id_columns.iter().any(|it| !it.contains(['.', ':']));
         if general.count() + usize::from(has_general_key) + usize::from(self.id.is_some()) > 1 {
             return Err(Failure::misuse(
-                "cannot use two sources of the ids for one table; give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
+                "cannot use two sources of the ids for one table; hint: give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
             ));
         }
         self.sources_by(options, |path, options| Source::tables(path, options))

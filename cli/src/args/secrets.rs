@@ -11,7 +11,7 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
         #[cfg(feature = "kafka")]
         if let Some(name) = secret_property(text) {
             return Err(Failure::misuse(format!(
-                "cannot take {name} from the command line, where other users can see it; write it into a file and give \
+                "cannot take {name} from the command line, where other users can see it; hint: write it into a file and give \
                  --kafka-config FILE, or set GEOCLAIM_KAFKA_PROPERTIES"
             )));
         }
@@ -21,7 +21,7 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
                 false => "set the password in PGPASSWORD, or the URL of a sink in geoclaim.env",
             };
             return Err(Failure::misuse(format!(
-                "cannot take a URL with a password from the command line, where other users can see it; {advice}"
+                "cannot take a URL with a password from the command line, where other users can see it; hint: {advice}"
             )));
         }
     }

@@ -28,7 +28,7 @@ pub(crate) fn sources(
 ) -> Result<Vec<Source>, Failure> {
     if files.is_empty() && std::io::stdin().is_terminal() {
         return Err(Failure::misuse(
-            "cannot read features: no file is named; name a GeoJSON file, or - for standard input",
+            "cannot read features: no file is named; hint: name a GeoJSON file, or - for standard input",
         ));
     }
     if files.is_empty() {
@@ -63,19 +63,19 @@ fn sources_of(file: &Path, options: &FileOptions, open: OpenPath) -> Result<Vec<
         Some(command) if is_binary => {
             let name = shell_word(file.file_name().unwrap_or_default().as_ref());
             cannot(&format!(
-                "this format cannot be read from a URL; download it first:\n  {command} > {name}"
+                "this format cannot be read from a URL; hint: download it first:\n  {command} > {name}"
             ))
         }
         Some(command) => cannot(&format!(
-            "it is a URL; pipe it:\n  {command} | {}",
+            "it is a URL; hint: pipe it:\n  {command} | {}",
             with_stdin(file)
         )),
         None if url != "-" => Ok(open(file, options)?),
         None if options.within.is_some() => {
-            cannot("a box selects only from GeoParquet files; leave it out (--bbox)")
+            cannot("a box selects only from GeoParquet files; hint: leave it out (--bbox)")
         }
         None if options.sql.is_some() => {
-            cannot("a query reads only from a database; name one (--sql)")
+            cannot("a query reads only from a database; hint: name one (--sql)")
         }
         None => Ok(vec![Source::stdin_with(options)]),
     }

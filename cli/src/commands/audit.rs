@@ -87,7 +87,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     let progress = ProgressLine::of_work();
     let findings = tokio::select! {
         findings = progress.during(open.run(), look) => findings,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot complete the audit: it was interrupted; run it again")),
+        () = signals::shutdown() => return Err(Failure::interrupted("cannot complete the audit: it was interrupted; hint: run it again")),
     };
     let is_wrong = findings.iter().any(|finding| finding.status != Status::Ok);
     if args.report.is_json() {

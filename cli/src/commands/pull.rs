@@ -209,7 +209,7 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
     };
     tokio::select! {
         ended = each_layer => ended,
-        () = stop => Err(Failure::interrupted("cannot finish the pull: interrupted; run the command again")),
+        () = stop => Err(Failure::interrupted("cannot finish the pull: interrupted; hint: run the command again")),
     }
 }
 

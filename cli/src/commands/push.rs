@@ -193,7 +193,7 @@ pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
             .any(|it| it.canonicalize().is_ok_and(|it| it == output))
     {
         return Err(Failure::misuse(
-            "cannot write the changes: --output names an input; choose another file",
+            "cannot write the changes: --output names an input; hint: choose another file",
         ));
     }
     let settings = PublishSettings {
@@ -302,7 +302,7 @@ async fn watched<T>(
 ) -> Result<T, Failure> {
     tokio::select! {
         done = line.with_steps(progress, work) => Ok(done?),
-        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the push: interrupted; run the command again")),
+        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the push: interrupted; hint: run the command again")),
     }
 }
 

@@ -101,7 +101,7 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
     };
     let (report, ended) = tokio::select! {
         done = progress.during(connection.redrive(settings, args.send, print_letter), |_| ()) => done?,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the redrive: interrupted; run the command again to send the rest")),
+        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the redrive: interrupted; hint: run the command again to send the rest")),
     };
     let failure = ended.err().map(Failure::from);
     if args.report.is_json() {

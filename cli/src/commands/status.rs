@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use geoclaim::{
-    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl,
+    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus,
+    common::message::unmarked, sink::SinkUrl,
 };
 use serde_json::json;
 
@@ -50,7 +51,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         };
         if layers.is_empty() && consumed.is_empty() {
             return Err(Failure::misuse(
-                "cannot describe the copy: it does not exist, or has no such layer of pull or consume; check the names",
+                "cannot describe the copy: it does not exist, or has no such layer of pull or consume; hint: check the names",
             ));
         }
         if is_json {
@@ -297,7 +298,7 @@ fn print_layer(layer: &LayerStatus) {
             layer
                 .problem
                 .as_ref()
-                .map(|it| geoclaim::Setting::split(it).0.to_owned()),
+                .map(|it| unmarked(geoclaim::Setting::split(it).0)),
         ),
     ] {
         value

@@ -103,7 +103,7 @@ impl KafkaOnly {
         match &*ignored.join(", ") {
             "" => Ok(()),
             options => Err(Failure::misuse(format!(
-                "cannot use {options} without brokers: such a sweep reads no Kafka topic or archive, and deletes with no grace period or limit; give --brokers, or leave out {options}"
+                "cannot use {options} without brokers: such a sweep reads no Kafka topic or archive, and deletes with no grace period or limit; hint: give --brokers, or leave out {options}"
             ))),
         }
     }
@@ -164,7 +164,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
         .when(topic.is_none(), ReleaseSweep::all_datasets);
     let swept = tokio::select! {
         swept = ProgressLine::of_state(job.progress(), job) => swept?,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; run it again to continue")),
+        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; hint: run it again to continue")),
     };
     let failure = if swept.is_refused {
         Some(Failure::of_spared(&swept.problems))

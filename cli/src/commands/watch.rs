@@ -107,7 +107,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
     let store = store.map(|url| store::open_existing(&url)).transpose()?;
     let listener = TcpListener::bind(args.listen).await.map_err(|error| {
         Failure::misuse(format!(
-            "cannot serve the map at {}: {error}; choose another port with --listen",
+            "cannot serve the map at {}: {error}; hint: choose another port with --listen",
             args.listen
         ))
     })?;

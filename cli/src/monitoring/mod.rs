@@ -114,7 +114,7 @@ impl MonitoringArgs {
         };
         let cannot = |why: String| {
             Failure::misuse(format!(
-                "cannot serve metrics at {address}: {why}; choose another port for --metrics"
+                "cannot serve metrics at {address}: {why}; hint: choose another port for --metrics"
             ))
         };
         let listener = TcpListener::bind(address)

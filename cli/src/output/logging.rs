@@ -92,7 +92,7 @@ impl LogArgs {
         };
         if self.quiet && self.is_verbose() && typed.take_while(|it| it != "--").any(is_quiet) {
             return Err(Failure::misuse(
-                "cannot use both --quiet and --verbose: they contradict each other; leave out one of them",
+                "cannot use both --quiet and --verbose: they contradict each other; hint: leave out one of them",
             ));
         }
         Ok(())
@@ -119,7 +119,7 @@ pub(super) fn is_json() -> bool {
 }
 
 /// Returns whether messages have colours. The question also switches them on in a console of Windows.
-pub(super) fn shows_colour() -> bool {
+pub(crate) fn shows_colour() -> bool {
     let is_wanted = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     is_wanted && console::Term::stderr().features().colors_supported()
 }

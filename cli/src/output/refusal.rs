@@ -10,16 +10,13 @@
 //!   --max-delete           sets how many features may be deleted
 //! ```
 
-use std::{
-    env,
-    io::{self, IsTerminal},
-};
+use std::io::{self, IsTerminal};
 
 use anstyle::AnsiColor;
 use console::measure_text_width;
 use geoclaim::{
     Setting,
-    common::message::{MessageHint, MessageParts, blank_values},
+    common::message::{MessageHint, MessageParts},
 };
 
 use super::{one_line, printable, styled};
@@ -34,24 +31,19 @@ pub(crate) fn print(failure: &Failure) {
         .is_terminal()
         .then(|| console::Term::stderr().size().1.into());
     super::print("ERROR", &printable(&failure.message), || {
-        Layout::new(given_values(), columns).of(failure)
+        Layout::new(columns).of(failure)
     });
 }
 
-/// Returns the values that the user has given, and the parts of the paths among them.
-fn given_values() -> Vec<String> {
-    let variables = env::vars_os().filter(|it| it.0.to_string_lossy().starts_with("GEOCLAIM_"));
-    let mut values = Vec::new();
-    for word in invocation::arguments().chain(variables.map(|it| it.1)) {
-        let word = word.to_string_lossy();
-        let option = word.strip_prefix("--").and_then(|it| it.split_once('='));
-        let value = option.map_or(&*word, |it| it.1);
-        values.extend(value.split(['/', '\\']).chain([value]).map(str::to_owned));
+/// Returns a text with `_` for each space in a name from the command line, so that no line ends there.
+fn with_whole_names(text: &str) -> String {
+    let mut text = text.to_owned();
+    for argument in invocation::arguments() {
+        for name in argument.to_string_lossy().split(['/', '\\', '=']) {
+            text = text.replace(name.trim(), &name.trim().replace(' ', "_"));
+        }
     }
-    // Mere punctuation would also hide that of the message.
-    values
-        .retain(|it| it.contains([' ', '\n', '"', '(', ')']) && it.contains(char::is_alphanumeric));
-    values
+    text
 }
 
 /// Returns what an option does, for an error that offers several.
@@ -94,21 +86,15 @@ fn purpose(option: &str) -> &'static str {
 
 /// The lines of an error.
 struct Layout {
-    /// Texts of the user, in which nothing is a boundary.
-    values: Vec<String>,
     /// Width of the terminal. Without one, no line is broken.
     columns: Option<usize>,
     lines: Vec<String>,
 }
 
 impl Layout {
-    fn new(values: Vec<String>, columns: Option<usize>) -> Self {
+    fn new(columns: Option<usize>) -> Self {
         let lines = Vec::new();
-        Self {
-            values,
-            columns,
-            lines,
-        }
+        Self { columns, lines }
     }
 
     fn of(mut self, failure: &Failure) -> String {
@@ -116,12 +102,12 @@ impl Layout {
         if let Some((heading, items)) = failure.list() {
             self.labelled("error", heading);
             for item in items {
-                let parts = MessageParts::of(item, &self.values);
+                let parts = MessageParts::of(item);
                 self.cause(parts.statement);
                 hints.extend(parts.hints);
             }
         } else {
-            let parts = MessageParts::of(failure.sentence(), &self.values);
+            let parts = MessageParts::of(failure.sentence());
             self.statement(&parts);
             hints = parts.hints;
         }
@@ -202,8 +188,7 @@ impl Layout {
     fn add(&mut self, start: &str, indent: usize, text: &str) {
         let mut line = start.to_owned();
         let mut at = 0;
-        // A path with spaces is one word.
-        for blanked in blank_values(text, &self.values).split_inclusive(' ') {
+        for blanked in with_whole_names(text).split_inclusive(' ') {
             let word = one_line(&text[at..at + blanked.len()]);
             let is_full =
                 |columns| measure_text_width(&line) + measure_text_width(word.trim_end()) > columns;
@@ -225,7 +210,7 @@ mod tests {
     use super::*;
 
     fn lines(fault: Fault, columns: Option<usize>) -> Vec<String> {
-        let text = Layout::new(vec!["my file.csv".to_owned()], columns).of(&fault.into());
+        let text = Layout::new(columns).of(&fault.into());
         let text = console::strip_ansi_codes(&text);
         text.lines().map(str::to_owned).collect()
     }
@@ -243,13 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_path_and_a_command_are_not_broken() {
-        let detail = "cannot read my file.csv: it is XML; convert it:\n  a command that is long";
+    fn a_command_is_not_broken() {
+        let detail =
+            "cannot read my_file.csv: it is XML; hint: convert it:\n  a command that is long";
         assert_eq!(
             lines(Fault::malformed(detail), Some(22)),
             [
                 "error: cannot read",
-                "       my file.csv: it",
+                "       my_file.csv: it",
                 "       is XML",
                 "hint: convert it:",
                 "  a command that is long"

@@ -88,7 +88,7 @@ where
         .build()
         .map_err(|error| {
             Failure::misuse(format!(
-                "cannot export traces: {error}; check the variables OTEL_EXPORTER_OTLP_*"
+                "cannot export traces: {error}; hint: check the variables OTEL_EXPORTER_OTLP_*"
             ))
         })?;
     let mut resource = Resource::builder();
@@ -128,7 +128,7 @@ fn check_protocol() -> Result<(), Failure> {
     match value.as_str() {
         "" | "http/protobuf" => Ok(()),
         _ => Err(Failure::misuse(format!(
-            "cannot export traces: {name} is {value:?}; use \"http/protobuf\", for which most collectors listen on port 4318"
+            "cannot export traces: {name} is {value:?}; hint: use \"http/protobuf\", for which most collectors listen on port 4318"
         ))),
     }
 }

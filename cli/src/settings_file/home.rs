@@ -80,7 +80,7 @@ pub(super) fn expanded_in(
             &path[first.len()..]
         )),
         _ => Err(Failure::misuse(format!(
-            "cannot use {name}: geoclaim does not know what {first} stands for; write the whole path"
+            "cannot use {name}: geoclaim does not know what {first} stands for; hint: write the whole path"
         ))),
     }
 }

@@ -1,6 +1,7 @@
 //! Finds variables whose name begins with `GEOCLAIM_`, but which no command reads.
 
 use clap::{Arg, Command};
+use geoclaim::common::message::unmarked;
 use strsim::levenshtein;
 
 use crate::args::KAFKA_PROPERTIES;
@@ -37,7 +38,7 @@ pub(super) fn unknown(program: &Command, name: &str) -> Option<UnknownName> {
                 .any(|long| long == option) =>
         {
             Some(format!(
-                "give --{option}, or write {option} into geoclaim.toml"
+                "hint: give --{option}, or write {option} into geoclaim.toml"
             ))
         }
         (_, distance, known) if distance <= 1 + option.len() / 5 => {
@@ -62,6 +63,6 @@ pub(crate) fn misspelled(program: &Command) -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| unknown(program, name.to_str()?));
     names
         .filter(|it| it.is_similar)
-        .map(|it| it.advice)
+        .map(|it| unmarked(&it.advice))
         .collect()
 }

@@ -95,7 +95,7 @@ fn event_id(members: &mut EnvelopeMembers<'_>, value: &[u8]) -> Result<String, F
         return Ok(format!("derived:{}", Digest::of(value)));
     }
     Err(Fault::malformed(
-        "event_id is missing; give each change an event_id, or at least occurred_at or version",
+        "event_id is missing; hint: give each change an event_id, or at least occurred_at or version",
     ))
 }
 

@@ -216,7 +216,7 @@ impl Binder<'_> {
     fn mismatch(&self, at: usize, operand: &Operand, other: &str) -> Fault {
         let (kind, advice) = operand.family().words();
         let name = operand.name();
-        let problem = format!("{name} is {kind}, and is compared with {other}; {advice}");
+        let problem = format!("{name} is {kind}, and is compared with {other}; hint: {advice}");
         wrong(self.text, at, &problem)
     }
 
@@ -248,7 +248,7 @@ impl Binder<'_> {
             Some(id) => Ok(OperandSource::Id(id.kind != ColumnType::Text)),
             None if GEOMETRY_NAMES.contains(&name) => Ok(OperandSource::Geometry),
             None => Err(format!(
-                "{}; correct the name, or write a text in single quotes",
+                "{}; hint: correct the name, or write a text in single quotes",
                 no_such_column(name, self.columns)
             )),
         }
@@ -269,7 +269,7 @@ fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, Strin
                     let names =
                         Vec::from_iter(members.iter().take(20).map(|it| &*it.name)).join(", ");
                     return Err(format!(
-                        "the column {outer:?} has no member {name:?}, but {names}; correct the name"
+                        "the column {outer:?} has no member {name:?}, but {names}; hint: correct the name"
                     ));
                 }
             },
@@ -280,7 +280,7 @@ fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, Strin
                     Family::of(&other).words().0
                 };
                 return Err(format!(
-                    "the column {outer:?} is {words}, and has no members; name the column alone"
+                    "the column {outer:?} is {words}, and has no members; hint: name the column alone"
                 ));
             }
         };

@@ -33,7 +33,7 @@ pub(super) fn condition(text: &str, backslashes: Backslashes) -> Result<Conditio
     let condition = parser.any(0)?;
     match parser.peek() {
         Token::End => Ok(condition),
-        _ => Err(parser.wrong("expected AND, OR or the end; write a text in single quotes, and a name with spaces in double quotes")),
+        _ => Err(parser.wrong("expected AND, OR or the end; hint: write a text in single quotes, and a name with spaces in double quotes")),
     }
 }
 
@@ -101,7 +101,7 @@ impl Parser<'_> {
         if self.takes(wanted) {
             return Ok(());
         }
-        Err(self.wrong(&format!("expected {wanted:?}; add it")))
+        Err(self.wrong(&format!("expected {wanted:?}; hint: add it")))
     }
 
     /// Reads one item or more, with a separator between them.
@@ -129,7 +129,7 @@ impl Parser<'_> {
     fn factor(&mut self, depth: usize) -> Result<Condition, Fault> {
         if depth > DEPTH {
             return Err(self.wrong(&format!(
-                "it is nested deeper than {DEPTH} levels; simplify it"
+                "it is nested deeper than {DEPTH} levels; hint: simplify it"
             )));
         }
         if self.takes("NOT") {
@@ -175,7 +175,7 @@ impl Parser<'_> {
             Condition::Like(first.without_case(), self.pattern(true)?)
         } else if is_negated || is_value {
             return Err(self.wrong(
-                "expected a comparison; use =, <>, <, <=, >, >=, IN, LIKE, ILIKE, BETWEEN or IS NULL",
+                "expected a comparison; hint: use =, <>, <, <=, >, >=, IN, LIKE, ILIKE, BETWEEN or IS NULL",
             ));
         } else {
             is_true(first)
@@ -194,7 +194,7 @@ impl Parser<'_> {
             self.expect("NULL")?;
             Condition::IsNull(operand)
         } else {
-            return Err(self.wrong("expected TRUE or FALSE; add it"));
+            return Err(self.wrong("expected TRUE or FALSE; hint: add it"));
         };
         Ok(negated(condition, is_negated))
     }
@@ -219,7 +219,9 @@ impl Parser<'_> {
             self.expect("(")?;
         }
         let Token::Text(text) = self.peek() else {
-            return Err(self.wrong("expected a pattern; write it in single quotes, such as 'Z%'"));
+            return Err(
+                self.wrong("expected a pattern; hint: write it in single quotes, such as 'Z%'")
+            );
         };
         let exactly = |letter| {
             Wildcard::Exactly(if ignores_case || is_wrapped {
@@ -236,7 +238,7 @@ impl Parser<'_> {
                 '_' => Wildcard::One,
                 '\\' => {
                     let next = letters.next().ok_or_else(|| {
-                        self.wrong("the pattern ends with a backslash; write it twice")
+                        self.wrong("the pattern ends with a backslash; hint: write it twice")
                     })?;
                     exactly(escaped(next).unwrap_or(next))
                 }
@@ -280,15 +282,17 @@ impl Parser<'_> {
                     return self.time(name);
                 }
                 name if KEYWORDS.contains(&name) => {
-                    return Err(self.wrong("expected a column or a value; write a column with the name of a keyword in double quotes"));
+                    return Err(self.wrong("expected a column or a value; hint: write a column with the name of a keyword in double quotes"));
                 }
                 _ if is_call => {
-                    return Err(self.wrong("this function is not supported; use only DATE, TIMESTAMP and CASEI, and areas for places"));
+                    return Err(self.wrong("this function is not supported; hint: use only DATE, TIMESTAMP and CASEI, and areas for places"));
                 }
                 _ => OperandSource::Property(word.clone(), vec![word]),
             },
             Token::Symbol(_) | Token::End => {
-                return Err(self.wrong("expected a column or a value; complete the comparison"));
+                return Err(
+                    self.wrong("expected a column or a value; hint: complete the comparison")
+                );
             }
         };
         self.next += 1;
@@ -306,11 +310,11 @@ impl Parser<'_> {
         };
         let time = match (keyword, time) {
             ("DATE", Some(date @ Cell::Date(_))) => Ok(date),
-            ("DATE", _) => Err("that is no date; write it like DATE('2024-05-01')"),
+            ("DATE", _) => Err("that is no date; hint: write it like DATE('2024-05-01')"),
             ("TIME", Some(time @ Cell::Time(_))) => Ok(time),
-            ("TIME", _) => Err("that is no time of day; write it like TIME '12:00:00'"),
+            ("TIME", _) => Err("that is no time of day; hint: write it like TIME '12:00:00'"),
             (_, Some(time)) if time.instant().is_some() => Ok(time),
-            _ => Err("that is no time; write it like TIMESTAMP('2024-05-01T12:00:00Z')"),
+            _ => Err("that is no time; hint: write it like TIMESTAMP('2024-05-01T12:00:00Z')"),
         };
         let time = time.map_err(|problem| self.wrong(problem))?;
         self.next += 1;

@@ -59,7 +59,7 @@ fn take(rest: &mut &str, backslashes: Backslashes) -> Result<Token, &'static str
         (digits, *rest) = rest.split_at(end.map_or(rest.len(), |it| it.0));
         return DecimalDigits::of(digits)
             .map(|_| Token::Number(digits.trim_start_matches('+').to_owned()))
-            .ok_or("that is no number; write a text in single quotes, and a name that begins with a digit in double quotes");
+            .ok_or("that is no number; hint: write a text in single quotes, and a name that begins with a digit in double quotes");
     }
     let (is_quoted, mut parts) = (rest.starts_with('"'), vec![part_of_name(rest)?]);
     while let Some(after) = rest.strip_prefix('.') {
@@ -87,7 +87,7 @@ fn part_of_name(rest: &mut &str) -> Result<String, &'static str> {
     (word, *rest) = rest.split_at(rest.find(|it| !is_of_word(it)).unwrap_or(rest.len()));
     match word {
         "" => Err(
-            "expected a name, a value or a comparison; write a name with other characters in double quotes",
+            "expected a name, a value or a comparison; hint: write a name with other characters in double quotes",
         ),
         _ => Ok(word.to_owned()),
     }
@@ -101,7 +101,7 @@ fn quoted(rest: &mut &str, quote: char, backslashes: Backslashes) -> Result<Stri
         let piece;
         (piece, *rest) = rest[1..]
             .split_once(quote)
-            .ok_or("the quote is not closed; write a quote within quotes twice")?;
+            .ok_or("the quote is not closed; hint: write a quote within quotes twice")?;
         text += piece;
         let last_backslashes = piece.len() - piece.trim_end_matches('\\').len();
         if backslashes == Backslashes::Escape && last_backslashes % 2 == 1 {

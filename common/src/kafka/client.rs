@@ -266,21 +266,21 @@ pub(super) fn described<'a>(
 /// Returns the error for a topic that a client uses, and that does not exist.
 pub(super) fn gone(topic: &str) -> Fault {
     Fault::configuration(format!(
-        "cannot use topic {topic}: it does not exist, or was deleted; check its name, or create it again"
+        "cannot use topic {topic}: it does not exist, or was deleted; hint: check its name, or create it again"
     ))
 }
 
 /// Returns the error for records that a reader needs, and that the topic no longer has.
 pub(super) fn deleted(topic: &str) -> Fault {
     Fault::unavailable(format!(
-        "cannot read topic {topic}: records were deleted before they were read; try again"
+        "cannot read topic {topic}: records were deleted before they were read; hint: try again"
     ))
 }
 
 /// Logs that a reader waits for the replica that answers it. Returns the error for too long a wait.
 pub(super) fn behind(topic: &str, partition: i32, offset: i64, end: i64) -> Fault {
     let fault = Fault::unavailable(format!(
-        "cannot read partition {partition} of topic {topic} up to offset {end}: the replica that answers is behind, at {offset}; check the replicas, or remove the property client.rack"
+        "cannot read partition {partition} of topic {topic} up to offset {end}: the replica that answers is behind, at {offset}; hint: check the replicas, or remove the property client.rack"
     ));
     telemetry::minor_failure("reach the end of a partition", &fault);
     fault

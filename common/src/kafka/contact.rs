@@ -208,7 +208,7 @@ fn first_answer(
                 reach(settings)?;
                 if security::lacks_tls(&log.config) {
                     return Err(Fault::configuration(cannot(
-                        "the broker demands TLS on this port; set security.protocol to SSL or SASL_SSL",
+                        "the broker demands TLS on this port; hint: set security.protocol to SSL or SASL_SSL",
                     )));
                 }
                 Ok(())
@@ -253,7 +253,7 @@ fn reach(settings: &KafkaSettings) -> Result<(), Fault> {
             let reason = attempts.into_iter().find_map(Result::err);
             let reason = reason.map_or_else(String::new, |error| error.to_string());
             return Err(Fault::unavailable(format!(
-                "cannot reach a broker at {}: {reason}; check the address, and that the broker runs",
+                "cannot reach a broker at {}: {reason}; hint: check the address, and that the broker runs",
                 settings.brokers
             )));
         }

@@ -94,7 +94,7 @@ fn read_extent(
         }
     }
     Err(Fault::unavailable(format!(
-        "cannot read the offsets of topic {topic}: it was recreated meanwhile; try again"
+        "cannot read the offsets of topic {topic}: it was recreated meanwhile; hint: try again"
     )))
 }
 

@@ -49,7 +49,7 @@ impl<'a> TopicAccess<'a> {
             }
             _ => return fault_of(error),
         };
-        Fault::configuration(format!("{}; {advice}", text_of(error)))
+        Fault::configuration(format!("{}; hint: {advice}", text_of(error)))
     }
 }
 
@@ -91,33 +91,37 @@ const PUBLIC: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.mechanis
 /// Returns what to do about a refusal that no retry can cure.
 fn remedy_for(code: Code) -> Option<&'static str> {
     Some(match code {
-        Code::TopicAuthorizationFailed => "grant Describe, and Read or Write, for this topic",
-        Code::GroupAuthorizationFailed => "grant Read for this consumer group",
-        Code::TransactionalIdAuthorizationFailed => "grant Write for this transactional id",
-        Code::ClusterAuthorizationFailed => "grant IdempotentWrite for the cluster",
+        Code::TopicAuthorizationFailed => "hint: grant Describe, and Read or Write, for this topic",
+        Code::GroupAuthorizationFailed => "hint: grant Read for this consumer group",
+        Code::TransactionalIdAuthorizationFailed => "hint: grant Write for this transactional id",
+        Code::ClusterAuthorizationFailed => "hint: grant IdempotentWrite for the cluster",
         Code::InvalidSessionTimeout => {
-            "set session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
+            "hint: set session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
         }
         Code::InvalidTransactionTimeout => {
-            "raise the broker's transaction.max.timeout.ms to 60000 or more"
+            "hint: raise the broker's transaction.max.timeout.ms to 60000 or more"
         }
-        Code::InvalidGroupId => "choose another name for the consumer group",
-        Code::InconsistentGroupProtocol => "other programs use this consumer group; choose another",
-        Code::FencedInstanceId => "give each member its own group.instance.id",
-        Code::UnsupportedCompressionType => "set compression.type to one that the broker has",
-        Code::MessageBatchTooLarge => "lower batch.size, or raise the topic's segment.bytes",
-        Code::InvalidTimestamp => "correct the clock of this machine",
-        Code::InvalidTopic => "use up to 249 letters, digits and the signs . _ - for its name",
-        Code::InvalidPartitions => "use a number of partitions that the cluster allows",
+        Code::InvalidGroupId => "hint: choose another name for the consumer group",
+        Code::InconsistentGroupProtocol => {
+            "other programs use this consumer group; hint: choose another"
+        }
+        Code::FencedInstanceId => "hint: give each member its own group.instance.id",
+        Code::UnsupportedCompressionType => "hint: set compression.type to one that the broker has",
+        Code::MessageBatchTooLarge => "hint: lower batch.size, or raise the topic's segment.bytes",
+        Code::InvalidTimestamp => "hint: correct the clock of this machine",
+        Code::InvalidTopic => {
+            "hint: use up to 249 letters, digits and the signs . _ - for its name"
+        }
+        Code::InvalidPartitions => "hint: use a number of partitions that the cluster allows",
         Code::InvalidRequiredAcks
         | Code::UnsupportedVersion
         | Code::UnsupportedForMessageFormat => {
-            "use a broker that has idempotent producers and transactions"
+            "hint: use a broker that has idempotent producers and transactions"
         }
         Code::SaslAuthenticationFailed
         | Code::UnsupportedSASLMechanism
         | Code::IllegalSASLState
-        | Code::DelegationTokenExpired => "check the properties sasl.*",
+        | Code::DelegationTokenExpired => "hint: check the properties sasl.*",
         _ => return None,
     })
 }

@@ -123,7 +123,7 @@ impl Follower {
         }
         if !self.have_ended(&ends, LONGEST_TRANSACTION)? {
             return Err(Fault::unavailable(format!(
-                "cannot read topic {}: a transaction stays open; end its producer, or wait until it times out",
+                "cannot read topic {}: a transaction stays open; hint: end its producer, or wait until it times out",
                 self.topic
             )));
         }

@@ -61,11 +61,11 @@ pub(super) fn validate(brokers: &str, properties: &KafkaProperties) -> Result<()
     if !is_used(properties) {
         Ok(())
     } else if !cfg!(feature = "msk") {
-        let why = "it is not compiled in; build geoclaim with the feature msk";
+        let why = "it is not compiled in; hint: build geoclaim with the feature msk";
         Err(cannot(why).about(Setting::CargoFeatures))
     } else if region(brokers).is_none() {
         Err(cannot(
-            "the names of the brokers have no region; set AWS_REGION",
+            "the names of the brokers have no region; hint: set AWS_REGION",
         ))
     } else {
         Ok(())
@@ -86,7 +86,7 @@ pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut
 pub(super) fn refuse_administration(properties: &KafkaProperties) -> Result<(), Fault> {
     match is_used(properties) {
         true => Err(Fault::configuration(format!(
-            "the Kafka client cannot do this with {MECHANISM}; use the tools of MSK"
+            "the Kafka client cannot do this with {MECHANISM}; hint: use the tools of MSK"
         ))),
         false => Ok(()),
     }

@@ -141,7 +141,7 @@ impl KafkaProperties {
             .map(|(at, line)| {
                 let (name, value) = line.split_once('=').ok_or_else(|| {
                     Fault::configuration(format!(
-                        "cannot read Kafka properties: line {} has no \"=\"; write NAME=VALUE",
+                        "cannot read Kafka properties: line {} has no \"=\"; hint: write NAME=VALUE",
                         at + 1
                     ))
                 })?;
@@ -204,7 +204,7 @@ impl KafkaProperties {
                 instead = "for Amazon MSK, set only sasl.mechanism=AWS_MSK_IAM";
             }
             return Err(Fault::configuration(format!(
-                "cannot set property {name}: only Java clients have it; {instead}"
+                "cannot set property {name}: only Java clients have it; hint: {instead}"
             )));
         }
         let needs_mechanism = |name: &&String| {
@@ -216,7 +216,7 @@ impl KafkaProperties {
             self.get("sasl.mechanism"),
         ) {
             return Err(Fault::configuration(format!(
-                "cannot use {name} without a mechanism; set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
+                "cannot use {name} without a mechanism; hint: set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
             )));
         }
         Ok(())

@@ -87,7 +87,7 @@ fn read(
     })?;
     if !is_stopped && partition_count(&client, topic)? != partitions {
         return Err(Fault::unavailable(format!(
-            "cannot read all of topic {topic}: partitions were added during the read; read it again"
+            "cannot read all of topic {topic}: partitions were added during the read; hint: read it again"
         )));
     }
     Ok(())
@@ -112,7 +112,7 @@ pub fn readable_partitions(settings: &KafkaSettings, topic: &str) -> Result<usiz
             Some(_) if waiting.elapsed() < REQUEST_TIMEOUT => std::thread::sleep(5 * RETRY_PAUSE),
             Some(partition) => {
                 return Err(Fault::unavailable(format!(
-                    "cannot read partition {partition} of topic {topic}: it has no leader; check that the brokers with its replicas run"
+                    "cannot read partition {partition} of topic {topic}: it has no leader; hint: check that the brokers with its replicas run"
                 )));
             }
         }

@@ -16,7 +16,7 @@ use super::{
     offsets::watermarks,
     unreadable::{self, UnreadableRecords},
 };
-use crate::{Fault, FaultKind, clock::Stopwatch};
+use crate::{Fault, FaultKind, clock::Stopwatch, message::unmarked};
 
 /// Maximum wait of one poll.
 const IDLE: Duration = Duration::from_secs(1);
@@ -159,9 +159,9 @@ impl OffsetScan<'_> {
     /// Returns the error for partitions that sent neither a record nor their end.
     fn stuck(&self, cause: Option<Fault>) -> Fault {
         let open: Vec<_> = self.unread.keys().map(i32::to_string).collect();
-        let cause = cause.map_or(String::new(), |fault| format!(" ({fault})"));
+        let cause = cause.map_or(String::new(), |fault| unmarked(&format!(" ({fault})")));
         Fault::unavailable(format!(
-            "cannot read partition {} of topic {}: no record and no end for {} s{cause}; check that the brokers run",
+            "cannot read partition {} of topic {}: no record and no end for {} s{cause}; hint: check that the brokers run",
             open.join(", "),
             self.topic,
             PATIENCE.as_secs()

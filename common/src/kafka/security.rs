@@ -49,11 +49,11 @@ pub(super) fn complete(config: &mut ClientConfig) {
 const REASONS: &[(&str, &str)] = &[
     (
         "invalid credentials",
-        "the broker refuses the user or the password; check sasl.username and sasl.password",
+        "the broker refuses the user or the password; hint: check sasl.username and sasl.password",
     ),
     (
         "SSL alert number",
-        "the broker refuses the client certificate; set ssl.certificate.location and ssl.key.location to one that it accepts",
+        "the broker refuses the client certificate; hint: set ssl.certificate.location and ssl.key.location to one that it accepts",
     ),
 ];
 
@@ -62,11 +62,11 @@ const REASONS: &[(&str, &str)] = &[
 const GUESSES: &[(&str, &str)] = &[
     (
         "connecting to a PLAINTEXT",
-        "the broker does not use TLS on this port; use its port for TLS, or set security.protocol",
+        "the broker does not use TLS on this port; hint: use its port for TLS, or set security.protocol",
     ),
     (
         "incorrect security.protocol",
-        "the broker closes the connection; if it demands TLS or a password, set security.protocol and sasl.mechanism",
+        "the broker closes the connection; hint: if it demands TLS or a password, set security.protocol and sasl.mechanism",
     ),
 ];
 
@@ -88,14 +88,16 @@ pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
     };
     if let Some(mechanisms) = detail("supported mechanisms: ") {
         return Some(format!(
-            "the broker does not have this SASL mechanism; set sasl.mechanism to one of {mechanisms}"
+            "the broker does not have this SASL mechanism; hint: set sasl.mechanism to one of {mechanisms}"
         ));
     }
     if let Some(why) = message.split_once(NO_TOKEN).map(|(_, why)| why.trim()) {
         return Some(match why.strip_prefix(iam::REFUSED) {
             Some(why) => why.to_owned(),
             None => {
-                format!("there is no OAuth token: {why}; check the properties sasl.oauthbearer.*")
+                format!(
+                    "there is no OAuth token: {why}; hint: check the properties sasl.oauthbearer.*"
+                )
             }
         });
     }
@@ -107,7 +109,7 @@ pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
         // "Local" marks an error of the client, such as a connection that broke meanwhile.
         let words = detail("SASL authentication error: ").filter(|why| !why.contains("Local: "))?;
         Some(format!(
-            "the broker refuses the authentication: {words}; check the properties sasl.*"
+            "the broker refuses the authentication: {words}; hint: check the properties sasl.*"
         ))
     };
     found
@@ -134,7 +136,7 @@ pub(super) fn token_outage(message: &str) -> Option<String> {
         _ => false,
     };
     is_passing.then(|| {
-        format!("the server of the OAuth tokens does not give one: {why}; check that it runs")
+        format!("the server of the OAuth tokens does not give one: {why}; hint: check that it runs")
     })
 }
 
@@ -162,7 +164,7 @@ fn refused_certificate(message: &str, config: &ClientConfig) -> String {
             "set ssl.ca.location to the certificate of its authority",
         ),
     };
-    format!("the certificate of the broker is refused: {why}; {advice}")
+    format!("the certificate of the broker is refused: {why}; hint: {advice}")
 }
 
 /// Returns whether the client does not use TLS, but the port of the broker requires it. The broker

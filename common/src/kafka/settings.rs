@@ -58,7 +58,7 @@ impl KafkaSettings {
     pub fn validate(&self) -> Result<(), Fault> {
         if self.brokers.trim().is_empty() {
             return Err(Fault::configuration(
-                "cannot connect to Kafka: the list of brokers is empty; name one as HOST:PORT",
+                "cannot connect to Kafka: the list of brokers is empty; hint: name one as HOST:PORT",
             )
             .about(Setting::Brokers));
         }
@@ -83,7 +83,7 @@ impl KafkaSettings {
                 Ok(Duration::from_secs(milliseconds.div_ceil(1_000)))
             }
             _ => Err(Fault::configuration(format!(
-                "cannot use message.timeout.ms={given}: a delivery needs a timeout; set a number of milliseconds, such as 120000"
+                "cannot use message.timeout.ms={given}: a delivery needs a timeout; hint: set a number of milliseconds, such as 120000"
             ))),
         }
     }

@@ -98,7 +98,7 @@ impl KafkaTopic {
             .map_err(|error| Fault::unavailable(error.to_string()))??;
         let facts = facts.ok_or_else(|| {
             Fault::configuration(format!(
-                "cannot write to topic {}: it does not exist at {}; create it",
+                "cannot write to topic {}: it does not exist at {}; hint: create it",
                 self.name, self.kafka.brokers
             ))
         })?;

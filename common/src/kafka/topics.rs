@@ -94,7 +94,7 @@ pub fn facts_of_existing(settings: &KafkaSettings, topic: &str) -> Result<TopicF
 /// Returns the error for a topic that does not exist.
 pub(super) fn missing(settings: &KafkaSettings, topic: &str) -> Fault {
     Fault::configuration(format!(
-        "cannot read topic {topic}: it does not exist at {}; check its name",
+        "cannot read topic {topic}: it does not exist at {}; hint: check its name",
         settings.brokers
     ))
 }
@@ -272,7 +272,7 @@ pub fn ensure_replicated_topic(
         std::thread::sleep(RETRY_PAUSE);
     }
     Err(Fault::unavailable(format!(
-        "cannot see the new topic {name} after {} s; try again",
+        "cannot see the new topic {name} after {} s; hint: try again",
         PROPAGATION_TIME.as_secs()
     )))
 }
@@ -295,12 +295,12 @@ fn create_topic(
         }
         let pairs = topic.settings.iter();
         let pairs = Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value}")));
-        fault.advising(&format!("the topic needs {}", pairs.join(", ")))
+        fault.adding(&format!("the topic needs {}", pairs.join(", ")))
     };
     let admin = admin(settings).map_err(cannot)?;
     let partitions = i32::try_from(topic.partitions).map_err(|_| {
         Fault::configuration(format!(
-            "cannot create topic {name}: it has too many partitions; use fewer"
+            "cannot create topic {name}: it has too many partitions; hint: use fewer"
         ))
     })?;
     let replicas = i32::try_from(replicas).ok().filter(|count| *count > 1);

@@ -221,7 +221,7 @@ impl Finder {
             self.topic
         );
         Err(Fault::unavailable(format!(
-            "cannot read {what}: no answer for {} s; if its batch exceeds the limit of {} bytes, raise receive.message.max.bytes",
+            "cannot read {what}: no answer for {} s; hint: if its batch exceeds the limit of {} bytes, raise receive.message.max.bytes",
             REQUEST_TIMEOUT.as_secs(),
             self.receive_bytes
         )))

@@ -242,7 +242,7 @@ impl Leases for StoreLeases {
             }
         }
         Err(Fault::unavailable(format!(
-            "cannot commit job {}: the store reports a conflict but has no object; retry later",
+            "cannot commit job {}: the store reports a conflict but has no object; hint: retry later",
             lease.job
         )))
     }

@@ -1,24 +1,48 @@
-//! The form of an error message: `cannot ACTION OBJECT: CAUSE; WHAT TO DO`.
+//! The form of an error message: `cannot ACTION OBJECT: CAUSE; hint: WHAT TO DO`.
 //!
-//! Further causes follow after [`FURTHER_CAUSE`], and further advice after a semicolon. Advice can end
-//! with a colon, and a command in an indented line. The form is in the text for the same reason as
-//! the [settings](crate::Setting) are, and only this module reads it.
+//! Each further cause follows [`FURTHER_CAUSE`], and each hint [`HINT`]. A hint can end with a colon,
+//! and a command in an indented line; the next hint then follows [`HINT_LINE`]. These marks are in
+//! the text for the same reason as the [settings](crate::Setting) are. A front end either takes the
+//! message [apart](MessageParts), or shows it [`unmarked`].
 //!
 //! Text in double quotes is that of a user, such as a feature id, and has no meaning for the form.
-//! The words of a server that are not quoted pass through [`as_one_clause`].
+//! The words of a server that are not quoted pass through [`escape_marks`].
 
-mod advice;
 mod parts;
 
-pub use parts::{FURTHER_CAUSE, MessageHint, MessageParts, NOTHING_SENT, as_one_clause};
+pub use parts::{MessageHint, MessageParts, NOTHING_SENT};
 
-/// Returns a message with `_` for each byte of some values, so that all offsets stay valid.
-pub fn blank_values(message: &str, values: &[String]) -> String {
-    let mut blanked = message.to_owned();
-    for (at, value) in values.iter().flat_map(|it| message.match_indices(&**it)) {
-        blanked.replace_range(at..at + value.len(), &"_".repeat(value.len()));
+/// Mark between two causes.
+pub const FURTHER_CAUSE: &str = "; also: ";
+
+/// Mark before a hint.
+pub const HINT: &str = "; hint: ";
+
+/// Mark before a hint that follows a command, which must end its line to be copied.
+pub const HINT_LINE: &str = "\nhint: ";
+
+/// Returns a message as a plain sentence, for a place where its parts get no lines of their own.
+pub fn unmarked(message: &str) -> String {
+    let text = split(message, FURTHER_CAUSE).join("; and ");
+    let text = split(&text, HINT).join("; ");
+    split(&text, HINT_LINE).join("\n")
+}
+
+/// Returns the words of a server so that they add no cause and no hint to a message.
+pub fn escape_marks(words: &str) -> String {
+    let words = words.replace(HINT, ", hint: ");
+    words.replace(FURTHER_CAUSE, ", also: ")
+}
+
+/// Splits a text at each mark that is not in quotes. There is at least one piece.
+fn split<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
+    let mut pieces = Vec::new();
+    let mut start = 0;
+    for piece in blank_quoted(text).split(mark) {
+        pieces.push(&text[start..start + piece.len()]);
+        start += piece.len() + mark.len();
     }
-    blanked
+    pieces
 }
 
 /// Returns a message with `_` for each byte between double quotes, so that all offsets stay valid.
@@ -47,22 +71,45 @@ fn quoted_length(text: &str) -> Option<usize> {
 
 /// Returns the action and the cause of a message, so that other advice can follow them.
 pub fn without_advice(message: &str) -> &str {
-    MessageParts::of(message, &[]).statement
+    split(message, HINT)[0]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Fault, Setting};
+
+    #[test]
+    fn a_plain_sentence_has_marks_only_in_quotes() {
+        assert_eq!(
+            unmarked("a; also: \"b; hint: c\"; hint: run:\n  d\nhint: or e"),
+            "a; and \"b; hint: c\"; run:\n  d\nor e"
+        );
+    }
+
+    #[test]
+    fn a_fault_marks_its_advice_but_not_in_a_log() {
+        let fault = Fault::malformed("a").about(Setting::Store).adding("b");
+        let fault = fault.offering("or c").advising("d").offering("or e");
+        assert_eq!(fault.message(), "a; b; hint: or c; hint: d; or e");
+        assert_eq!(
+            fault.one_line(),
+            Setting::Store.after("a; b; or c; d; or e")
+        );
+    }
 
     #[test]
     fn a_semicolon_in_a_name_begins_no_advice() {
         for cause in [
             "cannot read a;b.csv: it is empty",
-            r#"cannot read "ä; b": it is empty"#,
-            r#"cannot read "a\"; b\\": it is empty"#,
+            r#"cannot read "ä; hint: b": it is empty"#,
+            r#"cannot read "a\"; hint: b\\": it is empty"#,
             r#"cannot read 5".csv: it is empty"#,
         ] {
-            assert_eq!(without_advice(&format!("{cause}; check it; retry")), cause);
+            assert_eq!(
+                without_advice(&format!("{cause}; hint: check it; hint: retry")),
+                cause
+            );
             assert_eq!(without_advice(cause), cause);
         }
     }

@@ -25,7 +25,7 @@ fn unreadable(problem: &str) -> Fault {
 }
 
 fn malformed(cause: &str) -> Fault {
-    unreadable(&format!("{cause}; use postgres://USER@HOST/DATABASE"))
+    unreadable(&format!("{cause}; hint: use postgres://USER@HOST/DATABASE"))
 }
 
 /// Returns the parameters in a text. An error repeats nothing that can be a part of a password.
@@ -46,12 +46,12 @@ pub(super) fn parse(text: &str) -> Result<ConnectionParameters, Fault> {
             // A password whose signs are not encoded goes on in what seems to be a parameter.
             _ if may_be_password || text.matches('@').count() > 1 => {
                 return Err(unreadable(
-                    "a parameter after the password is unknown; check its name, and percent-encode the password",
+                    "a parameter after the password is unknown; hint: check its name, and percent-encode the password",
                 ));
             }
             _ => {
                 return Err(unreadable(&format!(
-                    "libpq has no parameter {name:?}; correct it, or leave it out"
+                    "libpq has no parameter {name:?}; hint: correct it, or leave it out"
                 )));
             }
         }

@@ -1,6 +1,6 @@
 //! Converts errors of PostgreSQL into faults.
 
-use crate::{Fault, FaultKind, fault::with_sources};
+use crate::{Fault, FaultKind, fault::with_sources, message::escape_marks};
 use tokio_postgres::{Error, error::SqlState};
 
 /// Converts an error into a fault. [`FaultKind::Rejected`] means that at least one row of the batch
@@ -36,16 +36,16 @@ pub(super) fn cause_of(error: &Error) -> String {
     };
     let more = database_error
         .detail()
-        .map(|more| format!(" ({more})"))
+        .map(|more| format!(" ({})", escape_marks(more)))
         .unwrap_or_default();
     let advice = match *database_error.code() {
         SqlState::DUPLICATE_PSTATEMENT | SqlState::INVALID_SQL_STATEMENT_NAME => {
-            "; a connection pooler such as PgBouncer needs pool_mode=session, or connect to the server directly"
+            "; hint: a connection pooler such as PgBouncer needs pool_mode=session, or connect to the server directly"
         }
         _ => "",
     };
     let code = label(database_error.code());
-    let words = crate::message::as_one_clause(database_error.message());
+    let words = escape_marks(&database_error.message().replace('\n', " "));
     format!("{words}{more}{code}{advice}")
 }
 

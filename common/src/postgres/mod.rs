@@ -144,7 +144,7 @@ impl Database {
         if role != ServerRole::Any && role_of(&client).await.map_err(refused)? != role {
             let wanted = format!("{role:?}").to_lowercase();
             return Err(Fault::unavailable(format!(
-                "cannot connect to PostgreSQL: the server is no {wanted}; check target_session_attrs"
+                "cannot connect to PostgreSQL: the server is no {wanted}; hint: check target_session_attrs"
             )));
         }
         Ok(client)

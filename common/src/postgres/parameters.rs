@@ -136,7 +136,7 @@ impl ConnectionParameters {
         };
         let found = words.iter().find(|word| word.as_bytes() == value.bytes);
         let unknown = || {
-            let problem = format!("unknown value; use one of {}", words.join(", "));
+            let problem = format!("unknown value; hint: use one of {}", words.join(", "));
             self.cannot_use_value(name, problem)
         };
         found.copied().map(Some).ok_or_else(unknown)
@@ -149,7 +149,7 @@ impl ConnectionParameters {
         };
         match text.trim().parse::<i32>() {
             Ok(number) => Ok(Some(number.max(0).unsigned_abs())),
-            Err(_) => Err(self.cannot_use_value(name, "it is no integer; correct it")),
+            Err(_) => Err(self.cannot_use_value(name, "it is no integer; hint: correct it")),
         }
     }
 

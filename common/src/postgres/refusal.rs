@@ -13,7 +13,7 @@ use tokio_postgres::{
 use super::{authorities::UncheckedRevocation, fault::cause_of, fault_of, servers::DatabaseServer};
 
 const SET_PASSWORD: &str =
-    "set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
+    "hint: set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
 
 /// Converts the error of a connection attempt.
 pub(super) fn refused(error: Error, config: &Config) -> Fault {
@@ -53,11 +53,11 @@ fn general_advice(error: &Error, config: &Config) -> &'static str {
         failed.kind() == io::ErrorKind::PermissionDenied && failed.raw_os_error().is_none()
     });
     if is_wrong_kind && config.get_target_session_attrs() != TargetSessionAttrs::Any {
-        "check target_session_attrs"
+        "hint: check target_session_attrs"
     } else if config.get_ssl_negotiation() == SslNegotiation::Direct && error.code().is_none() {
-        "check that the server runs, and has PostgreSQL 17 or newer for sslnegotiation=direct"
+        "hint: check that the server runs, and has PostgreSQL 17 or newer for sslnegotiation=direct"
     } else {
-        "check the URL, and that the server runs"
+        "hint: check the URL, and that the server runs"
     }
 }
 
@@ -75,7 +75,7 @@ fn advice(error: &Error) -> Option<&'static str> {
     }
     let text = error.source().map(ToString::to_string).unwrap_or_default();
     if text.contains("does not support TLS") {
-        return Some("use sslmode=disable only in a network that you trust");
+        return Some("hint: use sslmode=disable only in a network that you trust");
     }
     if text.contains("password missing") {
         return Some(SET_PASSWORD);
@@ -90,9 +90,9 @@ fn advice(error: &Error) -> Option<&'static str> {
     }
     match tls_error(error)? {
         rustls::Error::InvalidCertificate(why) => Some(certificate_advice(why)),
-        rustls::Error::InvalidCertRevocationList(_) => Some("check the list in sslcrl"),
+        rustls::Error::InvalidCertRevocationList(_) => Some("hint: check the list in sslcrl"),
         rustls::Error::PeerIncompatible(_) | rustls::Error::AlertReceived(_) => Some(
-            "check sslcert, ssl_min_protocol_version and ssl_max_protocol_version; the server needs TLS 1.2 or newer with ECDHE",
+            "hint: check sslcert, ssl_min_protocol_version and ssl_max_protocol_version; the server needs TLS 1.2 or newer with ECDHE",
         ),
         _ => None,
     }
@@ -103,10 +103,10 @@ fn certificate_advice(error: &CertificateError) -> &'static str {
     match error {
         Cause::UnknownIssuer => "the authority is unknown: set sslrootcert to its certificate",
         Cause::Expired | Cause::ExpiredContext { .. } => {
-            "renew the certificate of the server, or that of its authority in sslrootcert"
+            "hint: renew the certificate of the server, or that of its authority in sslrootcert"
         }
         Cause::NotValidForName | Cause::NotValidForNameContext { .. } => {
-            "use a host name of the certificate, or sslmode=verify-ca with its authority in sslrootcert"
+            "hint: use a host name of the certificate, or sslmode=verify-ca with its authority in sslrootcert"
         }
         Cause::Revoked => "sslcrl lists the certificate as revoked: the server needs a new one",
         Cause::UnknownRevocationStatus
@@ -118,7 +118,7 @@ fn certificate_advice(error: &CertificateError) -> &'static str {
             "sslcrl needs a server certificate of version 3 that is no authority"
         }
         _ => {
-            "check sslmode and sslrootcert; the server needs a valid certificate with a subjectAltName, \
+            "hint: check sslmode and sslrootcert; the server needs a valid certificate with a subjectAltName, \
              SHA-256 or better, and a key of RSA from 2048 bits, P-256, P-384 or Ed25519"
         }
     }

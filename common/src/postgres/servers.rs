@@ -92,7 +92,7 @@ impl ServerList {
         if parameters.bytes("requirepeer").is_some() && all.iter().any(DatabaseServer::is_socket) {
             return Err(parameters.cannot_use_value(
                 "requirepeer",
-                "the owner of a socket cannot be checked; leave it out, and use a folder that only the server can write",
+                "the owner of a socket cannot be checked; hint: leave it out, and use a folder that only the server can write",
             ));
         }
         Ok(Self {
@@ -125,11 +125,11 @@ fn servers_of(parameters: &ConnectionParameters) -> Result<Vec<DatabaseServer>, 
     });
     let count = hosts.len().max(addresses.len()).max(1);
     if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
-        let problem = "host has another number of servers; give one address for each";
+        let problem = "host has another number of servers; hint: give one address for each";
         return Err(parameters.cannot_use("hostaddr", problem));
     }
     if ports.len() > 1 && ports.len() != count {
-        let problem = "host has another number of servers; give one port, or one for each";
+        let problem = "host has another number of servers; hint: give one port, or one for each";
         return Err(parameters.cannot_use("port", problem));
     }
     let server = |index: usize| {
@@ -152,7 +152,8 @@ fn server_of(
         Ok(port) => port,
         Err(_) if port.is_empty() => DEFAULT_PORT,
         Err(_) => {
-            let problem = "it is no number up to 65535; use postgres://USER@HOST:PORT/DATABASE";
+            let problem =
+                "it is no number up to 65535; hint: use postgres://USER@HOST:PORT/DATABASE";
             return Err(parameters.cannot_use("port", problem));
         }
     };
@@ -160,12 +161,12 @@ fn server_of(
         Ok(address) => Some(address),
         Err(_) if address.is_empty() => None,
         Err(_) => {
-            let problem = "it is no IP address; give a name as host";
+            let problem = "it is no IP address; hint: give a name as host";
             return Err(parameters.cannot_use("hostaddr", problem));
         }
     };
     if host.starts_with('@') {
-        let problem = "abstract sockets are not supported; name a folder or a server";
+        let problem = "abstract sockets are not supported; hint: name a folder or a server";
         return Err(parameters.cannot_use("host", problem));
     }
     let lacks_name = address.is_some() && (host.is_empty() || platform::is_postgres_socket(host));

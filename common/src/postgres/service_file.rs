@@ -28,7 +28,7 @@ pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), F
             Err(error) if is_absent(&error) && named.as_ref() != Some(file) => continue,
             Err(error) => {
                 let file = file.display();
-                let problem = format!("cannot read {file}: {error}; check PGSERVICEFILE");
+                let problem = format!("cannot read {file}: {error}; hint: check PGSERVICEFILE");
                 return Err(parameters.cannot_use_value("service", problem));
             }
         };
@@ -38,8 +38,9 @@ pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), F
         }
     }
     let files = Vec::from_iter(files.iter().map(|file| file.display().to_string())).join(", ");
-    let problem =
-        format!("it is in none of {files}; correct the name, or set PGSERVICEFILE to its file");
+    let problem = format!(
+        "it is in none of {files}; hint: correct the name, or set PGSERVICEFILE to its file"
+    );
     Err(parameters.cannot_use_value("service", problem))
 }
 
@@ -68,15 +69,17 @@ fn add_section(
         }
         let (name, value) = line.split_once('=').unwrap_or_default();
         let problem = match known_name(name) {
-            Some("service") => "names another service; copy the parameters of that",
+            Some("service") => "names another service; hint: copy the parameters of that",
             Some(name) => {
                 parameters.set_default(name, value.as_bytes(), &origin);
                 continue;
             }
             None if line.starts_with("ldap") => {
-                "asks LDAP, which is not supported; write the parameters into the file"
+                "asks LDAP, which is not supported; hint: write the parameters into the file"
             }
-            None => "is no parameter of libpq; write NAME=VALUE, without spaces around the sign",
+            None => {
+                "is no parameter of libpq; hint: write NAME=VALUE, without spaces around the sign"
+            }
         };
         return Err(format!("line {number} of {origin} {problem}"));
     }

@@ -73,7 +73,7 @@ fn channel_binding(parameters: &ConnectionParameters) -> Result<ChannelBinding, 
     {
         return Err(parameters.cannot_use_value(
             "require_auth",
-            "only SCRAM with channel binding can be demanded; allow scram-sha-256 and add channel_binding=require, or leave it out",
+            "only SCRAM with channel binding can be demanded; hint: allow scram-sha-256 and add channel_binding=require, or leave it out",
         ));
     }
     Ok(binding)
@@ -93,14 +93,14 @@ fn refuse_unsupported(parameters: &ConnectionParameters) -> Result<(), Fault> {
     if parameters.choice("gssencmode", &["disable", "prefer", "require"])? == Some("require") {
         return Err(parameters.cannot_use_value(
             "gssencmode",
-            "encryption with GSSAPI is not supported; use gssencmode=disable with sslmode=verify-full",
+            "encryption with GSSAPI is not supported; hint: use gssencmode=disable with sslmode=verify-full",
         ));
     }
     let oldest = parameters.text("min_protocol_version");
     if oldest.is_some_and(|version| version != "3.0") {
         return Err(parameters.cannot_use_value(
             "min_protocol_version",
-            "only the protocol 3.0 is supported; leave it out",
+            "only the protocol 3.0 is supported; hint: leave it out",
         ));
     }
     let replication = parameters
@@ -109,12 +109,12 @@ fn refuse_unsupported(parameters: &ConnectionParameters) -> Result<(), Fault> {
     if replication.is_some_and(|text| !["0", "false", "no", "off"].contains(&&*text)) {
         return Err(parameters.cannot_use_value(
             "replication",
-            "a connection for replication is not supported; leave it out",
+            "a connection for replication is not supported; hint: leave it out",
         ));
     }
     for name in ["scram_client_key", "scram_server_key"] {
         if parameters.bytes(name).is_some() {
-            let problem = "keys of SCRAM are not supported; set the password in PGPASSWORD";
+            let problem = "keys of SCRAM are not supported; hint: set the password in PGPASSWORD";
             return Err(parameters.cannot_use(name, problem));
         }
     }

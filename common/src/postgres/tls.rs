@@ -46,7 +46,7 @@ impl DatabaseTls {
         let negotiation = negotiation_of(parameters, mode)?;
         config.ssl_mode(mode).ssl_negotiation(negotiation);
         if verification == Verification::Full && servers.iter().any(|server| server.lacks_name) {
-            let problem = "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; also set host";
+            let problem = "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; hint: also set host";
             return Err(parameters.cannot_use("hostaddr", problem));
         }
         let sends_certificate = sends_certificate(parameters)?;
@@ -70,7 +70,7 @@ impl DatabaseTls {
         let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(&versions_of(parameters)?)
             .map_err(|_| {
-                let problem = "it leaves neither TLSv1.2 nor TLSv1.3; raise it";
+                let problem = "it leaves neither TLSv1.2 nor TLSv1.3; hint: raise it";
                 parameters.cannot_use_value("ssl_max_protocol_version", problem)
             })?
             .dangerous()
@@ -125,7 +125,7 @@ fn mode_of(
     };
     if is_system && mode != "verify-full" {
         return Err(Fault::configuration(format!(
-            "cannot use sslrootcert=system with sslmode={mode}: any public certificate would do; use sslmode=verify-full"
+            "cannot use sslrootcert=system with sslmode={mode}: any public certificate would do; hint: use sslmode=verify-full"
         )));
     }
     let weakest = root.map_or(Verification::None, |_| Verification::Chain);
@@ -149,7 +149,7 @@ fn negotiation_of(
         Some("direct") if mode == SslMode::Require => Ok(SslNegotiation::Direct),
         Some("direct") => Err(parameters.cannot_use_value(
             "sslnegotiation",
-            "sslmode does not demand TLS; use sslmode=require or a stricter mode",
+            "sslmode does not demand TLS; hint: use sslmode=require or a stricter mode",
         )),
         _ => Ok(SslNegotiation::Postgres),
     }
@@ -159,7 +159,7 @@ fn sends_certificate(parameters: &ConnectionParameters) -> Result<bool, Fault> {
     match parameters.choice("sslcertmode", &["disable", "allow", "require"])? {
         Some("require") => Err(parameters.cannot_use_value(
             "sslcertmode",
-            "it cannot be checked that the server asks for the certificate; use sslcertmode=allow",
+            "it cannot be checked that the server asks for the certificate; hint: use sslcertmode=allow",
         )),
         mode => Ok(mode != Some("disable")),
     }
@@ -174,7 +174,7 @@ fn versions_of(
         };
         let mut numbered = VERSIONS.iter().zip(u16::from(ProtocolVersion::TLSv1_0)..);
         let found = numbered.find(|(version, _)| version.eq_ignore_ascii_case(&text));
-        let problem = "unknown version; use TLSv1.2 or TLSv1.3";
+        let problem = "unknown version; hint: use TLSv1.2 or TLSv1.3";
         found
             .map(|(_, number)| number)
             .ok_or_else(|| parameters.cannot_use_value(name, problem))
@@ -198,7 +198,7 @@ fn authorities(
         .into_iter()
         .find(|name| parameters.bytes(name).is_some());
     if verification == Verification::None {
-        let problem = "the server is not verified; also set sslrootcert";
+        let problem = "the server is not verified; hint: also set sslrootcert";
         return named_list.map_or(Ok(None), |name| Err(parameters.cannot_use(name, problem)));
     }
     let certificates = tls_files::roots(parameters, root)?;
@@ -206,7 +206,7 @@ fn authorities(
     let algorithms = provider.signature_verification_algorithms;
     let authorities = TrustedAuthorities::new(certificates, revoked, algorithms);
     authorities.map(Some).map_err(|cause| {
-        let problem = format!("{cause}; use a list of version 2, which has a crlnumber");
+        let problem = format!("{cause}; hint: use a list of version 2, which has a crlnumber");
         parameters.cannot_use(named_list.unwrap_or("sslcrl"), problem)
     })
 }

@@ -29,7 +29,7 @@ pub(super) fn root_file(parameters: &ConnectionParameters) -> Option<String> {
 
 fn unreadable(file: &Path, cause: impl Display) -> String {
     let file = file.display();
-    format!("cannot read {file}: {cause}; use a PEM file without a password")
+    format!("cannot read {file}: {cause}; hint: use a PEM file without a password")
 }
 
 /// Returns all items of one kind in a PEM file.
@@ -80,7 +80,7 @@ pub(super) fn revocation_lists(
 
 /// Returns the lists in a folder of `openssl rehash`, which gives them endings such as `.r0`.
 fn lists_in(folder: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
-    let failed = |error| format!("cannot read {}: {error}; check it", folder.display());
+    let failed = |error| format!("cannot read {}: {error}; hint: check it", folder.display());
     let mut lists = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
         let file = entry.map_err(failed)?.path();
@@ -92,7 +92,9 @@ fn lists_in(folder: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>,
     }
     if lists.is_empty() {
         let folder = folder.display();
-        return Err(format!("{folder} has no list; run openssl rehash on it"));
+        return Err(format!(
+            "{folder} has no list; hint: run openssl rehash on it"
+        ));
     }
     Ok(lists)
 }
@@ -109,14 +111,14 @@ pub(super) fn identity(
         items(file, "certificate").map_err(|problem| parameters.cannot_use("sslcert", problem))?;
     let key_file = file_of(parameters, "sslkey", "postgresql.key").ok_or_else(|| {
         Fault::configuration(
-            "cannot use sslcert without its key; set sslkey to the file of the private key",
+            "cannot use sslcert without its key; hint: set sslkey to the file of the private key",
         )
     })?;
     let unusable = |cause: String| {
         match parameters.bytes("sslpassword") {
         Some(_) => parameters.cannot_use(
             "sslpassword",
-            format!("cannot read {key_file}, and keys with a password are not supported; decrypt it with openssl pkey"),
+            format!("cannot read {key_file}, and keys with a password are not supported; hint: decrypt it with openssl pkey"),
         ),
         None => parameters.cannot_use("sslkey", unreadable(key_file.as_ref(), cause)),
     }
@@ -131,7 +133,7 @@ pub(super) fn identity(
     if let (Some(certified), Some(own)) = (certified, key.public_key())
         && certified != *own
     {
-        let problem = "it is not the key of sslcert; name the files of one certificate";
+        let problem = "it is not the key of sslcert; hint: name the files of one certificate";
         return Err(parameters.cannot_use("sslkey", problem));
     }
     Ok(Some(CertifiedKey::new(chain, key)))

@@ -75,16 +75,16 @@ fn kept(topic: &str, facts: &TopicFacts) -> Result<Duration, Fault> {
         |why: &str| Fault::configuration(format!("cannot limit the age of topic {topic}: {why}"));
     match (facts.cleanup, facts.retention_ms) {
         (Some(Cleanup::Compact | Cleanup::CompactAndDelete), _) => Err(unknown(
-            "it is compacted, so it keeps the last record of each key forever; set cleanup.policy=delete",
+            "it is compacted, so it keeps the last record of each key forever; hint: set cleanup.policy=delete",
         )),
         (_, Some(retention)) if retention < 0 => Err(unknown(
-            "it keeps records forever (retention.ms=-1); set retention.ms",
+            "it keeps records forever (retention.ms=-1); hint: set retention.ms",
         )),
         (Some(Cleanup::Delete), Some(retention)) => {
             Ok(Duration::from_millis(retention.unsigned_abs()))
         }
         _ => Err(unknown(
-            "the broker does not report its retention; grant DescribeConfigs for this topic",
+            "the broker does not report its retention; hint: grant DescribeConfigs for this topic",
         )),
     }
 }
@@ -113,7 +113,7 @@ pub fn boundary(
                 "cannot determine the age of {name}: its earliest record is in the future by more than the margin"
             );
             return Err(Fault::configuration(format!(
-                "{what}; correct the clocks of producers, brokers and store"
+                "{what}; hint: correct the clocks of producers, brokers and store"
             )));
         }
         longest = longest.max(Some(age.max(*kept)));

@@ -57,7 +57,7 @@ impl PublishedRetention {
                 "run a sweep with valid times to rewrite it, or delete it if you run no sweeps";
             Fault::new(
                 FaultKind::Configuration,
-                format!("cannot use {BOUNDARY} in the store: {problem}; {advice}"),
+                format!("cannot use {BOUNDARY} in the store: {problem}; hint: {advice}"),
             )
         };
         let found: Self =

@@ -93,7 +93,7 @@ impl ProtocolTiming {
         let too_short = settings.iter().find(|(_, value, least, _)| value < least);
         too_short.map_or(Ok(()), |(name, value, least, covers)| {
             Err(Fault::configuration(format!(
-                "cannot use a {name} of {} s: it must cover {covers}; set {} s or more",
+                "cannot use a {name} of {} s: it must cover {covers}; hint: set {} s or more",
                 value.as_secs(),
                 least.as_secs()
             )))

@@ -151,7 +151,7 @@ impl ScratchFile {
             false => "free some space, or name another directory",
         };
         let directory = self.directory().display();
-        let detail = format!("cannot use a temporary file in {directory}: {error}; {advice}");
+        let detail = format!("cannot use a temporary file in {directory}: {error}; hint: {advice}");
         io::Error::new(error.kind(), detail)
     }
 

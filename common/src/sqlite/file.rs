@@ -116,7 +116,7 @@ impl SqliteFile {
             let connection = connection.as_mut().ok_or_else(closed)?;
             if file_number(&file.path) != file.number {
                 return Err(Fault::configuration(format!(
-                    "cannot use {}: the file was deleted or replaced; start the program again",
+                    "cannot use {}: the file was deleted or replaced; hint: start the program again",
                     file.path.display()
                 )));
             }

@@ -106,7 +106,7 @@ fn open_as(
             Err(error) if is_busy(&error) => return Err(fault_of(path, &error)),
             Err(rusqlite::Error::InvalidPath(_)) => {
                 return Err(Fault::configuration(format!(
-                    "cannot use {}: another program has made it; name a new file",
+                    "cannot use {}: another program has made it; hint: name a new file",
                     path.display()
                 )));
             }
@@ -257,9 +257,9 @@ pub fn make_whole(path: &Path) -> Result<(), String> {
     };
     match merge() {
         Ok(true) => Ok(()),
-        Ok(false) => Err("another program still reads older data; let it finish".to_owned()),
+        Ok(false) => Err("another program still reads older data; hint: let it finish".to_owned()),
         Err(error) => Err(match advice_for(&error) {
-            "" => format!("{error}; check the permissions of both files"),
+            "" => format!("{error}; hint: check the permissions of both files"),
             advice => format!("{error}{advice}"),
         }),
     }
@@ -334,9 +334,9 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
 fn advice_for(error: &rusqlite::Error) -> &'static str {
     match error.sqlite_error_code() {
         _ if is_busy(error) => {
-            "; another program, such as QGIS, is changing the file; save or close it there"
+            "; another program, such as QGIS, is changing the file; hint: save or close it there"
         }
-        Some(ErrorCode::DiskFull) => "; make room on the disk of this file",
+        Some(ErrorCode::DiskFull) => "; hint: make room on the disk of this file",
         // SQLite also reports this if its shared memory cannot grow, or a quota is reached.
         Some(ErrorCode::SystemIoFailure) => crate::full_disk::FAILING_DISK,
         _ => "",

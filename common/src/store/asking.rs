@@ -82,7 +82,7 @@ pub(super) fn is_busy(status: StatusCode) -> bool {
 pub(super) fn dismissal_of(answer: &Response) -> Option<String> {
     let wait = wait_of(answer.headers()).filter(|it| is_busy(answer.status()) && !it.is_zero())?;
     Some(format!(
-        "the server answers {}, and asks to wait {} s more; try again then",
+        "the server answers {}, and asks to wait {} s more; hint: try again then",
         answer.status().as_u16(),
         wait.as_secs()
     ))
@@ -125,7 +125,7 @@ pub(super) fn unknown_login(answer: &Response) -> Option<String> {
         return None;
     }
     Some(format!(
-        "{who} wants a login by {}, and geoclaim has only Basic; {advice}",
+        "{who} wants a login by {}, and geoclaim has only Basic; hint: {advice}",
         unknown.join(" or ")
     ))
 }
@@ -148,11 +148,11 @@ impl RequestFailure {
             explained(&text).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE")
         } else if has_answered {
             cause = StoreCause::BrokenAnswer;
-            "the answer has broken off; check the network, the server and any proxy before it"
+            "the answer has broken off; hint: check the network, the server and any proxy before it"
                 .to_owned()
         } else {
             let words = &text.whole;
-            format!("{words}; check the port, and whether the address begins with https://")
+            format!("{words}; hint: check the port, and whether the address begins with https://")
         };
         Self {
             cause,

@@ -23,7 +23,7 @@ use crate::Fault;
 pub const LONGEST_URL: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Error for a signed URL of a local store.
-const NO_URLS: &str = "cannot sign a URL: a local store has no URLs; read the file instead";
+const NO_URLS: &str = "cannot sign a URL: a local store has no URLs; hint: read the file instead";
 
 /// Bucket, container or directory of a store.
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Bucket {
             Provider::S3(s3) => s3
                 .lifecycle()
                 .await
-                .unwrap_or_else(|fault| Lifecycle::Unknown(fault.detail)),
+                .unwrap_or_else(|fault| Lifecycle::Unknown(fault.one_line())),
             #[cfg(feature = "cloud")]
             Provider::Other { what, .. } => Lifecycle::Unknown(format!(
                 "{what} does not report its lifecycle to normal users"
@@ -140,7 +140,7 @@ impl Bucket {
             let asked = expires_in.as_secs();
             let most = LONGEST_URL.as_secs();
             return Err(Fault::configuration(format!(
-                "cannot sign a URL for {asked} s: the maximum is {most} s (seven days); use a shorter time"
+                "cannot sign a URL for {asked} s: the maximum is {most} s (seven days); hint: use a shorter time"
             )));
         }
         let (signer, prefix): (&dyn Signer, &Path) = match &self.0 {

@@ -33,15 +33,15 @@ pub(crate) enum StoreCause {
 const LAST_RESORTS: [(&str, &str); 3] = [
     (
         "169.254.169.254/latest/api",
-        "there are no credentials for S3; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        "there are no credentials for S3; hint: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     ),
     (
         "/computeMetadata/v1/",
-        "there are no credentials for Google Cloud; set GOOGLE_APPLICATION_CREDENTIALS to a key file",
+        "there are no credentials for Google Cloud; hint: set GOOGLE_APPLICATION_CREDENTIALS to a key file",
     ),
     (
         "169.254.169.254/metadata/identity",
-        "there are no credentials for Azure; set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
+        "there are no credentials for Azure; hint: set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     ),
 ];
 

@@ -121,7 +121,7 @@ pub async fn check_creates(store: &Store) -> Result<(), Fault> {
         Err(error) => Err(fault_for(&error)),
         Ok(_) => Err(Fault::configuration(
             "cannot use the store: it accepts a conditional create (If-None-Match: *) but ignores it, \
-             so concurrent writers would overwrite each other; use another store or a newer version",
+             so concurrent writers would overwrite each other; hint: use another store or a newer version",
         )),
     }
 }
@@ -154,11 +154,11 @@ pub async fn check_updates(store: &Store) -> Result<(), Fault> {
         (Ok(_), Err(Error::Precondition { .. } | Error::AlreadyExists { .. })) => Ok(()),
         (Ok(_), Ok(_)) => Err(Fault::configuration(
             "cannot use the store: it accepts a conditional update (If-Match) but ignores it, \
-             so concurrent writers would overwrite each other; use another store or a newer version",
+             so concurrent writers would overwrite each other; hint: use another store or a newer version",
         )),
         (Err(Error::NotImplemented { .. } | Error::NotSupported { .. }), _) => {
             Err(Fault::configuration(
-                "cannot overwrite objects safely: the store has no conditional updates; write to new keys instead",
+                "cannot overwrite objects safely: the store has no conditional updates; hint: write to new keys instead",
             ))
         }
         (Err(error), _) | (_, Err(error)) => Err(fault_for(&error)),
@@ -178,7 +178,7 @@ fn refused(what: &str, permission: &str, error: &Error) -> Fault {
     let fault = fault_of(error);
     let advice = match error {
         Error::PermissionDenied { .. } if StoreCause::of(error) == StoreCause::Denied => {
-            format!("; grant {permission} for all objects of the store")
+            format!("; hint: grant {permission} for all objects of the store")
         }
         _ => String::new(),
     };

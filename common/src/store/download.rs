@@ -33,7 +33,7 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
         };
         #[cfg(not(feature = "cloud"))]
         return Err(Fault::configuration(
-            "cannot download over HTTP: the client is not compiled in; enable the feature aws, gcp or azure",
+            "cannot download over HTTP: the client is not compiled in; hint: enable the feature aws, gcp or azure",
         ));
     }
     // The path of a local file starts after an empty host.

@@ -92,68 +92,68 @@ pub(super) const NO_PROXY_LOGIN: &str = "proxy authorization required";
 const CAUSES: [(&str, &str); 17] = [
     (
         "NoSuchBucket",
-        "the bucket does not exist (NoSuchBucket); create it, or correct the URL of the store",
+        "the bucket does not exist (NoSuchBucket); hint: create it, or correct the URL of the store",
     ),
     (
         "ContainerNotFound",
-        "the container does not exist (ContainerNotFound); create it, or correct the URL of the store",
+        "the container does not exist (ContainerNotFound); hint: create it, or correct the URL of the store",
     ),
     (
         "InvalidAccessKeyId",
-        "the server does not know the access key (InvalidAccessKeyId); check AWS_ACCESS_KEY_ID",
+        "the server does not know the access key (InvalidAccessKeyId); hint: check AWS_ACCESS_KEY_ID",
     ),
     (
         "SignatureDoesNotMatch",
-        "the secret key is wrong (SignatureDoesNotMatch); check AWS_SECRET_ACCESS_KEY",
+        "the secret key is wrong (SignatureDoesNotMatch); hint: check AWS_SECRET_ACCESS_KEY",
     ),
     (
         "Account must be specified",
-        "there is no account for Azure; set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
+        "there is no account for Azure; hint: set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     ),
     ("AccessDenied", DENIED),
     (
         "ExpiredToken",
-        "the session token has expired (ExpiredToken); renew the credentials",
+        "the session token has expired (ExpiredToken); hint: renew the credentials",
     ),
     (
         "InvalidToken",
-        "the session token is invalid (InvalidToken); check AWS_SESSION_TOKEN",
+        "the session token is invalid (InvalidToken); hint: check AWS_SESSION_TOKEN",
     ),
     (
         "URL scheme is not allowed",
-        "the endpoint has no TLS; use https://, or set AWS_ALLOW_HTTP=true (Azure: AZURE_ALLOW_HTTP) in a network that you trust",
+        "the endpoint has no TLS; hint: use https://, or set AWS_ALLOW_HTTP=true (Azure: AZURE_ALLOW_HTTP) in a network that you trust",
     ),
     (
         "UnknownIssuer",
-        "the certificate of the server is from an unknown authority; name the PEM file of the authority in AWS_CA_BUNDLE",
+        "the certificate of the server is from an unknown authority; hint: name the PEM file of the authority in AWS_CA_BUNDLE",
     ),
     (
         "CaUsedAsEndEntity",
-        "the certificate of the server is that of an authority; sign a certificate for the server with it",
+        "the certificate of the server is that of an authority; hint: sign a certificate for the server with it",
     ),
     (
         "certificate expired",
-        "the certificate of the server has expired; renew it, or check the clock of this machine",
+        "the certificate of the server has expired; hint: renew it, or check the clock of this machine",
     ),
     (
         "certificate not valid yet",
-        "the certificate of the server is not valid yet; check the clock of this machine",
+        "the certificate of the server is not valid yet; hint: check the clock of this machine",
     ),
     (
         "certificate not valid for name",
-        "the certificate of the server is for another host; correct the address",
+        "the certificate of the server is for another host; hint: correct the address",
     ),
     (
         "invalid peer certificate",
-        "the certificate of the server is invalid; check it with openssl s_client",
+        "the certificate of the server is invalid; hint: check it with openssl s_client",
     ),
     (
         "tls handshake eof",
-        "the server ends the TLS handshake; check that it runs, and that it has TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM",
+        "the server ends the TLS handshake; hint: check that it runs, and that it has TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM",
     ),
     (
         NO_PROXY_LOGIN,
-        "the proxy refuses the user or the password; correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT, or, if it wants NTLM or Negotiate, name a local proxy that logs in for you, such as Px or Cntlm",
+        "the proxy refuses the user or the password; hint: correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT, or, if it wants NTLM or Negotiate, name a local proxy that logs in for you, such as Px or Cntlm",
     ),
 ];
 
@@ -165,9 +165,10 @@ const OF_CONNECTIONS: [(&str, &str); 3] = [
 ];
 
 const UNREACHABLE: &str =
-    "the server cannot be reached; check the endpoint, and that the server runs";
+    "the server cannot be reached; hint: check the endpoint, and that the server runs";
 
-const STALLED: &str = "the transfer makes no progress (timeout); check the network and the server";
+const STALLED: &str =
+    "the transfer makes no progress (timeout); hint: check the network and the server";
 
 /// Adds the server of the first URL in the text of an error to a cause, before its advice.
 fn naming_server(cause: &str, text: &str) -> String {
@@ -208,14 +209,14 @@ pub(super) fn explained(error: &ClientText) -> String {
     let request = request.as_deref().unwrap_or("this request");
     if error.is_about_key() {
         return format!(
-            "{NO_KEY} for {request}{in_brackets}; grant kms:Decrypt, and for writing also kms:GenerateDataKey"
+            "{NO_KEY} for {request}{in_brackets}; hint: grant kms:Decrypt, and for writing also kms:GenerateDataKey"
         );
     }
     if error.says(&WRONG_REGION) {
-        return format!("the bucket is in another region{in_brackets}; set AWS_REGION to it");
+        return format!("the bucket is in another region{in_brackets}; hint: set AWS_REGION to it");
     }
     if error.says(&NO_COMMON_TLS) {
-        return "the TLS handshake fails, as the server has neither TLS 1.3 nor TLS 1.2 with ECDHE and AES-GCM or ChaCha20, or wants a client certificate; tell its owner, or download the data with curl".to_owned();
+        return "the TLS handshake fails, as the server has neither TLS 1.3 nor TLS 1.2 with ECDHE and AES-GCM or ChaCha20, or wants a client certificate; hint: tell its owner, or download the data with curl".to_owned();
     }
     if let Some(explanation) = error.lack_of_credentials() {
         return explanation.to_owned();
@@ -233,7 +234,7 @@ pub(super) fn explained(error: &ClientText) -> String {
         (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
             let variable = proxy_variables().join(" or ");
             format!(
-                "{}; unless NO_PROXY has its host, also check the proxy in {variable}",
+                "{}; hint: unless NO_PROXY has its host, also check the proxy in {variable}",
                 naming_server(UNREACHABLE, text)
             )
         }
@@ -263,9 +264,8 @@ pub(super) fn server_words(page: &str) -> Option<String> {
     ] {
         words = words.replace(entity, character);
     }
-    Some(Setting::inert(crate::message::as_one_clause(&redacted(
-        &words,
-    ))))
+    let words = redacted(&words).replace('\n', " ");
+    Some(Setting::inert(crate::message::escape_marks(&words)))
 }
 
 impl From<Error> for Fault {

@@ -86,7 +86,7 @@ const AUTHORITIES: &str = "AWS_CA_BUNDLE";
 fn authorities(variable: &str, file: &Path) -> Result<Vec<reqwest::Certificate>, Fault> {
     let cannot = |why: &dyn std::fmt::Display| {
         Fault::configuration(format!(
-            "cannot read {variable}={}: {why}; name a PEM file with certificates",
+            "cannot read {variable}={}: {why}; hint: name a PEM file with certificates",
             file.display()
         ))
     };
@@ -167,7 +167,7 @@ fn built(builder: reqwest::ClientBuilder) -> Result<reqwest::Client, Fault> {
         check_system_file()?;
         let cause = with_sources(&error);
         Err(Fault::configuration(format!(
-            "cannot create HTTP client: {cause}; install the certificate authorities of the system, or name a PEM file in SSL_CERT_FILE"
+            "cannot create HTTP client: {cause}; hint: install the certificate authorities of the system, or name a PEM file in SSL_CERT_FILE"
         )))
     })
 }
@@ -201,7 +201,7 @@ pub(super) fn check_endpoints() -> Result<(), Fault> {
     };
     match ENDPOINTS.iter().find(has_credentials) {
         Some(name) => Err(Fault::configuration(format!(
-            "cannot use {name}: it contains a user or a password, which would be logged; set credentials in their own variables"
+            "cannot use {name}: it contains a user or a password, which would be logged; hint: set credentials in their own variables"
         ))),
         None => Ok(()),
     }

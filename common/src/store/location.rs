@@ -34,14 +34,14 @@ impl StoreLocation {
         if !parsed.username().is_empty() || parsed.password().is_some() || parsed.query().is_some()
         {
             return Err(Fault::configuration(
-                "cannot open store URL: it contains credentials or a query; set them in environment variables",
+                "cannot open store URL: it contains credentials or a query; hint: set them in environment variables",
             ));
         }
         match parsed.scheme() {
             "file" => {
                 let no_path = |()| {
                     Fault::configuration(format!(
-                        "cannot open store {url}: it is not a local path; write three slashes, as in file:///data/bodies"
+                        "cannot open store {url}: it is not a local path; hint: write three slashes, as in file:///data/bodies"
                     ))
                 };
                 parsed.to_file_path().map(Self::Local).map_err(no_path)
@@ -51,16 +51,16 @@ impl StoreLocation {
             "gs" => Ok(Self::Google(parsed)),
             "az" => Ok(Self::Azure(parsed)),
             _ if url == super::UNNAMED => Err(Fault::configuration(
-                "cannot open store: a program has passed its own client, without a URL; name the store, or pass that client again",
+                "cannot open store: a program has passed its own client, without a URL; hint: name the store, or pass that client again",
             )
             .about(crate::Setting::Store)),
             "http" | "https" => Err(Fault::configuration(
-                "cannot open store: a web server can only offer releases to readers; give the directory or the bucket that it serves",
+                "cannot open store: a web server can only offer releases to readers; hint: give the directory or the bucket that it serves",
             )
             .about(crate::Setting::Store)),
             other => {
                 let detail = format!(
-                    "cannot open store: unknown scheme {other}; use file, s3, gs, az or memory"
+                    "cannot open store: unknown scheme {other}; hint: use file, s3, gs, az or memory"
                 );
                 Err(Fault::configuration(detail))
             }
@@ -92,7 +92,7 @@ impl StoreLocation {
 pub(super) fn missing_feature(url: &Url) -> Fault {
     let scheme = url.scheme();
     Fault::configuration(format!(
-        "cannot open store {scheme}://: its client is not compiled in; build geoclaim with the feature aws, gcp or azure"
+        "cannot open store {scheme}://: its client is not compiled in; hint: build geoclaim with the feature aws, gcp or azure"
     )).about(crate::Setting::CargoFeatures)
 }
 
@@ -107,7 +107,7 @@ fn local(path: &Path, creates: bool) -> Result<Store, Fault> {
         std::fs::create_dir_all(path).map_err(|error| wrong(&error))?;
     } else if !path.is_dir() {
         return Err(wrong(
-            &"it does not exist; use the directory of the publisher, or a URL with its scheme",
+            &"it does not exist; hint: use the directory of the publisher, or a URL with its scheme",
         ));
     }
     LocalStore::new(path)

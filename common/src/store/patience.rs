@@ -10,6 +10,7 @@ use crate::{
     Fault,
     clock::Stopwatch,
     fault::{RetrySettings, pause},
+    message::without_advice,
 };
 
 /// Maximum time from the first failure of a request to its last attempt.
@@ -116,7 +117,10 @@ impl Patience<'_> {
         if is_due {
             self.announced = Some(waited);
             let seconds = pause.as_secs().max(1);
-            tracing::warn!("{}; asking again in {seconds} s", cause_of(&fault));
+            tracing::warn!(
+                "{}; asking again in {seconds} s",
+                without_advice(fault.message())
+            );
         }
         let real = pause / *SPEED;
         self.skipped += pause - real;
@@ -125,27 +129,21 @@ impl Patience<'_> {
     }
 
     fn give_up(&self, fault: Fault, setback: Setback, waited: Duration) -> Fault {
-        let cause = cause_of(&fault);
+        let cause = without_advice(fault.message());
         match setback {
             Setback::Final | Setback::Silent | Setback::TooLong => fault,
             Setback::Busy(Some(wait)) if wait > MAX_PAUSE => {
                 let seconds = wait.as_secs();
-                let detail = format!("{cause}, and asks to wait {seconds} s more; try again then");
+                let detail =
+                    format!("{cause}, and asks to wait {seconds} s more; hint: try again then");
                 self.input.dismiss(Fault::new(fault.kind, detail))
             }
             Setback::Busy(_) | Setback::Outage | Setback::Failed => {
                 let minutes = (waited.as_secs() + 30) / 60;
-                fault.advising(&format!("geoclaim has tried for {minutes} minutes"))
+                fault.adding(&format!("geoclaim has tried for {minutes} minutes"))
             }
         }
     }
-}
-
-/// Returns the message of a fault without its advice.
-fn cause_of(fault: &Fault) -> &str {
-    let message = fault.message();
-    let parts = message.rsplit_once("; ");
-    parts.map_or(message, |(cause, _advice)| cause)
 }
 
 impl WebInput {
@@ -179,7 +177,7 @@ impl WebInput {
         let rest = real_timeout(FIRST_BYTE.saturating_sub(LONG_SILENCE));
         tokio::time::timeout(rest, start).await.map_err(|_| {
             let cause =
-                format!("the server has sent nothing for {minutes} minutes; try again later");
+                format!("the server has sent nothing for {minutes} minutes; hint: try again later");
             self.failure(Setback::Silent, cause)
         })
     }

@@ -53,7 +53,7 @@ pub(super) fn complete(
         Some(Ok(profile)) => profile,
         Some(Err(error)) if !has_keys => {
             return Err(Fault::configuration(format!(
-                "cannot read the AWS profiles: {error}; correct ~/.aws/config and ~/.aws/credentials"
+                "cannot read the AWS profiles: {error}; hint: correct ~/.aws/config and ~/.aws/credentials"
             )));
         }
         _ => return Ok(builder),
@@ -62,7 +62,7 @@ pub(super) fn complete(
     let is_source = !has_keys && has_any(&SOURCES);
     if is_named && !has_keys && !is_source && !has_any(&["region", "endpoint_url", "services"]) {
         return Err(Fault::configuration(format!(
-            "cannot use the AWS profile {}: ~/.aws/config and ~/.aws/credentials have no settings for it; correct AWS_PROFILE",
+            "cannot use the AWS profile {}: ~/.aws/config and ~/.aws/credentials have no settings for it; hint: correct AWS_PROFILE",
             profile.name()
         )));
     }
@@ -116,7 +116,7 @@ fn endpoint_of(context: &Context, profile: &Profile) -> std::result::Result<Opti
     let mut lines = text.lines().filter(|it| !it.trim().starts_with(['#', ';']));
     if !lines.any(is_header) {
         return Err(Fault::configuration(format!(
-            "cannot use the AWS profile {}: the section [services {services}] is missing; correct ~/.aws/config",
+            "cannot use the AWS profile {}: the section [services {services}] is missing; hint: correct ~/.aws/config",
             profile.name()
         )));
     }
@@ -167,7 +167,7 @@ impl CredentialProvider for ProfileKeys {
             };
             let (name, cause) = (self.profile.name(), with_sources(&error));
             let detail = format!(
-                "cannot use the AWS profile {name}: {}; check it with aws sts get-caller-identity",
+                "cannot use the AWS profile {name}: {}; hint: check it with aws sts get-caller-identity",
                 cause.trim_end()
             );
             object_store::Error::Generic {

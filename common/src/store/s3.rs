@@ -148,7 +148,7 @@ impl S3 {
                 Ok(match earliest(&configuration, &topics, &[]) {
                     Lifecycle::Never => earliest(&configuration, &bodies, &ARCHIVES),
                     _ => Lifecycle::Wrong(format!(
-                        "a rule also deletes {topics}, the list of topics; limit the rule to the prefix {bodies}"
+                        "a rule also deletes {topics}, the list of topics; hint: limit the rule to the prefix {bodies}"
                     )),
                 })
             }

@@ -71,7 +71,7 @@ pub async fn update(
         tokio::time::sleep(PAUSE.mul_f64(fastrand::f64())).await;
     }
     Err(Fault::unavailable(format!(
-        "cannot write {path}: other writers keep changing it; try again"
+        "cannot write {path}: other writers keep changing it; hint: try again"
     )))
 }
 

@@ -44,7 +44,7 @@ pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     let mut folder = Url::parse(url).map_err(|error| cannot(&error))?;
     if !folder.username().is_empty() || folder.password().is_some() {
         return Err(cannot(
-            &"it contains credentials; write the password into ~/.netrc",
+            &"it contains credentials; hint: write the password into ~/.netrc",
         ));
     }
     let token = folder.query().map(str::to_owned);
@@ -130,37 +130,40 @@ impl WebStore {
         }
         let (kind, advice) = match status.as_u16() {
             200 | 206 => return Ok(answer),
-            404 | 410 => (FaultKind::Missing, "check the URL"),
-            416 => (FaultKind::Truncated, "the file is too short; restore it"),
+            404 | 410 => (FaultKind::Missing, "hint: check the URL"),
+            416 => (
+                FaultKind::Truncated,
+                "the file is too short; hint: restore it",
+            ),
             400 if url.scheme() == "http" => (
                 FaultKind::Unavailable,
-                "check the server, and whether its address begins with https://",
+                "hint: check the server, and whether its address begins with https://",
             ),
             401 | 403 if self.token.is_some() => (
                 FaultKind::Configuration,
-                "check that the token in the address has not expired, and that it covers the whole folder",
+                "hint: check that the token in the address has not expired, and that it covers the whole folder",
             ),
             407 => (
                 FaultKind::Configuration,
-                "the proxy refuses the user or the password; correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT",
+                "the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT",
             ),
             401 if self.login.is_some() => (
                 FaultKind::Configuration,
-                "it refuses the user or the password; correct them in ~/.netrc, or in the file that NETRC names",
+                "it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names",
             ),
             401 => (
                 FaultKind::Configuration,
-                "use HTTPS, and write the user and the password for this host into ~/.netrc",
+                "hint: use HTTPS, and write the user and the password for this host into ~/.netrc",
             ),
             403 => (
                 FaultKind::Configuration,
-                "check that the file exists, and that you may read it",
+                "hint: check that the file exists, and that you may read it",
             ),
             300..=399 => (
                 FaultKind::Configuration,
-                "redirects are not followed; if it leads to no login page, use the new address",
+                "redirects are not followed; hint: if it leads to no login page, use the new address",
             ),
-            _ => (FaultKind::Unavailable, "check the server"),
+            _ => (FaultKind::Unavailable, "hint: check the server"),
         };
         let target = header_of(&answer, header::LOCATION).and_then(|it| it.split('?').next());
         let target = target
@@ -186,7 +189,10 @@ fn content_range(text: &str) -> Option<(Range<u64>, u64)> {
 /// Reads an answer whose length is unknown, and undoes its compression.
 async fn collected(mut pieces: Pieces, encoding: &str, path: &Path) -> Result<Bytes> {
     let cannot = |kind, why: &dyn fmt::Display| {
-        failed(kind, format!("cannot read {path}: {why}; check the server"))
+        failed(
+            kind,
+            format!("cannot read {path}: {why}; hint: check the server"),
+        )
     };
     let too_long = || {
         cannot(
@@ -260,7 +266,7 @@ impl ObjectStore for WebStore {
             failed(
                 FaultKind::Truncated,
                 format!(
-                    "cannot read {path}: the server gives other bytes than those requested; check the file"
+                    "cannot read {path}: the server gives other bytes than those requested; hint: check the file"
                 ),
             )
         };

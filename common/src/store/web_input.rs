@@ -256,7 +256,7 @@ impl WebInput {
     pub(super) async fn ask(&self, chain: &mut RedirectChain<'_>) -> Result<Response, WebFailure> {
         self.dismissal.get().cloned().map_or(Ok(()), Err)?;
         let refused = |why: &str| {
-            let cause = format!("{why}; use the address of the data itself");
+            let cause = format!("{why}; hint: use the address of the data itself");
             self.fault(FaultKind::Configuration, cause)
         };
         while chain.redirects <= REDIRECTS {
@@ -288,11 +288,12 @@ impl WebInput {
         let setback = setback_of(answer);
         let start = format!("{}the server answers {status}", self.detour(answer.url()));
         if status == StatusCode::ACCEPTED {
-            let cause = format!("{start}, as it is still preparing the file; try again later");
+            let cause =
+                format!("{start}, as it is still preparing the file; hint: try again later");
             return self.failure(setback, cause);
         }
         if setback != Setback::Final {
-            return self.failure(setback, format_args!("{start}; try again later"));
+            return self.failure(setback, format_args!("{start}; hint: try again later"));
         }
         if let Some(cause) = unknown_login(answer) {
             let fault = self.fault(FaultKind::Configuration, format_args!("{start}: {cause}"));
@@ -300,20 +301,22 @@ impl WebInput {
         }
         let advice = match status.as_u16() {
             401 | 403 if !is_same_server(&self.address, answer.url()) => {
-                "no credential follows a redirect, so use an address on that server"
+                "hint: no credential follows a redirect, so use an address on that server"
             }
             401 if self.login.is_some() => {
-                "it refuses the user or the password; correct them in ~/.netrc, or in the file that NETRC names"
+                "it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names"
             }
             401 | 403 | 498 | 499 if self.address.query().is_some() => {
-                "check that you may read it, and that a token in the address has not expired"
+                "hint: check that you may read it, and that a token in the address has not expired"
             }
-            401 => "use HTTPS, and write the user and the password for this host into ~/.netrc",
-            403 => "check that it exists, and that you may read it",
+            401 => {
+                "hint: use HTTPS, and write the user and the password for this host into ~/.netrc"
+            }
+            403 => "hint: check that it exists, and that you may read it",
             407 => {
-                "the proxy refuses the user or the password; correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
+                "the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
             }
-            _ => "check the URL",
+            _ => "hint: check the URL",
         };
         let kind = match status.as_u16() {
             404 | 410 => FaultKind::Missing,

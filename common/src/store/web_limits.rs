@@ -87,7 +87,7 @@ impl WebInput {
             && free_bytes < disk.reserve_bytes.saturating_add(bytes)
         {
             let cause = format!(
-                "it has {} or more, and the disk for temporary files has only {} left; make room, or choose another directory",
+                "it has {} or more, and the disk for temporary files has only {} left; hint: make room, or choose another directory",
                 size_text(meter.bytes),
                 size_text(free_bytes)
             );
@@ -113,7 +113,7 @@ impl WebInput {
 
     fn excess(&self, max_bytes: u64) -> Fault {
         let cause = format!(
-            "it has more than {}, the limit of a download; if it really is so large, raise the limit",
+            "it has more than {}, the limit of a download; hint: if it really is so large, raise the limit",
             size_text(max_bytes)
         );
         let fault = self.fault(FaultKind::TooLarge, cause);

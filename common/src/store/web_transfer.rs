@@ -125,7 +125,7 @@ impl WebInput {
         path: &Path,
         mut known: Option<&Validators>,
     ) -> Result<Option<SavedFile>, Fault> {
-        let unproven = "the server does not say how long the file is, and no two downloads are equal; try again later, or download and check the file yourself";
+        let unproven = "the server does not say how long the file is, and no two downloads are equal; hint: try again later, or download and check the file yourself";
         let mut failure = self.fault(FaultKind::Unavailable, unproven);
         let mut digests = Vec::new();
         let mut unconfirmed = None;
@@ -229,7 +229,7 @@ impl WebInput {
             // The readers of text undo this themselves.
             "zstd" => self.copy(answer, &mut to).await,
             other => {
-                let cause = format!("its encoding {other:.20} is unknown; check the server");
+                let cause = format!("its encoding {other:.20} is unknown; hint: check the server");
                 Err(self.fault(FaultKind::Malformed, cause).into())
             }
         }
@@ -262,7 +262,7 @@ impl WebInput {
     fn stalled(&self) -> WebFailure {
         let minutes = STALL.as_secs() / 60;
         let cause =
-            format!("the answer has made no progress for {minutes} minutes; try again later");
+            format!("the answer has made no progress for {minutes} minutes; hint: try again later");
         self.failure(Setback::Failed, cause)
     }
 
@@ -274,14 +274,15 @@ impl WebInput {
             return fault.clone().into();
         }
         if error.kind() == io::ErrorKind::OutOfMemory {
-            let cause = "an answer is too long for the memory; check the server";
+            let cause = "an answer is too long for the memory; hint: check the server";
             return WebFailure {
                 fault: self.fault(FaultKind::TooLarge, cause),
                 setback: Setback::TooLong,
             };
         }
         if error.raw_os_error().is_none() {
-            let cause = format!("the compressed answer is damaged ({error}); try again later");
+            let cause =
+                format!("the compressed answer is damaged ({error}); hint: try again later");
             return self.failure(Setback::Failed, cause);
         }
         self.unsaved(error).into()
@@ -289,7 +290,8 @@ impl WebInput {
 
     /// Converts the error of a temporary file.
     pub fn unsaved(&self, error: &io::Error) -> Fault {
-        let cause = format!("its temporary file cannot be written: {error}; make room for it");
+        let cause =
+            format!("its temporary file cannot be written: {error}; hint: make room for it");
         Fault::configuration(self.fault(FaultKind::Configuration, cause).detail)
             .about(crate::Setting::SpoolDirectory)
     }

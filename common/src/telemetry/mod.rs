@@ -16,7 +16,7 @@ use std::{fmt::Display, time::Duration};
 
 use ::metrics::counter;
 
-use crate::Fault;
+use crate::{Fault, message::unmarked};
 #[doc(hidden)]
 pub use gauges::JobGauges;
 
@@ -86,7 +86,7 @@ pub fn column_cut(property: &str, column: &str) {
 pub fn not_clipped(feature_id: &str, why: &str) {
     tracing::warn!(
         feature_id,
-        why,
+        why = unmarked(why),
         "cannot clip the feature; storing the whole feature"
     );
 }
@@ -126,7 +126,7 @@ pub fn patches_need_cache() {
 pub fn part_not_clipped(feature: &str, why: &str) {
     tracing::debug!(
         feature,
-        why,
+        why = unmarked(why),
         "cannot clip a part of the body; fetching the whole body"
     );
 }
@@ -145,7 +145,7 @@ pub fn history_not_written(run: &str, fault: &Fault) {
 #[doc(hidden)]
 pub fn body_not_spooled(error: &std::io::Error) {
     tracing::warn!(
-        detail = %error,
+        detail = %unmarked(&error.to_string()),
         "cannot move a waiting body to the spool, so later events wait for it; free the disk, or choose another directory"
     );
 }
@@ -207,12 +207,17 @@ pub fn dead_letter_shortened(topic: &str, partition: i32, offset: i64) {
 
 /// Logs that the sink rejected a change and recorded the rejection.
 pub fn rejected(feature_id: &str, event_id: &str, why: &str) {
-    tracing::warn!(feature_id, event_id, why, "change rejected by the sink");
+    tracing::warn!(
+        feature_id,
+        event_id,
+        why = unmarked(why),
+        "change rejected by the sink"
+    );
 }
 
 /// Logs a temporary error of the Kafka client or a broker.
 pub fn kafka_retried(error: &impl Display) {
-    tracing::warn!(%error, "temporary Kafka error; retrying");
+    tracing::warn!(error = %unmarked(&error.to_string()), "temporary Kafka error; retrying");
 }
 
 /// Logs that the broker does not tell the settings of a topic. Logs it once for each topic.
@@ -254,6 +259,7 @@ pub fn unreadable_skipped(fault: &Fault) {
 
 /// Logs that a Kafka producer failed permanently and is replaced by a new one.
 pub fn producer_rebuilt(cause: &impl Display, in_flight: usize) {
+    let cause = unmarked(&cause.to_string());
     tracing::warn!(%cause, in_flight, "Kafka producer failed permanently; creating a new one");
 }
 
@@ -288,7 +294,7 @@ pub fn work_left_behind(records: usize) {
 
 /// Logs the failure of a minor operation that needs no action.
 pub fn minor_failure(what: &'static str, error: &impl Display) {
-    tracing::debug!(what, %error, "minor operation failed");
+    tracing::debug!(what, error = %unmarked(&error.to_string()), "minor operation failed");
 }
 
 /// Logs that a file of areas has a feature without a geometry.

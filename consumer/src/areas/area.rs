@@ -61,7 +61,7 @@ impl Area {
             None if lines.is_empty() => Self::of_polygons(id, polygons),
             None => Err(ScanError::new(
                 0,
-                "a point or line needs a distance; set the property radius_m or buffer_m of the feature, in metres",
+                "a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres",
             )),
         }
     }
@@ -240,7 +240,7 @@ impl PolygonCollector {
         let from = self.line.last().map_or(to, |last| last.x);
         self.problem.get_or_insert_with(|| {
             format!(
-                "the edge from longitude {from} to {to} can run either way around the Earth; cut the area at ±180, \
+                "the edge from longitude {from} to {to} can run either way around the Earth; hint: cut the area at ±180, \
                  along the antimeridian and the pole, or use a box [west, south, east, north] with west > east"
             )
         });

@@ -37,7 +37,7 @@ fn check_degrees(areas: &WrittenAreas) -> Result<(), AreaError> {
         return Ok(());
     }
     Err(of_file(format!(
-        "the coordinates look like degrees, and are outside the area of {system}; correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
+        "the coordinates look like degrees, and are outside the area of {system}; hint: correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
     )))
 }
 
@@ -60,7 +60,7 @@ impl AreaForms {
     ) -> Self {
         let refusal = |cause| {
             of_file(format!(
-                "{cause}; transform the areas with ogr2ogr -t_srs EPSG:4326 wgs84.gpkg AREAS"
+                "{cause}; hint: transform the areas with ogr2ogr -t_srs EPSG:4326 wgs84.gpkg AREAS"
             ))
         };
         let in_wgs84 = match system.filter(|it| !it.is_local()) {
@@ -246,7 +246,7 @@ impl AreaSet {
         };
         let cannot = |cause| {
             Fault::configuration(format!(
-                "cannot use the areas in {system}: {cause}; check their coordinates"
+                "cannot use the areas in {system}: {cause}; hint: check their coordinates"
             ))
         };
         let mut set = Self::new(if has_own_boxes {
@@ -288,6 +288,6 @@ fn other_system(system: &ReferenceSystem, theirs: &str) -> Fault {
         None => format!("give a GeoPackage with areas in that system, or {polygon}"),
     };
     Fault::configuration(format!(
-        "cannot select by areas in {theirs}: the dataset is in {system}, which geoclaim cannot transform; {advice}"
+        "cannot select by areas in {theirs}: the dataset is in {system}, which geoclaim cannot transform; hint: {advice}"
     ))
 }

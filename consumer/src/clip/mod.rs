@@ -41,7 +41,7 @@ pub(crate) fn clip(
     let length = state.body.bytes().len() as u64;
     if length > max_bytes && text::is_clipped(state, within, simplify_degrees) {
         return Err(Setting::BudgetBytes.after(format!(
-            "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; raise the limit, which is half of the memory budget"
+            "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; hint: raise the limit, which is half of the memory budget"
         )));
     }
     text::clipped(state, &bbox, within, simplify_degrees)

@@ -264,8 +264,9 @@ impl Visitor for ClipVisitor<'_> {
         }
         let end = edges.close();
         if end.goes_round || end.may_be_cap {
-            self.problem =
-                Some("cannot clip a ring that encloses a pole; cut it at ±180 and along the pole");
+            self.problem = Some(
+                "cannot clip a ring that encloses a pole; hint: cut it at ±180 and along the pole",
+            );
         }
         self.rings.push(LineString::new(line));
     }

@@ -26,7 +26,7 @@ pub(super) fn clipped(
     simplify_degrees: Option<f64>,
 ) -> Result<TextPieces, String> {
     if state.extent.suspect {
-        return Err("cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; cut it at ±180".to_owned());
+        return Err("cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; hint: cut it at ±180".to_owned());
     }
     let options = ScanOptions {
         crs: state.crs,

@@ -80,7 +80,7 @@ impl DeadLetters {
     ) -> Result<(), Fault> {
         let Some(sink) = &self.sink else {
             return Err(Fault::configuration(format!(
-                "cannot apply {}/{}/{}: {}; set a topic for dead letters to skip such records",
+                "cannot apply {}/{}/{}: {}; hint: set a topic for dead letters to skip such records",
                 origin.topic, origin.partition, origin.offset, failed.fault.detail
             )));
         };

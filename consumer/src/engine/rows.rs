@@ -164,7 +164,7 @@ impl Consumer {
         tasks.update_gauges();
         if has_unfinished.load(Ordering::Relaxed) {
             return Err(Fault::unavailable(
-                "cannot load the state: a feature was left unfinished; run the consumer again",
+                "cannot load the state: a feature was left unfinished; hint: run the consumer again",
             ));
         }
         Ok(tasks.row_faults())

@@ -165,7 +165,7 @@ impl ConsumerTasks {
                 Err(error) if error.is_cancelled() => {}
                 Err(error) => {
                     return Some(Fault::unavailable(format!(
-                        "cannot continue: a task of the consumer failed: {error}; start the consumer again"
+                        "cannot continue: a task of the consumer failed: {error}; hint: start the consumer again"
                     )));
                 }
             }

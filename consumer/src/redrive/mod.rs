@@ -321,7 +321,7 @@ impl Redrive {
             report.of_another_topic += 1;
             return Some(
                 Fault::configuration(format!(
-                    "the record came from topic {}; name that topic to redrive it there",
+                    "the record came from topic {}; hint: name that topic to redrive it there",
                     letter.topic
                 ))
                 .about(Setting::Topic),

@@ -66,7 +66,7 @@ impl BodyBudgets {
             return Err(Fault::new(
                 FaultKind::TooLarge,
                 format!(
-                    "cannot fetch a body of {} bytes: the maximum is {} bytes; raise it",
+                    "cannot fetch a body of {} bytes: the maximum is {} bytes; hint: raise it",
                     claim.length, self.max_bytes
                 ),
             )
@@ -77,7 +77,7 @@ impl BodyBudgets {
             return Err(Fault::new(
                 FaultKind::TooLarge,
                 format!(
-                    "cannot apply a body of {} bytes: the sink needs {applying} bytes of memory for it, and may use {most}; raise the memory budget",
+                    "cannot apply a body of {} bytes: the sink needs {applying} bytes of memory for it, and may use {most}; hint: raise the memory budget",
                     claim.length
                 ),
             ).about(Setting::BudgetBytes));

@@ -101,7 +101,7 @@ impl Resolver {
         let most = self.budgets.memory_bytes();
         if needed > most {
             let detail = format!(
-                "cannot apply the patch: with its base and its result, it needs {needed} bytes of memory, and may use {most}; raise the memory budget"
+                "cannot apply the patch: with its base and its result, it needs {needed} bytes of memory, and may use {most}; hint: raise the memory budget"
             );
             return Err(Fault::new(FaultKind::TooLarge, detail));
         }

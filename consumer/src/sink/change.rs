@@ -186,7 +186,7 @@ impl Effect {
             return Ok(());
         }
         Err(Fault::configuration(format!(
-            "cannot finish a batch: the sink has returned {} effects for {changes} changes; return one effect for each change, in their order",
+            "cannot finish a batch: the sink has returned {} effects for {changes} changes; hint: return one effect for each change, in their order",
             effects.len()
         )))
     }

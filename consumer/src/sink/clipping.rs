@@ -86,7 +86,7 @@ impl ClippingSink {
                         Ok(None) => {}
                         Err(why) if matches!(state.body, BodyBytes::Partial(_)) => {
                             return Err(Fault::configuration(format!(
-                                "{why}; pass features that were fetched in part to `prepare_part` first"
+                                "{why}; hint: pass features that were fetched in part to `prepare_part` first"
                             )));
                         }
                         Err(why) => {

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Digest, Fault, Setting};
+use geoclaim_common::{Digest, Fault, Setting, message::unmarked};
 use parking_lot::Mutex;
 
 use super::{DEFAULT_LAYER, attributes::quoted};
@@ -100,12 +100,15 @@ impl LayerTables {
         if name.contains('.') {
             return Err(unusable(
                 layer,
-                "it has more than one dot; give TABLE or SCHEMA.TABLE",
+                "it has more than one dot; hint: give TABLE or SCHEMA.TABLE",
             ));
         }
         // It would end the quotes around a migration step.
         if layer.contains("$$") {
-            return Err(unusable(layer, "the name contains $$; choose another name"));
+            return Err(unusable(
+                layer,
+                "the name contains $$; hint: choose another name",
+            ));
         }
         check(layer, name, &["geoclaim_", "pg_"])?;
         schema.map_or(Ok(()), |schema| check(layer, schema, &["pg_"]))?;
@@ -263,14 +266,14 @@ impl LayerTables {
     /// Returns the error for a table with the name of the layer that no sink has created.
     pub fn taken(&self) -> Fault {
         self.unusable(
-            "a table with this name exists, and geoclaim has not created it; choose another name, or rename the table",
+            "a table with this name exists, and geoclaim has not created it; hint: choose another name, or rename the table",
         )
     }
 
     /// Returns the error for a layer that the other of the two commands keeps.
     pub fn kept_by(&self, command: &str) -> Fault {
         self.unusable(&format!(
-            "it belongs to {command}; update it with {command}, or choose another name"
+            "it belongs to {command}; hint: update it with {command}, or choose another name"
         ))
     }
 
@@ -278,7 +281,7 @@ impl LayerTables {
     pub(super) fn absent(&self, present: &[String]) -> Fault {
         self.unusable(&match present {
             [] => {
-                "the sink has no such layer, and no other one; check the sink, or consume into it"
+                "the sink has no such layer, and no other one; hint: check the sink, or consume into it"
                     .to_owned()
             }
             _ => geoclaim_common::Setting::inert(format!(
@@ -290,8 +293,9 @@ impl LayerTables {
 
     /// Returns the error for a layer that cannot be read before it is migrated.
     pub(super) fn outdated(&self, cause: &str) -> Fault {
+        let cause = unmarked(cause);
         self.unusable(&format!(
-            "it cannot be read as it is ({cause}); if an earlier release has written it, upgrade it with one run of consume, or of verify with a repair"
+            "it cannot be read as it is ({cause}); hint: if an earlier release has written it, upgrade it with one run of consume, or of verify with a repair"
         ))
     }
 
@@ -341,7 +345,10 @@ fn check(layer: &str, name: &str, reserved: &[&str]) -> Result<(), Fault> {
     } else {
         return Ok(());
     };
-    Err(unusable(layer, &format!("{why}; choose another name")))
+    Err(unusable(
+        layer,
+        &format!("{why}; hint: choose another name"),
+    ))
 }
 
 fn unusable(layer: &str, why: &str) -> Fault {

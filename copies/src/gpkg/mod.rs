@@ -237,7 +237,7 @@ fn create_file<T>(
 ) -> Result<Option<T>, Fault> {
     let cannot = |error: io::Error| {
         let detail = format!(
-            "cannot create {}: {error}; check its directory",
+            "cannot create {}: {error}; hint: check its directory",
             path.display()
         );
         Fault::configuration(detail)

@@ -21,8 +21,9 @@ use crate::{
 
 /// Runs work on a file. SQLite blocks, so the work ends at its first poll.
 fn at_once<T>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, RowFailure> {
-    let unfinished =
-        || Fault::unavailable("cannot keep your own values: a step has not ended; pull again");
+    let unfinished = || {
+        Fault::unavailable("cannot keep your own values: a step has not ended; hint: pull again")
+    };
     Ok(work.now_or_never().ok_or_else(unfinished)??)
 }
 

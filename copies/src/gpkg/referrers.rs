@@ -194,7 +194,7 @@ impl Links {
             note_moves(connection, referrer, &links, is_renumbered)?;
             if let Some(cause) = obstacle(connection, referrer, &links, is_renumbered)? {
                 let detail = format!(
-                    "cannot pull into the layer {layer:?}: the table {table} {cause}; change that table, and pull again"
+                    "cannot pull into the layer {layer:?}: the table {table} {cause}; hint: change that table, and pull again"
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail).into());
             }

@@ -68,7 +68,7 @@ impl RowFailure {
             return self;
         };
         let detail = format!(
-            "cannot write the layer {layer:?}: its rows break the {object} ({error}); drop or change it, and pull again"
+            "cannot write the layer {layer:?}: its rows break the {object} ({error}); hint: drop or change it, and pull again"
         );
         Fault::new(FaultKind::Rejected, detail).into()
     }

@@ -67,7 +67,7 @@ pub(super) fn remove_wrong_definition(
     let foreign = connection.query_row(FOREIGN_LAYER, [number], |row| row.get::<_, String>(0));
     if let Some(foreign) = foreign.optional()? {
         let detail = format!(
-            "cannot pull into the layer {:?}: it needs SRS {number} for {}, but the layer {foreign:?} uses another definition under that number; pull into another file",
+            "cannot pull into the layer {:?}: it needs SRS {number} for {}, but the layer {foreign:?} uses another definition under that number; hint: pull into another file",
             connection.tables.name(),
             shape.system
         );

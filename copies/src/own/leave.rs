@@ -342,7 +342,7 @@ impl LeavingRows {
                 .await?
             {
                 let detail = format!(
-                    "cannot pull into the layer {:?}: rows with your own values become other features, and a constraint or trigger of yours refuses to reset these values; the copy is unchanged; let your columns take their defaults, and pull again",
+                    "cannot pull into the layer {:?}: rows with your own values become other features, and a constraint or trigger of yours refuses to reset these values; the copy is unchanged; hint: let your columns take their defaults, and pull again",
                     layer.tables.name()
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail));

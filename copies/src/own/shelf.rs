@@ -54,7 +54,7 @@ impl<'a, D: OwnDatabase> Shelf<'a, D> {
             );
             database.all(&create, &[]).await.map_err(|fault| match fault.kind {
                 FaultKind::Rejected => Fault::new(fault.kind, format!(
-                    "cannot create the table {table} for your own values, whose rows leave: {}; the copy is unchanged; pull once with a role that may create tables", fault.detail
+                    "cannot create the table {table} for your own values, whose rows leave: {}; the copy is unchanged; hint: pull once with a role that may create tables", fault.detail
                 )),
                 _ => fault,
             })?;

@@ -110,7 +110,7 @@ pub(super) async fn system(session: &Session, shape: &TableShape) -> Result<(), 
     added.map(drop).map_err(|fault| {
         let cause = without_advice(&fault.detail);
         let detail = format!(
-            "cannot add {system} to spatial_ref_sys: {cause}; let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text"
+            "cannot add {system} to spatial_ref_sys: {cause}; hint: let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text"
         );
         Fault::new(fault.kind, detail)
     })
@@ -149,7 +149,7 @@ pub(super) async fn columns(
 pub(super) fn lacks_key(tables: &LayerTables, layout: &TableLayout) -> Fault {
     let (layer, key) = (tables.name(), &layout.key.0);
     let detail = format!(
-        "cannot pull into the layer {layer:?}: it has lost the column {key:?}, which ties your own values to their features; restore that column, or remove your values, and pull again"
+        "cannot pull into the layer {layer:?}: it has lost the column {key:?}, which ties your own values to their features; hint: restore that column, or remove your values, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)
 }

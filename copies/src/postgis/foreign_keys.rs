@@ -108,7 +108,7 @@ impl PeerKey {
             )))
         } else {
             let detail = format!(
-                "cannot pull: the release breaks your foreign key {name} of {table} ({cause}); the copy is unchanged; drop that key, or let the publisher correct the rows"
+                "cannot pull: the release breaks your foreign key {name} of {table} ({cause}); the copy is unchanged; hint: drop that key, or let the publisher correct the rows"
             );
             Err(Fault::new(FaultKind::Rejected, detail))
         }

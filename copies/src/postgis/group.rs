@@ -175,7 +175,7 @@ fn in_layer(layer: &str, fault: Fault) -> Fault {
         _ => "remove the cause, and pull again",
     };
     let detail = format!(
-        "cannot write the layer {layer:?}: {}; {advice}",
+        "cannot write the layer {layer:?}: {}; hint: {advice}",
         fault.detail
     );
     Fault::new(fault.kind, detail)

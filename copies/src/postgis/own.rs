@@ -119,7 +119,7 @@ impl OwnDatabase for Session {
         let [table, found, stranger] = <[String; 3]>::try_from(row).unwrap_or_default();
         if !stranger.is_empty() {
             let detail = format!(
-                "cannot use the table {table} for your own values: its owner {stranger} may not write the layer {:?}; give it to the owner of the layer if you trust it, or rename it",
+                "cannot use the table {table} for your own values: its owner {stranger} may not write the layer {:?}; hint: give it to the owner of the layer if you trust it, or rename it",
                 tables.name()
             );
             return Err(Fault::new(FaultKind::Rejected, detail));

@@ -64,7 +64,7 @@ async fn each_row(
 
 fn unsorted(error: std::io::Error) -> Fault {
     Fault::unavailable(format!(
-        "cannot sort the ids: {error}; make room for temporary files"
+        "cannot sort the ids: {error}; hint: make room for temporary files"
     ))
     .about(geoclaim_common::Setting::SpoolDirectory)
 }

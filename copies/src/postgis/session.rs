@@ -199,7 +199,7 @@ impl Session {
             let holders = holders.unwrap_or_else(|| "another session".to_owned());
             if started.elapsed() > PATIENCE {
                 return Err(Fault::unavailable(format!(
-                    "cannot change the table {names}: {holders} has used it for ten minutes; end that transaction, and pull again"
+                    "cannot change the table {names}: {holders} has used it for ten minutes; hint: end that transaction, and pull again"
                 )));
             }
             (change.on_wait)(&holders)?;

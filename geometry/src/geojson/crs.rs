@@ -59,7 +59,7 @@ pub fn check_crs(body: &[u8], value: Range<usize>, expected: BodyCrs) -> Result<
     let Some(name) = name else {
         return Err(ScanError::new(
             start,
-            "the crs member has no name; remove it, or ignore it if the coordinates are in WGS 84 (setting `BodyCrs::IgnoredMember`)",
+            "the crs member has no name; hint: remove it, or ignore it if the coordinates are in WGS 84 (setting `BodyCrs::IgnoredMember`)",
         ));
     };
     let short = || name.chars().take(80).collect::<String>();
@@ -80,7 +80,7 @@ pub fn check_crs(body: &[u8], value: Range<usize>, expected: BodyCrs) -> Result<
             let epsg: Result<Epsg, _> = name.parse();
             let system = epsg.map_or_else(|_| "EPSG:n".to_owned(), |epsg| epsg.to_string());
             let problem = format!(
-                "crs {:?} is not WGS 84; declare {system} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84 (setting `crs` or `BodyCrs::IgnoredMember`)",
+                "crs {:?} is not WGS 84; hint: declare {system} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84 (setting `crs` or `BodyCrs::IgnoredMember`)",
                 short()
             );
             Err(ScanError::new(start, problem))

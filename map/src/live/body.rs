@@ -123,7 +123,9 @@ impl LiveMap {
 
 async fn fetched(store: Option<&Store>, claim: ClaimCheck) -> Result<bytes::Bytes, Fault> {
     let store = store.ok_or_else(|| {
-        Fault::configuration("cannot fetch the body: no store is named; restart with --store URL")
+        Fault::configuration(
+            "cannot fetch the body: no store is named; hint: restart with --store URL",
+        )
     })?;
     if claim.length > MAX_BODY_BYTES {
         return Err(Fault::configuration(format!(

@@ -130,7 +130,7 @@ pub(super) fn convert(
         }
         (Some("m"), _) => ForeignChange::Nothing,
         (Some("t"), _) => {
-            let problem = "the table was truncated, and the event does not name its rows; delete their features by id";
+            let problem = "the table was truncated, and the event does not name its rows; hint: delete their features by id";
             return Err(Setting::Delete.after(problem));
         }
         (op, _) => return Err(format!("unknown operation {op:?} of Debezium")),
@@ -196,14 +196,14 @@ fn id_of(key: Option<&[u8]>, row: Option<&Map<String, Value>>) -> Result<String,
         Some(columns) => {
             let parts = columns.iter().map(|(name, value)| {
                 key_part(value).ok_or_else(|| {
-                    format!("column {name} of the key has no simple value; choose other columns with message.key.columns")
+                    format!("column {name} of the key has no simple value; hint: choose other columns with message.key.columns")
                 })
             });
             Ok(parts.collect::<Result<Vec<_>, _>>()?.join(":"))
         }
         None => row
             .and_then(|row| row.get("id").and_then(key_part))
-            .ok_or_else(|| "the row has no key; add a primary key to the table".to_owned()),
+            .ok_or_else(|| "the row has no key; hint: add a primary key to the table".to_owned()),
     }
 }
 

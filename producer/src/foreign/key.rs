@@ -7,7 +7,7 @@ use geoclaim_sources::identity::number_id;
 /// one that `property` names, or else the only one.
 pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<String, String> {
     find_id(key.unwrap_or_default(), property).map_err(|cause| {
-        format!("cannot delete a feature: the key of the tombstone {cause}; use the id of the feature as the key")
+        format!("cannot delete a feature: the key of the tombstone {cause}; hint: use the id of the feature as the key")
     })
 }
 

@@ -91,7 +91,7 @@ pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagge
         Some(1) => Packing::Gzip,
         Some(4) => Packing::Zstd,
         Some(_) => {
-            return Err("the body is compressed with snappy or lz4; use gzip or zstd".into());
+            return Err("the body is compressed with snappy or lz4; hint: use gzip or zstd".into());
         }
     };
     Ok(Some(Flagged::Elsewhere(Pointer {

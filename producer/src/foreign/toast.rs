@@ -23,7 +23,7 @@ const SPELLINGS: [&str; 5] = [
 pub(crate) fn lacking_column(column: &str) -> String {
     format!(
         "cannot publish the row: the event may lack the unchanged large column {column}; \
-         run ALTER TABLE … REPLICA IDENTITY FULL, and update the row again"
+         hint: run ALTER TABLE … REPLICA IDENTITY FULL, and update the row again"
     )
 }
 

@@ -36,7 +36,7 @@ pub async fn read_feature_list(store: &Store, topic: &str) -> Result<HashSet<Str
     };
     unpack().map_err(|error| {
         Fault::configuration(format!(
-            "cannot read the list of published features: {path} in the store is damaged: {error}; delete it"
+            "cannot read the list of published features: {path} in the store is damaged: {error}; hint: delete it"
         ))
     })
 }

@@ -55,7 +55,7 @@ pub(super) fn events_of(
         .filter(|entries| entries.len().is_multiple_of(24));
     let unknown = || {
         Fault::configuration(format!(
-            "cannot read the history of a run: {path} in the store is not a run history; delete it, or use another run name"
+            "cannot read the history of a run: {path} in the store is not a run history; hint: delete it, or use another run name"
         ))
     };
     let number = |entry: &[u8], at: usize| {

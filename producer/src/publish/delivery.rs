@@ -202,7 +202,7 @@ impl<'a> PublishRun<'a> {
         let publisher = self.publisher;
         if self.held_back.contains(&envelope.feature_id) {
             let problem =
-                "cannot publish the event: an earlier event of the feature failed; repeat the run"
+                "cannot publish the event: an earlier event of the feature failed; hint: repeat the run"
                     .to_owned();
             return self.fail(
                 publisher.unready(&source, place, problem, Some(envelope.feature_id)),
@@ -315,7 +315,7 @@ impl<'a> PublishRun<'a> {
         match seen.lasts(delivery) {
             true => Ok(()),
             false => Err(Fault::unavailable(
-                "cannot check the body in time: the store is too slow; raise the publish deadline for the publisher and the sweep",
+                "cannot check the body in time: the store is too slow; hint: raise the publish deadline for the publisher and the sweep",
             ).about(Setting::PublishDeadline)),
         }
     }

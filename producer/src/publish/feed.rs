@@ -235,8 +235,9 @@ impl Publisher {
     ) -> Result<InputBody, ReadProblem> {
         let (length, most) = (raw.bytes.len() as u64, self.settings.body_bytes);
         if length > most {
-            let problem =
-                format!("the feature has {length} bytes, and the limit is {most}; raise the limit");
+            let problem = format!(
+                "the feature has {length} bytes, and the limit is {most}; hint: raise the limit"
+            );
             return Err(ReadProblem::new(
                 raw.place,
                 Setting::BodyBytes.after(problem),

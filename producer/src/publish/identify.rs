@@ -67,7 +67,7 @@ impl Publisher {
             let id = &event.envelope.feature_id;
             if *id != expected {
                 let problem = "cannot keep the order of the feature: its id is ambiguous; \
-                               give it one id, or publish in the order of the input";
+                               hint: give it one id, or publish in the order of the input";
                 let id = Some(id.clone());
                 let unready = self.unready(&event.source, event.place, problem.to_owned(), id);
                 return Err(Box::new(unready));

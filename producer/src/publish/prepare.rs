@@ -201,7 +201,7 @@ fn record(
         let most = limits::CLAIM_RECORD_BYTES;
         let problem = format!(
             "the record would have {bytes} bytes, but a record with a claim check must have less \
-             than {most}; use a shorter id"
+             than {most}; hint: use a shorter id"
         );
         return Err(wrong(problem));
     }
@@ -378,7 +378,11 @@ mod tests {
         assert!(problem.contains("latitude 100"));
         let without_id = raw(r#"{"type":"Point","coordinates":[1,2]}"#);
         let found = prepare(&without_id, THEN, &settings()).unwrap_err();
-        assert!(found.problem.contains("the feature has no id; take the id"));
+        assert!(
+            found
+                .problem
+                .contains("the feature has no id; hint: take the id")
+        );
     }
 
     #[test]

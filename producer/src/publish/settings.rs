@@ -106,22 +106,22 @@ impl PublishSettings {
         let unusable = [
             (
                 self.run.is_empty(),
-                "the name of the run is empty; choose one",
+                "the name of the run is empty; hint: choose one",
                 Setting::Run,
             ),
             (
                 self.concurrency == 0,
-                "the concurrency is 0; raise it",
+                "the concurrency is 0; hint: raise it",
                 Setting::Concurrency,
             ),
             (
                 self.in_flight_bytes == 0,
-                "the memory budget is 0; raise it",
+                "the memory budget is 0; hint: raise it",
                 Setting::InFlightBytes,
             ),
             (
                 self.body_bytes == 0,
-                "the maximum size of a body is 0; raise it",
+                "the maximum size of a body is 0; hint: raise it",
                 Setting::BodyBytes,
             ),
         ];
@@ -133,14 +133,14 @@ impl PublishSettings {
             .is_some_and(|level| !encoding::LEVELS.contains(&level))
         {
             return Err(Fault::configuration(format!(
-                "cannot compress bodies: zstd_level must be from {} to {}; change it",
+                "cannot compress bodies: zstd_level must be from {} to {}; hint: change it",
                 encoding::LEVELS.start(),
                 encoding::LEVELS.end()
             )));
         }
         if self.inline_limit_bytes < limits::CLAIM_RECORD_BYTES {
             let detail = format!(
-                "cannot publish with an inline limit of {}: a record with a claim check needs {}; raise it",
+                "cannot publish with an inline limit of {}: a record with a claim check needs {}; hint: raise it",
                 self.inline_limit_bytes,
                 limits::CLAIM_RECORD_BYTES
             );
@@ -149,7 +149,7 @@ impl PublishSettings {
         self.timing.validate()?;
         if self.delivery() >= self.timing.publish_deadline {
             return Err(Fault::configuration(format!(
-                "cannot publish: the delivery of a record can take {} s, but the publish deadline is {} s; lower \
+                "cannot publish: the delivery of a record can take {} s, but the publish deadline is {} s; hint: lower \
                  message.timeout.ms or raise the deadline",
                 self.delivery().as_secs(),
                 self.timing.publish_deadline.as_secs()
@@ -164,7 +164,7 @@ impl PublishSettings {
             {
                 Err(Fault::configuration(format!(
                     "cannot publish: the inline limit ({}) plus {} bytes of overhead exceeds the topic's \
-                     max.message.bytes ({most}); raise max.message.bytes, or lower the inline limit to {}",
+                     max.message.bytes ({most}); hint: raise max.message.bytes, or lower the inline limit to {}",
                     self.inline_limit_bytes,
                     limits::RECORD_OVERHEAD_BYTES,
                     most.saturating_sub(limits::RECORD_OVERHEAD_BYTES),

@@ -92,7 +92,7 @@ impl RetentionCache {
             return Err(Fault::configuration(format!(
                 "cannot store bodies: the delivery of a record may take {delivery} s \
                  (message.timeout.ms), but the sweep of this store needs less than {allowed} s; \
-                 lower message.timeout.ms, or run the sweep once with a longer publish deadline"
+                 hint: lower message.timeout.ms, or run the sweep once with a longer publish deadline"
             ))
             .about(Setting::PublishDeadline));
         }

@@ -105,7 +105,9 @@ impl Janitor {
             let files = own_staging_files(root, folder, &is_old).map_err(|error| {
                 let folder = root.join(folder);
                 let folder = folder.display();
-                Fault::configuration(format!("cannot read {folder}: {error}; make it readable"))
+                Fault::configuration(format!(
+                    "cannot read {folder}: {error}; hint: make it readable"
+                ))
             })?;
             found.extend(
                 files

@@ -134,7 +134,7 @@ impl TopicLog {
                 Err(batch) if trimmed.get(&batch.partition) > Some(&batch.last) => Ok(()),
                 // The sweep cannot know to which bodies the batch refers.
                 Err(unreadable) => Err(Fault::configuration(format!(
-                    "{}; these records may refer to any body; raise receive.message.max.bytes if the batch is too large, or wait \
+                    "{}; these records may refer to any body; hint: raise receive.message.max.bytes if the batch is too large, or wait \
                      until the topic has deleted it",
                     unreadable.fault(&self.topic).detail
                 ))),
@@ -200,7 +200,7 @@ impl ReferenceLog for ArchiveLog {
                 .and_then(|envelope| envelope.occurred_at);
             let missing = || {
                 Fault::configuration(format!(
-                    "cannot read archive {}: line {number} is not an envelope with a time; correct the line, or add occurred_at",
+                    "cannot read archive {}: line {number} is not an envelope with a time; hint: correct the line, or add occurred_at",
                     self.name
                 ))
             };

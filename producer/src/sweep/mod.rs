@@ -112,7 +112,7 @@ impl Sweep {
                 let what = "cannot sweep: another sweep of this store is running";
                 return Err(Fault::new(
                     FaultKind::Fenced,
-                    format!("{what}; if it was killed, its lease expires after {seconds} s"),
+                    format!("{what}; hint: if it was killed, its lease expires after {seconds} s"),
                 ));
             }
         };
@@ -125,7 +125,8 @@ impl Sweep {
     async fn sweep(&self, shutdown: Shared<impl Future<Output = ()>>) -> Result<(), Fault> {
         let clock = StoreClock::new(self.store.clone());
         let pace = RateLimit::new(self.settings.requests_per_second);
-        let stopped = || Fault::unavailable("the sweep was stopped; run it again to continue");
+        let stopped =
+            || Fault::unavailable("the sweep was stopped; hint: run it again to continue");
         let patches = ListedPatches::new(&self.spool());
         let (boundary, deletable) = tokio::select! {
             planned = self.plan(&clock, &pace, &patches) => planned?,
@@ -228,7 +229,7 @@ impl Sweep {
         let missing = Vec::from_iter(missing).join(", ");
         Err(Fault::configuration(format!(
             "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{elsewhere}; \
-             add them, or forget topics that were deleted"
+             hint: add them, or forget topics that were deleted"
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
     }
 
@@ -242,7 +243,7 @@ impl Sweep {
         let unread = Vec::from_iter(unread).join(", ");
         Err(Fault::configuration(format!(
             "cannot sweep: these topics have snapshots in the store, but the sweep does not read them: {unread}; \
-             add them to the sweep of a connection, or forget topics that were deleted"
+             hint: add them to the sweep of a connection, or forget topics that were deleted"
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
     }
 
@@ -263,13 +264,13 @@ impl Sweep {
             Lifecycle::Never => Ok(boundary),
             Lifecycle::After(after) if has_state => Err(Fault::configuration(format!(
                 "cannot sweep: the bucket's lifecycle deletes bodies after {}, but a snapshot needs them for as \
-                 long as their features exist; remove the rule",
+                 long as their features exist; hint: remove the rule",
                 days(*after)
             ))),
             Lifecycle::After(after) if *after >= body_lifetime(boundary) => Ok(boundary),
             Lifecycle::After(after) => Err(Fault::configuration(format!(
                 "cannot sweep: the bucket's lifecycle deletes bodies after {}, but envelopes can refer to \
-                 them for {}; lengthen the lifecycle to this time or more",
+                 them for {}; hint: lengthen the lifecycle to this time or more",
                 days(*after),
                 days(body_lifetime(boundary))
             ))),
@@ -277,7 +278,7 @@ impl Sweep {
                 "cannot sweep: the bucket's lifecycle is wrong: {why}"
             ))),
             Lifecycle::Unknown(why) => Err(Fault::configuration(format!(
-                "cannot sweep: the bucket's lifecycle is unknown ({why}); say after which time it deletes bodies, or never"
+                "cannot sweep: the bucket's lifecycle is unknown ({why}); hint: say after which time it deletes bodies, or never"
             )).about(Setting::Lifecycle)),
         }
     }

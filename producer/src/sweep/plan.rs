@@ -140,7 +140,7 @@ impl<'a> Plan<'a> {
         };
         let fault_of = |what: &dyn std::fmt::Display| {
             Fault::configuration(format!(
-                "cannot read the sweep's plan {path} in the store: {what}; delete it and run the sweep again"
+                "cannot read the sweep's plan {path} in the store: {what}; hint: delete it and run the sweep again"
             ))
         };
         let entries: Vec<PlanEntry> =

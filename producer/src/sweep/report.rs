@@ -156,7 +156,7 @@ impl SweepCounters {
             "cannot delete {deletable} of {listed} bodies: one run may delete {max_percent} % at most"
         );
         Err(Fault::configuration(format!(
-            "{what}; check that the logs include every topic of this store, then raise the share"
+            "{what}; hint: check that the logs include every topic of this store, then raise the share"
         ))
         .about(Setting::MaxShare))
     }

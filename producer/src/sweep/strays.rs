@@ -74,7 +74,7 @@ impl StrayRecords {
             known.copies += 1;
         } else if self.unchecked.len() < MAX_NAMED + self.named_places.len() {
             // The extra room is for values whose named record comes later.
-            let cause = fault.one_line();
+            let cause = fault.marked_line();
             self.unchecked.insert(
                 digest,
                 StrayValue {
@@ -114,7 +114,7 @@ impl StrayRecords {
         }
         let places = Vec::from_iter(values.iter().map(|value| &*value.place));
         let detail = format!(
-            "cannot decode {}; such a record may refer to any body; check it, then let one sweep ignore {}",
+            "cannot decode {}; such a record may refer to any body; hint: check it, then let one sweep ignore {}",
             records.join("; nor "),
             places.join(" and ")
         );

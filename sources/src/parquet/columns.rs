@@ -56,7 +56,7 @@ pub(super) fn of_fields(
         let mut name = field.name().clone();
         let mut decoding = leaves.decoding(field.data_type()).ok_or_else(|| {
             let kind = field.data_type();
-            ParquetError::General(format!("the column {name:?} has the type {kind}, which no table has; write the file without it"))
+            ParquetError::General(format!("the column {name:?} has the type {kind}, which no table has; hint: write the file without it"))
         })?;
         if let Some(written) = written.and_then(|it| it.fields().get(at)) {
             decoding.name_zones(written.data_type());

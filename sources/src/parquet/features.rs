@@ -143,7 +143,7 @@ impl FileContext {
         };
         converted
             .map(Some)
-            .map_err(|problem| format!("{problem}; {FOR_THE_OWNER}"))
+            .map_err(|problem| format!("{problem}; hint: {FOR_THE_OWNER}"))
     }
 }
 

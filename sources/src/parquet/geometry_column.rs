@@ -110,13 +110,13 @@ impl GeometryColumn {
         let mut fields = metadata.file_metadata().schema().get_fields().iter();
         if !fields.any(|field| field.name() == name) {
             return Err(ParquetError::General(format!(
-                "the file has no column {name:?}, in which its metadata expects the geometry; write the file with it"
+                "the file has no column {name:?}, in which its metadata expects the geometry; hint: write the file with it"
             )));
         }
         let encoding = ArrowEncoding::named(&column.encoding);
         if encoding.is_none() && !column.encoding.eq_ignore_ascii_case("WKB") {
             return Err(ParquetError::General(format!(
-                "its geometries have the encoding {}, which GeoParquet does not have; convert it with ogr2ogr FILE.gpkg FILE",
+                "its geometries have the encoding {}, which GeoParquet does not have; hint: convert it with ogr2ogr FILE.gpkg FILE",
                 column.encoding
             )));
         }
@@ -188,7 +188,7 @@ impl GeometryColumn {
         });
         let absent = (!is_needed).then(Self::default);
         typed.or(usual).or(absent).ok_or_else(|| ParquetError::General(
-            "the file has no geometry: neither GeoParquet metadata nor a column of the type GEOMETRY; write it with GeoDataFrame.to_parquet".into(),
+            "the file has no geometry: neither GeoParquet metadata nor a column of the type GEOMETRY; hint: write it with GeoDataFrame.to_parquet".into(),
         ))
     }
 

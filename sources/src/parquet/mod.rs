@@ -179,7 +179,7 @@ impl ParquetFeatures {
         let within = within.or(reading.within_if_possible.filter(|_| has_degrees));
         if within.is_some() && !has_degrees {
             return Err(ParquetError::General(
-                "the coordinates are not in WGS 84, so a box cannot select features; leave it out"
+                "the coordinates are not in WGS 84, so a box cannot select features; hint: leave it out"
                     .into(),
             ));
         }
@@ -380,7 +380,7 @@ fn damaged(error: ParquetError) -> ParquetError {
         // The disk or the store has failed.
         ParquetError::External(error) if error.is::<io::Error>() => ParquetError::External(error),
         error => ParquetError::General(format!(
-            "it is cut off, damaged or encrypted ({}); download or write it again",
+            "it is cut off, damaged or encrypted ({}); hint: download or write it again",
             cause_of(error)
         )),
     }

@@ -73,7 +73,7 @@ async fn readable_files(
         Fault::configuration(format!("cannot read {pattern}: {cause}"))
     };
     let path =
-        |text| Path::parse(text).map_err(|error| cannot(&format!("{error}; check the path")));
+        |text| Path::parse(text).map_err(|error| cannot(&format!("{error}; hint: check the path")));
     let is_folder = key.is_empty() || key.ends_with('/');
     let fixed = key.split('*').next().unwrap_or_default();
     let folder = fixed.rsplit_once('/').map_or("", |(folder, _)| folder);
@@ -126,7 +126,7 @@ async fn readable_files(
         .collect();
     files.sort_by(|one, other| one.path.cmp(&other.path));
     match files.is_empty() {
-        true => Err(cannot(&"no file matches; check the path")),
+        true => Err(cannot(&"no file matches; hint: check the path")),
         false => Ok(files),
     }
 }

@@ -65,7 +65,7 @@ impl InputBody {
             return measure(&self.raw, self.crs);
         };
         let Some(bytes) = choice.apply(&self.raw.bytes) else {
-            let problem = "the name of a member is no valid text; correct it";
+            let problem = "the name of a member is no valid text; hint: correct it";
             return measure(&self.raw, self.crs)
                 .and(Err(ReadProblem::new(self.raw.place, problem)));
         };

@@ -296,7 +296,7 @@ fn value<R: io::Read>(window: &mut Window<R>) -> Result<Bytes, ReadProblem> {
         };
         if read > window.most() {
             return Err(window.problem(Setting::BodyBytes.after(format!(
-                "a member of the collection has more than {} bytes, the maximum size of a body; raise it",
+                "a member of the collection has more than {} bytes, the maximum size of a body; hint: raise it",
                 window.most()
             ))));
         }

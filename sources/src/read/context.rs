@@ -98,7 +98,7 @@ impl ReadContext {
             |problem| Setting::split(&problem).0.to_owned(),
             |named| {
                 format!(
-                    "they are in {}; publish them again with that system, or from a file",
+                    "they are in {}; hint: publish them again with that system, or from a file",
                     name_of(named)
                 )
             },

@@ -43,7 +43,7 @@ impl CrsRule {
                     name_of(self.declared),
                 );
                 Err(Setting::IgnoreCrs.after(format!(
-                    "crs {short:?} is not {declared}, the declared reference system; declare none, or also ignore the one in the file"
+                    "crs {short:?} is not {declared}, the declared reference system; hint: declare none, or also ignore the one in the file"
                 )))
             }
             (true, _) => Ok(self.declared),
@@ -77,7 +77,7 @@ fn code_of_wkt(wkt: &str) -> Option<String> {
 
 /// Adds the command that helps with a system that geoclaim cannot transform.
 pub fn with_conversion(cause: &str) -> String {
-    format!("{cause}; transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE")
+    format!("{cause}; hint: transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE")
 }
 
 /// Returns the name of a system for messages.

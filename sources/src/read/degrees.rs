@@ -56,10 +56,11 @@ pub(crate) fn judge(
             let problem =
                 format!("the coordinates look like degrees, and are outside the area of {epsg}");
             return Err(match rule.declared {
-                BodyCrs::Epsg(_) => Setting::Crs.after(problem + "; declare no reference system"),
-                _ => {
-                    Setting::IgnoreCrs.after(problem + "; ignore the reference system of the file")
+                BodyCrs::Epsg(_) => {
+                    Setting::Crs.after(problem + "; hint: declare no reference system")
                 }
+                _ => Setting::IgnoreCrs
+                    .after(problem + "; hint: ignore the reference system of the file"),
             });
         }
     }

@@ -58,7 +58,8 @@ pub use {columns::USUAL_MEMBERS, crs::CrsRule};
 pub(crate) const NO_FEATURES: &[u8] = br#"{"type":"FeatureCollection","features":[]}"#;
 
 /// Cause of a panic in a library that reads a file.
-pub(crate) const DAMAGED: &str = "it is damaged, or a value is out of range; write the file again";
+pub(crate) const DAMAGED: &str =
+    "it is damaged, or a value is out of range; hint: write the file again";
 
 /// Start of the line for a row that cannot become a feature. The cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
@@ -145,7 +146,7 @@ impl RawBody {
 /// Returns the problem of an error, with the advice that only a reader of files can give.
 fn explained(error: &ScanError, place: SourceLocation) -> String {
     let advice = if error.is_of_encoding() && place.line > 0 {
-        "; if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
+        "; hint: if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
     } else {
         ""
     };
@@ -160,7 +161,7 @@ pub(crate) fn max_gap_bytes(max_bytes: u64) -> u64 {
 /// Returns the problem of input that has no feature within `bytes`.
 pub(crate) fn without_feature(bytes: u64) -> String {
     Setting::BodyBytes.after(format!(
-        "it has more than {bytes} bytes without a feature; check it, or raise the maximum size of a body"
+        "it has more than {bytes} bytes without a feature; hint: check it, or raise the maximum size of a body"
     ))
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Setting, message::unmarked};
 use geoclaim_geometry::geojson::Flaw;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -131,7 +131,7 @@ impl fmt::Display for InputNote {
         if let Some(table) = &self.table {
             write!(f, "in the table {table:?}: ")?;
         }
-        f.write_str(&match self.kind {
+        f.write_str(&unmarked(&match self.kind {
             NoteKind::NotFinite => format!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null"),
             NoteKind::MissingOrdinate => format!("{features} with a height or a measure that is null or NaN; it is left out"),
             NoteKind::BeyondPole => format!("{features} with a latitude just beyond a pole; it is rounded to the pole"),
@@ -162,7 +162,7 @@ impl fmt::Display for InputNote {
             NoteKind::UndeclaredHeights => format!("the heights (Z) in {first} are left out, because the layer does not declare them; to keep them, push a file that its portal exports"),
             NoteKind::CutCharacter => format!("a text in {first} has half of a character, which is replaced by U+FFFD"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
-        })
+        }))
     }
 }
 
@@ -200,7 +200,7 @@ impl InputNotes {
     pub fn advice_for_pages(&self) -> Option<String> {
         let advice = self.0.lock().answers.gap()?.advice;
         Some(Setting::AcceptPage.after(format!(
-            "{advice}; if you want only these rows, accept the page"
+            "{advice}; hint: if you want only these rows, accept the page"
         )))
     }
 

@@ -41,7 +41,10 @@ impl ObjectIds {
         let row = usize::try_from(place.offset).ok()?;
         let id = self.ids.get(row.checked_sub(1)?)?;
         let (sentence, settings) = Setting::split(problem);
-        let text = format!("object id {id}: {sentence}; {}", self.exclusion.advice(*id));
+        let text = format!(
+            "object id {id}: {sentence}; hint: {}",
+            self.exclusion.advice(*id)
+        );
         let add = |text, setting: Setting| setting.after(text);
         Some(settings.into_iter().fold(text, add))
     }

@@ -25,10 +25,12 @@ pub(super) fn format_at_start(document: &[u8]) -> Option<String> {
     Some(
         match value.is_some_and(|value| value.trim_ascii_start().starts_with(b"true")) {
             true => format!(
-                "this is {format}, and only one page of an answer; download all pages with f=geojson"
+                "this is {format}, and only one page of an answer; hint: download all pages with f=geojson"
             ),
             false => {
-                format!("this is {format}, not GeoJSON; convert it with ogr2ogr FILE.gpkg FILE")
+                format!(
+                    "this is {format}, not GeoJSON; hint: convert it with ogr2ogr FILE.gpkg FILE"
+                )
             }
         },
     )
@@ -42,9 +44,9 @@ pub(super) fn describe(body: &[u8]) -> Option<String> {
     let start = &body[..body.len().min(START_BYTES)];
     let document: Value = serde_json::from_slice(start).ok()?;
     let message = message_of(&document).filter(|_| document.get("geometry").is_none())?;
-    let message = geoclaim_common::message::as_one_clause(&message);
+    let message = geoclaim_common::message::escape_marks(&message.replace('\n', " "));
     Some(format!(
-        "this is an error of a server, not GeoJSON: {message}; download the file again"
+        "this is an error of a server, not GeoJSON: {message}; hint: download the file again"
     ))
 }
 

@@ -145,15 +145,18 @@ impl OtherFormat {
         match self.remedy {
             Command(command) => {
                 format!(
-                    "it is a {name}; convert it first:\n  {}",
+                    "it is a {name}; hint: convert it first:\n  {}",
                     command.replace("{}", file)
                 )
             }
-            Download => format!("it is a {name}: {:?}; check the download", words_of(start)),
-            Csv => format!("it is a {name}; read it as a file"),
+            Download => format!(
+                "it is a {name}: {:?}; hint: check the download",
+                words_of(start)
+            ),
+            Csv => format!("it is a {name}; hint: read it as a file"),
             Gdal | Parquet | Zip => {
                 format!(
-                    "it is a {name}, which cannot be read from a pipe, or through gzip or zstd; save it as a plain file, and name that file"
+                    "it is a {name}, which cannot be read from a pipe, or through gzip or zstd; hint: save it as a plain file, and name that file"
                 )
             }
         }

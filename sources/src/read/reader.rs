@@ -166,7 +166,7 @@ impl<R: io::Read> Reader<R> {
                 Err(match OtherFormat::of(start) {
                     Some(format) => self.problem(&format.refusal(start, "FILE")),
                     None => self.problem(
-                        "expected a GeoJSON object, one object per line, or an RFC 8142 text sequence; convert other formats with ogr2ogr FILE.gpkg FILE",
+                        "expected a GeoJSON object, one object per line, or an RFC 8142 text sequence; hint: convert other formats with ogr2ogr FILE.gpkg FILE",
                     ),
                 })
             }

@@ -153,7 +153,7 @@ fn what_is_broken_is_told_with_its_place() {
     assert_eq!(read(""), ["1:1 #0 the input is empty"]);
     assert_eq!(
         read("\n\n  x")[0],
-        "3:3 #0 expected a GeoJSON object, one object per line, or an RFC 8142 text sequence; convert other formats with ogr2ogr FILE.gpkg FILE"
+        "3:3 #0 expected a GeoJSON object, one object per line, or an RFC 8142 text sequence; hint: convert other formats with ogr2ogr FILE.gpkg FILE"
     );
     assert_eq!(
         read("{\"a\":1} x"),
@@ -289,7 +289,7 @@ fn a_body_above_the_limit_is_a_problem_and_is_passed_over() {
         "{{\"type\":\"FeatureCollection\",\"features\":[{{\"a\":1}},{large},{{\"b\":2}}]}}"
     );
     let lines = format!("{{\"a\":1}}\n{large}\n{{\"b\":2}}\n");
-    let problem = "#1 the body has more than 1048576 bytes, the maximum size of a body; raise it (setting `body_bytes`)";
+    let problem = "#1 the body has more than 1048576 bytes, the maximum size of a body; hint: raise it (setting `body_bytes`)";
     for text in [collection, lines] {
         let items = shown(Reader::new(text.as_bytes(), options.clone()), &text);
         assert!(items.len() == 3 && items[1].ends_with(problem));

@@ -254,7 +254,7 @@ impl<R: io::Read> Window<R> {
 
     fn too_large(&self) -> ReadProblem {
         self.problem(Setting::BodyBytes.after(format!(
-            "the body has more than {} bytes, the maximum size of a body; raise it",
+            "the body has more than {} bytes, the maximum size of a body; hint: raise it",
             self.most
         )))
     }

@@ -370,8 +370,7 @@ impl SourceBodies {
             return Ok(());
         }
         if options.event_unit == EventUnit::Body {
-            let problem =
-                "a whole document keeps its bytes; publish its features, or all their columns";
+            let problem = "a whole document keeps its bytes; hint: publish its features, or all their columns";
             return Err(io::Error::other(Setting::Columns.after(problem)));
         }
         let mut unseen = UnseenColumns::of(choice, &self.run);
@@ -427,7 +426,7 @@ impl SourceBodies {
         self.strangers = if is_object { 0 } else { self.strangers + 1 };
         if self.strangers >= limits::STRANGERS_IN_A_ROW {
             let problem = format!(
-                "cannot read the rest of the source: {} values in a row are no features; check that it is GeoJSON",
+                "cannot read the rest of the source: {} values in a row are no features; hint: check that it is GeoJSON",
                 self.strangers
             );
             (self.reader, self.last) = (None, Some(ReadProblem::new(Default::default(), problem)));

@@ -48,7 +48,7 @@ impl ColumnChoice {
         let time = events.time.as_ref().map(|name| (name, "event times"));
         for (name, what) in ids.chain([version, event_id, time].into_iter().flatten()) {
             if self.dropped.contains(name) {
-                let problem = format!("the column {name:?} has the {what}; do not drop it");
+                let problem = format!("the column {name:?} has the {what}; hint: do not drop it");
                 return Err(Setting::DropColumns.after(problem));
             }
             self.kept.iter_mut().for_each(|it| it.push(name.clone()));
@@ -68,7 +68,7 @@ impl Opening {
             && !self.run.id_rule.columns().iter().any(|it| it == name)
         {
             return Err(Setting::DropColumns.after(format!(
-                "it {cause}, and either can be the private one; rename one in the source, or also leave out {new:?}"
+                "it {cause}, and either can be the private one; hint: rename one in the source, or also leave out {new:?}"
             )));
         }
         let detail = format!("{} {cause}", self.name);
@@ -137,7 +137,7 @@ impl UnseenColumns {
     /// Returns the problem if a name is still unseen, although the source has had columns.
     pub(super) fn problem(&self) -> Option<String> {
         let (name, others) = (self.names.first()?, &self.others);
-        let problem = format!("it has no column {name:?}, but {others:?}; correct the name");
+        let problem = format!("it has no column {name:?}, but {others:?}; hint: correct the name");
         (!others.is_empty()).then(|| self.setting.after(problem))
     }
 }

@@ -78,7 +78,7 @@ impl DatabaseName {
 
     fn of_pairs(pairs: &str) -> Result<Self, String> {
         let invalid = || {
-            "the PG: string is not a list of NAME=VALUE; use postgres://USER@HOST/DATABASE"
+            "the PG: string is not a list of NAME=VALUE; hint: use postgres://USER@HOST/DATABASE"
                 .to_owned()
         };
         let (mut parameters, mut schema, mut table) = (Vec::new(), None, None::<String>);

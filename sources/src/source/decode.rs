@@ -19,7 +19,8 @@ pub(super) fn encoding_named(name: &str) -> Result<&'static Encoding, String> {
         _ => name,
     };
     Encoding::for_label_no_replacement(usual.as_bytes()).ok_or_else(|| {
-        let problem = format!("the encoding {name:?} is unknown; name one such as windows-1252");
+        let problem =
+            format!("the encoding {name:?} is unknown; hint: name one such as windows-1252");
         Setting::InputEncoding.after(problem)
     })
 }
@@ -68,8 +69,9 @@ impl<R: Read> Read for DecodedText<R> {
                 decoder.decode_to_utf8_without_replacement(bytes, &mut piece, is_end);
             if matches!(result, DecoderResult::Malformed(..)) {
                 let name = decoder.encoding().name();
-                let problem =
-                    format!("it is not valid {name}; check that it is whole, or name its encoding");
+                let problem = format!(
+                    "it is not valid {name}; hint: check that it is whole, or name its encoding"
+                );
                 return Err(io::Error::other(Setting::InputEncoding.after(problem)));
             }
             self.bytes.consume(read);

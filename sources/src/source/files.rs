@@ -52,7 +52,10 @@ pub(super) fn expanded(path: &Path) -> Result<Vec<PathBuf>, Fault> {
     }
     let found = matching(&path.to_string_lossy()).map_err(|cause| cannot(path, cause))?;
     if found.is_empty() {
-        return Err(cannot(path, "no file matches; check the path".to_owned()));
+        return Err(cannot(
+            path,
+            "no file matches; hint: check the path".to_owned(),
+        ));
     }
     Ok(found)
 }
@@ -97,7 +100,7 @@ fn database(input: &str, options: &FileOptions) -> Result<Source, Fault> {
         |cause| Fault::configuration(format!("cannot read {}: {cause}", shown(input.as_ref())));
     let name = DatabaseName::of(input).map_err(cannot)?;
     if options.within.is_some() {
-        let problem = "a box selects only from GeoParquet files; select with a query";
+        let problem = "a box selects only from GeoParquet files; hint: select with a query";
         return Err(cannot(Setting::Sql.after(problem)));
     }
     #[cfg(feature = "postgis")]
@@ -105,7 +108,7 @@ fn database(input: &str, options: &FileOptions) -> Result<Source, Fault> {
     #[cfg(not(feature = "postgis"))]
     {
         drop(name);
-        let problem = "it is a database; build geoclaim with the feature postgis";
+        let problem = "it is a database; hint: build geoclaim with the feature postgis";
         Err(cannot(Setting::CargoFeatures.after(problem)))
     }
 }
@@ -118,8 +121,8 @@ fn matching(pattern: &str) -> Result<Vec<PathBuf>, String> {
         require_literal_leading_dot: true,
         ..glob::MatchOptions::new()
     };
-    let paths =
-        glob::glob_with(pattern, options).map_err(|error| format!("{error}; check the path"))?;
+    let paths = glob::glob_with(pattern, options)
+        .map_err(|error| format!("{error}; hint: check the path"))?;
     let paths = paths.collect::<Result<Vec<_>, _>>();
     let mut paths = paths.map_err(|error| error.to_string())?;
     let mut names = paths
@@ -142,11 +145,11 @@ fn matching(pattern: &str) -> Result<Vec<PathBuf>, String> {
 pub(crate) fn check_folder(name: &str) -> Result<(), &'static str> {
     match name {
         "_temporary" => {
-            Err("it has the folder _temporary, so its writer has not finished; wait for it")
+            Err("it has the folder _temporary, so its writer has not finished; hint: wait for it")
         }
-        "_delta_log" => {
-            Err("it is a Delta table, whose files also have deleted rows; export it to GeoParquet")
-        }
+        "_delta_log" => Err(
+            "it is a Delta table, whose files also have deleted rows; hint: export it to GeoParquet",
+        ),
         _ => Ok(()),
     }
 }
@@ -187,10 +190,12 @@ fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let has = |ending: &str| files.iter().any(|file| extension(file) == ending);
     let pattern = |end: &str| shell_word(&directory.join(end));
     match other {
-        None if files.is_empty() => Err("the directory has no files; check the path".to_owned()),
+        None if files.is_empty() => {
+            Err("the directory has no files; hint: check the path".to_owned())
+        }
         None => Ok(files),
         Some(other) => Err(format!(
-            "it is a directory, and {} is no Parquet file; name its files, such as {}",
+            "it is a directory, and {} is no Parquet file; hint: name its files, such as {}",
             other.display(),
             match has("parquet") {
                 true => pattern("**/*.parquet"),
@@ -246,7 +251,7 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
         return database(input, options).map_err(|fault| fault.detail);
     }
     if options.sql.is_some() {
-        return Err(Setting::Sql.after("a query reads only from a database; leave it out"));
+        return Err(Setting::Sql.after("a query reads only from a database; hint: leave it out"));
     }
     let (file, layer) = split_layer(path);
     let options = &FileOptions {
@@ -255,20 +260,24 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
     };
     let (name, file) = (path.display().to_string(), file.to_owned());
     if !file.exists() {
-        return Err("no such file; check the path".to_owned());
+        return Err("no such file; hint: check the path".to_owned());
     }
     if ["dbf", "shx", "prj", "cpg"].contains(&&*extension(&file)) {
         let main = shell_word(&file.with_extension("shp"));
-        return Err(format!("it is a part of a Shapefile; name only {main}"));
+        return Err(format!(
+            "it is a part of a Shapefile; hint: name only {main}"
+        ));
     }
     let has_beside = |end: &&str| file.with_extension(end).exists();
     if extension(&file) == "mif" && !["mid", "MID"].iter().any(has_beside) {
-        return Err("its .mid file is missing; copy that too".to_owned());
+        return Err("its .mid file is missing; hint: copy that too".to_owned());
     }
     let format = format_of(&file);
     let remedy = format.map(|format| format.remedy);
     if options.within.is_some() && remedy != Some(Remedy::Parquet) {
-        return Err(Setting::Within.after("a box selects only from GeoParquet files; leave it out"));
+        return Err(
+            Setting::Within.after("a box selects only from GeoParquet files; hint: leave it out")
+        );
     }
     let of_text = |name, file: PathBuf| match file.is_file() {
         true => Source::of_text(name, options, move |_| File::open(&file)).of_file(),
@@ -337,5 +346,6 @@ fn is_geodatabase(path: &Path) -> bool {
 }
 
 pub(super) fn without_parquet() -> String {
-    Setting::CargoFeatures.after("it is a Parquet file; build geoclaim with the feature parquet")
+    Setting::CargoFeatures
+        .after("it is a Parquet file; hint: build geoclaim with the feature parquet")
 }

@@ -76,7 +76,7 @@ impl IdReader<'_> {
             };
             let names = Vec::from_iter(names.iter().take(40).map(|it| format!("{it:.80}")));
             return Err(io::Error::other(format!(
-                "it has the columns {names:?}, and none is known to have the ids; give it {wanted}"
+                "it has the columns {names:?}, and none is known to have the ids; hint: give it {wanted}"
             )));
         };
         self.origin.name = Vec::from_iter(places.iter().map(|at| &*names[*at])).join(",");
@@ -92,7 +92,9 @@ impl IdReader<'_> {
     fn pass(&mut self, values: Option<Vec<Cell<'_>>>, unit: &str, number: u64) -> io::Result<bool> {
         let most = limits::FEATURE_ID_BYTES;
         let id = values
-            .ok_or_else(|| format!("it has no valid id of 1 to {most} bytes; correct or remove it"))
+            .ok_or_else(|| {
+                format!("it has no valid id of 1 to {most} bytes; hint: correct or remove it")
+            })
             .and_then(|values| self.table.id_of(&values))
             .map_err(|why| io::Error::other(format!("{unit} {number}: {why}")))?;
         self.origin.add(&id);
@@ -159,7 +161,7 @@ impl IdReader<'_> {
             || (line.starts_with('{') && line.contains('"'));
         if is_json || line.starts_with('<') || line.contains('\0') {
             return Err(io::Error::other(
-                "it is no list of ids; give CSV, Parquet, or a text with one id in each line",
+                "it is no list of ids; hint: give CSV, Parquet, or a text with one id in each line",
             ));
         }
         let (separator, names) = self.header(line).unwrap_or((NO_SEPARATOR, Vec::new()));
@@ -179,11 +181,13 @@ impl IdReader<'_> {
             let line = record.position().map_or(0, csv::Position::line);
             if reader.get_ref().limit() == 0 {
                 return Err(io::Error::other(format!(
-                    "line {line} has more than {most} bytes; check its quotes, and give only one id in each line"
+                    "line {line} has more than {most} bytes; hint: check its quotes, and give only one id in each line"
                 )));
             }
             reader.get_mut().set_limit(most);
-            if !read.map_err(|error| io::Error::other(format!("{error}; save it as UTF-8")))? {
+            if !read
+                .map_err(|error| io::Error::other(format!("{error}; hint: save it as UTF-8")))?
+            {
                 return Ok(());
             }
             let is_empty = record.iter().all(|it| matches!(it.trim(), "" | "\u{1a}"));

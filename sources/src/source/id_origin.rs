@@ -1,6 +1,6 @@
 //! Decides whether the ids in a file of upserts or deletions are those of their table.
 
-use geoclaim_common::{Fault, FaultKind, Setting, message::as_one_clause};
+use geoclaim_common::{Fault, FaultKind, Setting};
 
 use super::IdColumns;
 use crate::{identity::IdRule, table::SourceKey};
@@ -85,7 +85,7 @@ impl IdOrigin {
         };
         let origin = format!(
             "the ids of {} come from its {noun} \"{name:.80}\"",
-            as_one_clause(&self.file)
+            self.file
         );
         let mut advice = Setting::IdColumns.after(format!(
             "name the {noun} \"{name:.80}\" if it has the ids of the table, or else a column that has them"
@@ -96,7 +96,7 @@ impl IdOrigin {
         let example = match &self.first {
             Some(first) if can_be_own && self.count.is_some() => {
                 let detail = format!(
-                    "cannot push the changes: {origin}, and count from {first}, as if the rows were numbered anew; nothing was sent; write it with the key {key:?} of the table, as ogr2ogr -preserve_fid does for a layer, or {advice}"
+                    "cannot push the changes: {origin}, and count from {first}, as if the rows were numbered anew; nothing was sent; hint: write it with the key {key:?} of the table, as ogr2ogr -preserve_fid does for a layer, or {advice}"
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail));
             }

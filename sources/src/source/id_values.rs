@@ -120,7 +120,7 @@ fn typed(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
             CellType::Text | CellType::Json,
         ) => {
             return Err(format!(
-                "{} is a number, but the key has texts, which can differ in leading zeros; give the ids as text",
+                "{} is a number, but the key has texts, which can differ in leading zeros; hint: give the ids as text",
                 shown(value)
             ));
         }
@@ -142,9 +142,9 @@ fn typed(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
     let json = found.map(|it| JsonWriter::new(spelling).text(&it));
     json.ok_or_else(|| {
         let wanted = if is_integer(kind) {
-            "integers; write each with all its digits, and nothing else".to_owned()
+            "integers; hint: write each with all its digits, and nothing else".to_owned()
         } else {
-            format!("values of the type {kind}; correct it")
+            format!("values of the type {kind}; hint: correct it")
         };
         format!("{} does not fit the key, which has {wanted}", shown(value))
     })
@@ -182,7 +182,7 @@ impl IdColumns {
         }
         if values.len() != self.kinds.len() {
             return Err(format!(
-                "the key has {} columns {:?}, and the id has a value for {}; give each column, or join their values with \"/\"",
+                "the key has {} columns {:?}, and the id has a value for {}; hint: give each column, or join their values with \"/\"",
                 self.kinds.len(),
                 self.key,
                 values.len()
@@ -193,6 +193,6 @@ impl IdColumns {
             _ => typed(value, kind),
         };
         let parts: Result<Vec<_>, _> = values.iter().zip(&self.kinds).map(json).collect();
-        joined_id(&parts?).ok_or_else(|| "it is no valid id; correct or remove it".to_owned())
+        joined_id(&parts?).ok_or_else(|| "it is no valid id; hint: correct or remove it".to_owned())
     }
 }

@@ -203,10 +203,10 @@ impl FileLayer {
         // A view can need the functions of GDAL.
         let mut layers = gdal::layers(&file, "GeoPackage with a view")?.into_iter();
         let layer = layers.find(|layer| layer.name == name);
-        let layer = layer.ok_or("GDAL cannot read this layer; check it with ogrinfo")?;
+        let layer = layer.ok_or("GDAL cannot read this layer; hint: check it with ogrinfo")?;
         let copy = layer.copied(options, opening)?;
         if state.is_some_and(|it| it != gdal::last_writes(&file)) {
-            return Err("GDAL must read this layer, and the file has changed since the other tables were read; push again".to_owned());
+            return Err("GDAL must read this layer, and the file has changed since the other tables were read; hint: push again".to_owned());
         }
         Ok(LayerRows::of_copy(copy))
     }

@@ -492,7 +492,7 @@ impl Source {
             match opened.table.as_ref().is_some_and(|it| it.is_boxed) {
                 true => Ok(opened),
                 false => Err(io::Error::other(Setting::NoBbox.after(format!(
-                    "the dataset takes only the features in the box {within}, and a box selects only from GeoParquet in WGS 84; to take all features of this input, drop the box"
+                    "the dataset takes only the features in the box {within}, and a box selects only from GeoParquet in WGS 84; hint: to take all features of this input, drop the box"
                 )))),
             }
         };

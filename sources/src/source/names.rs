@@ -107,7 +107,7 @@ pub(super) fn chosen<L>(
     let is_wanted = |at: &usize| options.layer.as_ref().is_none_or(|it| it == names[*at]);
     let wanted = Vec::from_iter((0..names.len()).filter(is_wanted));
     let Some(first) = names.first() else {
-        return Err("it has no layer with geometries; check the file".to_owned());
+        return Err("it has no layer with geometries; hint: check the file".to_owned());
     };
     if let [only] = wanted[..] {
         return Ok(layers.swap_remove(only));
@@ -117,7 +117,10 @@ pub(super) fn chosen<L>(
         _ => format!("it has several layers: {names:?}"),
     };
     let example = format!("{}{LAYER_SEPARATOR}{first}", file.display());
-    let problem = format!("{cause}; name one, as in {}", shell_word(example.as_ref()));
+    let problem = format!(
+        "{cause}; hint: name one, as in {}",
+        shell_word(example.as_ref())
+    );
     if options.is_for_push && options.layer.is_none() {
         return Err(Setting::AllTables.after(problem + ", or take all tables"));
     }

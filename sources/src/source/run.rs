@@ -201,7 +201,7 @@ impl EarlierSources {
         self.ids.add(number);
         match self.numbers.has(number) {
             true => Err(format!(
-                "its id {id} is the number of a row in an earlier input; name this input first"
+                "its id {id} is the number of a row in an earlier input; hint: name this input first"
             )),
             false => Ok(()),
         }
@@ -216,7 +216,7 @@ impl EarlierSources {
     ) -> Result<String, String> {
         if let Some(broken) = &self.broken {
             return Err(format!(
-                "its features could replace those of {broken}, which cannot be read; correct that first"
+                "its features could replace those of {broken}, which cannot be read; hint: correct that first"
             ));
         }
         if let Some(prefix) = self.prefixes.get(source) {

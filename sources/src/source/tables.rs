@@ -94,7 +94,7 @@ impl Source {
             Ok(sources) => (sources, None),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             Err(fault) if tables_in(&path).is_ok_and(|it| it.len() > 1) => {
-                let fault = fault.advising("or take each as a table");
+                let fault = fault.offering("or take each as a table");
                 (
                     vec![Self::file(&path)],
                     Some(fault.about(Setting::AllTables)),
@@ -201,7 +201,7 @@ impl TableSet {
     fn add_input(&mut self, origin: &InputOrigin, schema: Option<&str>) -> Result<(), Fault> {
         let InputOrigin { path, options, .. } = origin;
         if options.sql.is_some() || options.layer.is_some() || options.within.is_some() {
-            let cause = "the release has named tables, and a query, a layer or a box is for an input that is one table; name the tables instead";
+            let cause = "the release has named tables, and a query, a layer or a box is for an input that is one table; hint: name the tables instead";
             return Err(unreadable(path, cause).about(Setting::Tables));
         }
         if is_database(&path.to_string_lossy()) && !path.exists() {
@@ -233,7 +233,7 @@ impl TableSet {
 
     fn add_file(&mut self, file: PathBuf, options: &FileOptions) -> Result<(), Fault> {
         if !file.exists() {
-            return Err(unreadable(&file, "no such file; check the path"));
+            return Err(unreadable(&file, "no such file; hint: check the path"));
         }
         let state = last_writes(&file);
         let found = match files::format_of(&file) {
@@ -269,7 +269,7 @@ impl TableSet {
         if self.schema.is_some() {
             return Err(unreadable(
                 path,
-                "the tables of a release come from one database; name only one",
+                "the tables of a release come from one database; hint: name only one",
             ));
         }
         let name = super::database::DatabaseName::of(&path.to_string_lossy());
@@ -338,7 +338,7 @@ impl TableSet {
             let found = Vec::from_iter(self.tables.extract_if(.., |it| it.name == *name));
             let Ok([table]) = <[FoundTable; 1]>::try_from(found) else {
                 return Err(Fault::configuration(format!(
-                    "cannot read the table {name:?}: several inputs have one of this name; rename one, or leave it out"
+                    "cannot read the table {name:?}: several inputs have one of this name; hint: rename one, or leave it out"
                 )));
             };
             let sources = match table.origin {
@@ -378,7 +378,7 @@ impl TableSet {
     pub fn check_unchanged(&self) -> Result<(), Fault> {
         match self.watched.iter().find(|it| last_writes(&it.0) != it.1) {
             Some((file, _)) => Err(Fault::unavailable(format!(
-                "cannot read the tables at one moment: {} has changed meanwhile; push again when it is written",
+                "cannot read the tables at one moment: {} has changed meanwhile; hint: push again when it is written",
                 file.display()
             ))),
             None => Ok(()),

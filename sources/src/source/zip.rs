@@ -167,8 +167,8 @@ fn source_of(
                 .map_err(io::Error::other)?
                 .pop()
                 .filter(|it| options.is_for_push || it.rank() == LayerRank::Spatial);
-            let layer =
-                layer.ok_or_else(|| io::Error::other("it has no geometries; check the file"))?;
+            let layer = layer
+                .ok_or_else(|| io::Error::other("it has no geometries; hint: check the file"))?;
             layer.open(&options, opening, None)
         }),
         ZippedLayer::Unpacked(layer, folder) => Source::of_layer(name, move |opening| {
@@ -178,7 +178,7 @@ fn source_of(
 }
 
 fn damaged(error: io::Error) -> String {
-    format!("it is a damaged ZIP archive ({error}); download it again")
+    format!("it is a damaged ZIP archive ({error}); hint: download it again")
 }
 
 pub(super) fn open(file: &Path) -> io::Result<ZipArchive<io::BufReader<File>>> {
@@ -216,11 +216,11 @@ impl ZipListing {
             .any(|name| OF_SPREADSHEETS.contains(&&**name))
         {
             return format!(
-                "it is a spreadsheet; save it as CSV, or convert it first:\n  ogr2ogr -f CSV {word}.csv {word}"
+                "it is a spreadsheet; hint: save it as CSV, or convert it first:\n  ogr2ogr -f CSV {word}.csv {word}"
             );
         }
         format!(
-            "it is a ZIP archive without GeoJSON, CSV, a Shapefile or a GeoPackage; unpack it first:\n  unzip {word}"
+            "it is a ZIP archive without GeoJSON, CSV, a Shapefile or a GeoPackage; hint: unpack it first:\n  unzip {word}"
         )
     }
 

@@ -155,7 +155,7 @@ pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> String {
     let Column { name, kind } = &columns[unfit.column];
     let kind = geoclaim_common::schema::ColumnType::of(kind);
     Setting::DropColumns.after(format!(
-        "the column {name:?} has the type {kind}, but the value {}; ask the owner of the data to correct the value, or leave out the column",
+        "the column {name:?} has the type {kind}, but the value {}; hint: ask the owner of the data to correct the value, or leave out the column",
         unfit.value
     ))
 }

@@ -76,7 +76,7 @@ impl TableChoice {
         if epsg.is_some_and(|it| it != source.system.epsg) {
             self.system()?;
             source.system.check_transformable().map_err(|cause| {
-                Fault::configuration(format!("{cause}; keep the CRS of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
+                Fault::configuration(format!("{cause}; hint: keep the CRS of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
             })?;
             shape = TableShape {
                 measures: shape.measures,
@@ -101,7 +101,7 @@ impl TableChoice {
                     None => {
                         let cause = no_such_column(name, &source.columns);
                         return Err(Fault::configuration(format!(
-                            "cannot choose the columns: {cause}; name only columns that it has"
+                            "cannot choose the columns: {cause}; hint: name only columns that it has"
                         )));
                     }
                 }
@@ -139,7 +139,7 @@ impl TableChoice {
 fn accepted(name: &str) -> Result<Option<Epsg>, Fault> {
     reproject::named(name).map_err(|why| {
         Fault::configuration(format!(
-            "{why}; choose another CRS, or transform the result with ogr2ogr -t_srs"
+            "{why}; hint: choose another CRS, or transform the result with ogr2ogr -t_srs"
         ))
     })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, FeatureFilter, Setting};
+use geoclaim_common::{Fault, FeatureFilter, Setting, message::without_advice};
 
 use super::TableChoice;
 
@@ -52,7 +52,7 @@ pub(crate) fn columns_by_table(
         let Some((table, column)) = split_column(name, tables).or(default.map(|it| (it, &**name)))
         else {
             return Err(Fault::configuration(format!(
-                "cannot choose the column {name:?}: it names none of the tables {}; write TABLE.COLUMN",
+                "cannot choose the column {name:?}: it names none of the tables {}; hint: write TABLE.COLUMN",
                 listed(tables)
             )));
         };
@@ -67,7 +67,7 @@ pub(crate) fn columns_by_table(
 /// Returns the error for a job that can take only one of several tables.
 pub(crate) fn needs_one_table(action: &str, tables: &[impl AsRef<str>]) -> Fault {
     let detail = format!(
-        "cannot {action}: there are several tables, {}; name one",
+        "cannot {action}: there are several tables, {}; hint: name one",
         listed(tables)
     );
     Fault::configuration(detail).about(Setting::Tables)
@@ -77,9 +77,9 @@ fn check_among(name: &String, tables: &[String], whose: &str) -> Result<(), Faul
     let cause = match tables {
         _ if tables.contains(name) => return Ok(()),
         [only] if only.is_empty() => {
-            "the dataset has only one table, which has no name; leave out the name".to_owned()
+            "the dataset has only one table, which has no name; hint: leave out the name".to_owned()
         }
-        _ => format!("{whose} are {}; name one of them", listed(tables)),
+        _ => format!("{whose} are {}; hint: name one of them", listed(tables)),
     };
     let detail = format!("cannot choose the table {name:?}: {cause}");
     Err(Fault::configuration(detail).about(Setting::Tables))
@@ -101,13 +101,13 @@ impl TableSelection {
         }
         if chosen.is_empty() {
             return Err(Fault::configuration(
-                "cannot choose the tables: the list is empty; name one",
+                "cannot choose the tables: the list is empty; hint: name one",
             )
             .about(Setting::Tables));
         }
         if let Some(filter) = general.filter.as_ref().filter(|_| chosen.len() > 1) {
             return Err(Fault::configuration(format!(
-                "cannot use the filter {:?}: it names none of the tables {}; begin it with the table, a colon and a space",
+                "cannot use the filter {:?}: it names none of the tables {}; hint: begin it with the table, a colon and a space",
                 filter.to_string(),
                 listed(&chosen)
             )));
@@ -140,7 +140,7 @@ impl TableSelection {
 
 /// Names the table in an error that concerns only that.
 pub(crate) fn in_table(table: &str, fault: Fault) -> Fault {
-    if table.is_empty() {
+    if table.is_empty() || !without_advice(&fault.detail).contains(": ") {
         return fault;
     }
     let named = format!("the table {table:?}");

@@ -234,7 +234,7 @@ fn widened(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, Fault> {
     rows.conformed(columns).map_err(|(_, unfit)| {
         let name = &columns[unfit.column].name;
         Fault::malformed(format!(
-            "cannot compare the column {name:?}: its type has changed, and no type holds {} and the other values; choose the other columns",
+            "cannot compare the column {name:?}: its type has changed, and no type holds {} and the other values; hint: choose the other columns",
             unfit.value
         ))
     })

@@ -240,7 +240,7 @@ impl TableDiff {
             return Ok(());
         }
         Err(Fault::configuration(
-            "cannot show the features: the dataset withholds their table or their ids by now; if you need them, export each release",
+            "cannot show the features: the dataset withholds their table or their ids by now; hint: if you need them, export each release",
         ))
     }
 

@@ -182,7 +182,7 @@ impl DiffStart {
                 return Ok(None);
             }
             (Self::Parent, Some(parent)) => files.release_if_kept(parent).await?.ok_or_else(|| {
-                let detail = format!("cannot compare release {} with the one before: that is no longer kept; keep more releases", new.number);
+                let detail = format!("cannot compare release {} with the one before: that is no longer kept; hint: keep more releases", new.number);
                 Fault::new(FaultKind::Missing, detail)
             })?,
             (Self::Chosen(choice), _) => files.chosen(latest, choice).await?,
@@ -205,13 +205,13 @@ fn lacks_held(number: u64, latest: u64, has_number: bool) -> Fault {
             .to_owned()
     } else if number > latest {
         format!(
-            "the latest one is {latest}; if no cache is behind, the dataset was restored or made anew"
+            "the latest one is {latest}; hint: if no cache is behind, the dataset was restored or made anew"
         )
     } else {
         "it is no longer kept".to_owned()
     };
     let detail = format!(
-        "cannot give the changes since release {number}: {cause}; discard what you have, and begin again with 0, which gives all features as added"
+        "cannot give the changes since release {number}: {cause}; hint: discard what you have, and begin again with 0, which gives all features as added"
     );
     Fault::new(FaultKind::Missing, detail)
 }

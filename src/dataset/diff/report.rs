@@ -283,7 +283,7 @@ impl TableDiff {
         let diff = self.of_first_table();
         if diff.withheld_geometries.contains(&true) {
             return Err(Fault::configuration(
-                "cannot write the geometries: they come from columns that the dataset withholds by now; write a .csv file, or export each release",
+                "cannot write the geometries: they come from columns that the dataset withholds by now; hint: write a .csv file, or export each release",
             ));
         }
         let mut file = draft_of(path)?;

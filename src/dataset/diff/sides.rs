@@ -247,8 +247,9 @@ impl ReadSide {
             .await?
             .first_unreadable
         {
-            let detail =
-                format!("cannot compare the feature {first}; check that the store gives its body");
+            let detail = format!(
+                "cannot compare the feature {first}; hint: check that the store gives its body"
+            );
             return Err(Fault::new(FaultKind::Corrupt, detail));
         }
         let same = std::mem::take(&mut taken.lock().1);

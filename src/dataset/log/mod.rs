@@ -79,7 +79,7 @@ impl LogJob {
         let has_filter = reading.choice.filter.is_some() || !selection.filters.is_empty();
         if reading.areas.is_some() || has_filter {
             return Err(Fault::configuration(
-                "cannot list the versions of a feature within areas or a filter: the id alone chooses it; leave them out",
+                "cannot list the versions of a feature within areas or a filter: the id alone chooses it; hint: leave them out",
             ));
         }
         let work = async {
@@ -141,7 +141,7 @@ impl KeptHistory {
             let mut chosen = choice.columns.iter().flatten();
             if let Some(column) = chosen.find(|it| all.clone().all(|own| own.name != **it)) {
                 let detail = format!(
-                    "cannot choose the column {column:?}: no kept release has it; check its name"
+                    "cannot choose the column {column:?}: no kept release has it; hint: check its name"
                 );
                 return Err(in_table(name, Fault::configuration(detail)));
             }

@@ -59,7 +59,7 @@ pub(super) fn advice(
     match found.len() - listed.len() {
         0 => ids,
         more => format!(
-            "{ids}, and {more} more; {}",
+            "{ids}, and {more} more; hint: {}",
             search_command(named.first(), text)
         ),
     }

@@ -227,7 +227,7 @@ impl PullJob {
         let report = reading.run_table(origin, Arc::new(take), produce).await?;
         if let Some(first) = report.first_unreadable {
             let detail = format!(
-                "cannot read {} of the features, such as {first}; check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
+                "cannot read {} of the features, such as {first}; hint: check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
                 report.unreadable
             );
             return Err(Fault::new(FaultKind::Corrupt, detail).about(crate::Setting::Resend));

@@ -39,7 +39,7 @@ impl PullJob {
         let has_filter = self.filter.is_some() || !self.table_filters.is_empty();
         if has_filter || self.areas.is_some() || self.columns.is_some() || self.tables.is_some() {
             return Err(Fault::configuration(
-                "cannot purge a selection of the values that are set aside: only a layer or a dataset limits them; leave out the areas, filters, columns and tables",
+                "cannot purge a selection of the values that are set aside: only a layer or a dataset limits them; hint: leave out the areas, filters, columns and tables",
             ));
         }
         self.set_aside(true).await

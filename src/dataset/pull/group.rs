@@ -164,7 +164,7 @@ impl PullJob {
         if keys.len() > 1 {
             let patterns = listed(&Vec::from_iter(keys.iter().map(|it| &it.0)));
             let detail = format!(
-                "cannot choose the layers: the copy has {patterns}; name one of these, or one of their layers"
+                "cannot choose the layers: the copy has {patterns}; hint: name one of these, or one of their layers"
             );
             return Err(Fault::configuration(detail).about(Setting::Layer));
         }
@@ -243,7 +243,7 @@ impl PullJob {
             }
             if !is_same && !self.replaces {
                 let detail = format!(
-                    "cannot pull into the layer {name:?}: it is a copy of another table or dataset; give the layers other names, as with the pattern 'other_*', or let this one be replaced"
+                    "cannot pull into the layer {name:?}: it is a copy of another table or dataset; hint: give the layers other names, as with the pattern 'other_*', or let this one be replaced"
                 );
                 return Err(Fault::new(FaultKind::Mismatch, detail)
                     .about(Setting::Layer)
@@ -298,7 +298,7 @@ impl PullJob {
                     _ => "and pull the other into a layer with another name",
                 };
                 let detail = format!(
-                    "cannot pull the tables {one:?} and {other:?}: both would be the layer {name:?}; choose one of them, {advice}"
+                    "cannot pull the tables {one:?} and {other:?}: both would be the layer {name:?}; hint: choose one of them, {advice}"
                 );
                 return Err(Fault::configuration(detail)
                     .about(Setting::Tables)

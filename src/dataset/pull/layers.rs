@@ -25,7 +25,7 @@ impl PullJob {
             SinkUrl::GeoPackage(file) => Ok(TablePlace::GeoPackage(file.into())),
             SinkUrl::Postgis(url) => Ok(TablePlace::Postgis(PostgisServer::new(url.clone()))),
             _ => Err(Fault::configuration(
-                "cannot pull into this kind of copy: it has no tables; give FILE.gpkg or postgres://USER@HOST/DATABASE",
+                "cannot pull into this kind of copy: it has no tables; hint: give FILE.gpkg or postgres://USER@HOST/DATABASE",
             )),
         }
     }
@@ -176,7 +176,7 @@ impl PullJob {
                 let names =
                     Vec::from_iter(jobs.iter().filter_map(|it| it.layer.as_deref())).join(", ");
                 Err(Fault::configuration(format!(
-                    "cannot choose a layer: the copy has {names}; name one"
+                    "cannot choose a layer: the copy has {names}; hint: name one"
                 ))
                 .about(Setting::Layer))
             }
@@ -186,7 +186,7 @@ impl PullJob {
     /// Returns the dataset that the job names, or the only one in its store.
     pub(super) async fn topic_of_new_layer(&self) -> Result<String, Fault> {
         let Some(url) = &self.store else {
-            let detail = "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; name the store and the dataset";
+            let detail = "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; hint: name the store and the dataset";
             return Err(Fault::configuration(detail).about(Setting::Store));
         };
         if let Some(topic) = &self.topic {
@@ -202,7 +202,7 @@ impl PullJob {
             0 => Err(no_dataset(url, Some(crate::Connection::LOCAL_TOPIC))),
             1 => Ok(names.remove(0)),
             _ => Err(Fault::configuration(format!(
-                "cannot choose a dataset in {}: it has {}; name one",
+                "cannot choose a dataset in {}: it has {}; hint: name one",
                 geoclaim_common::store::without_token(url),
                 names.join(", ")
             ))

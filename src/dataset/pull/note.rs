@@ -112,7 +112,7 @@ impl CopyNote {
     pub(super) fn of(status: &TableStatus) -> Result<Self, Fault> {
         serde_json::from_str(&status.note).ok().filter(|it: &Self| it.format == FORMAT).ok_or_else(|| {
             let layer = &status.layer;
-            Fault::malformed(format!("cannot read the source of the layer {layer:?}: it is damaged, or of a later version; upgrade geoclaim"))
+            Fault::malformed(format!("cannot read the source of the layer {layer:?}: it is damaged, or of a later version; hint: upgrade geoclaim"))
         })
     }
 
@@ -153,7 +153,7 @@ impl CopyNote {
         }
         let cause = without_advice(fault.message());
         let detail = format!(
-            "{cause}; the URL had a token, which a copy does not store; give the whole URL again"
+            "{cause}; the URL had a token, which a copy does not store; hint: give the whole URL again"
         );
         Fault::new(fault.kind, detail).about(Setting::Store)
     }

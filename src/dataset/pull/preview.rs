@@ -98,7 +98,7 @@ impl PullJob {
         note.release.clone_from(&new.digest);
         let plan = self.plan(note, held, (files, &new)).await?.ok_or_else(|| {
             Fault::unavailable(
-                "cannot compare the copy: another pull has just changed it; try again",
+                "cannot compare the copy: another pull has just changed it; hint: try again",
             )
         })?;
         let dropped = HeldLayer::all(plan.dropped)?;
@@ -241,19 +241,19 @@ impl LayerStep<'_> {
         if !note.selects_like(self.note) {
             return Err(cannot(
                 FaultKind::Configuration,
-                "it has other areas, another filter or other columns than those that are given; leave them out",
+                "it has other areas, another filter or other columns than those that are given; hint: leave them out",
             ));
         }
         if self.plan.is_some() && !status.is_intact {
             return Err(cannot(
                 FaultKind::Mismatch,
-                "another program has replaced it, or has removed a column; pull it again",
+                "another program has replaced it, or has removed a column; hint: pull it again",
             ));
         }
         let release = files.release_if_kept(&note.release).await?;
         release.map(Some).ok_or_else(|| {
             let cause = format!(
-                "the source no longer keeps its release {}; verify the copy to count the changes, or pull it",
+                "the source no longer keeps its release {}; hint: verify the copy to count the changes, or pull it",
                 note.number
             );
             cannot(FaultKind::Missing, &cause)

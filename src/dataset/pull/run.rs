@@ -91,7 +91,7 @@ impl PullJob {
             let discard = move || {
                 geoclaim_common::sqlite::discard_if_foreign(&path).map_err(|error| {
                     Fault::configuration(format!(
-                        "cannot check the log of {}: {error}; check its permissions",
+                        "cannot check the log of {}: {error}; hint: check its permissions",
                         path.display()
                     ))
                 })
@@ -123,7 +123,7 @@ impl PullJob {
             }
         }
         Err(Fault::unavailable(
-            "cannot pull: other jobs keep changing the copy or the dataset; try again",
+            "cannot pull: other jobs keep changing the copy or the dataset; hint: try again",
         ))
     }
 
@@ -138,7 +138,9 @@ impl PullJob {
             let layer = self.layer.as_deref().unwrap_or_default();
             return Err(Fault::new(
                 FaultKind::Missing,
-                format!("cannot verify the layer {layer:?}: the copy lacks it; pull it first"),
+                format!(
+                    "cannot verify the layer {layer:?}: the copy lacks it; hint: pull it first"
+                ),
             ));
         }
         let mut note = self.wanted(leading(&held).cloned()).await?;
@@ -210,7 +212,7 @@ impl PullJob {
         let release = match release {
             Some(release) => release,
             None if note.is_pinned => files.release_if_kept(&note.release).await?.ok_or_else(|| {
-                let detail = format!("cannot read release {}: the layer stays at it, but the source no longer keeps it; choose another release", note.number);
+                let detail = format!("cannot read release {}: the layer stays at it, but the source no longer keeps it; hint: choose another release", note.number);
                 Fault::new(FaultKind::Missing, detail).about(crate::Setting::Release)
             })?,
             None => files.release(&note.release).await?,

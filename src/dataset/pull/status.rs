@@ -135,7 +135,7 @@ impl PullJob {
         match pointer.dataset != note.dataset || is_unknown {
             true => Err(Fault::new(
                 FaultKind::Mismatch,
-                "cannot compare the layer with its source: the dataset was restored or made anew; pull says how to follow it",
+                "cannot compare the layer with its source: the dataset was restored or made anew; hint: pull says how to follow it",
             )),
             false => Ok(pointer.number),
         }

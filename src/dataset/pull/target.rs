@@ -20,7 +20,7 @@ impl PullJob {
         let is_same_dataset = held.is_none_or(|it| it.dataset == offered.dataset);
         if !is_same_dataset && !self.replaces {
             let detail = format!(
-                "cannot pull into the layer {layer:?}: it is a copy of another dataset, or of one that was deleted and pushed anew; check the source, choose another layer, or let this one be replaced"
+                "cannot pull into the layer {layer:?}: it is a copy of another dataset, or of one that was deleted and pushed anew; hint: check the source, choose another layer, or let this one be replaced"
             );
             return Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Replace));
         }
@@ -48,7 +48,7 @@ impl PullJob {
                     }
                     false => {
                         let detail = format!(
-                            "cannot pull into the layer {layer:?}: it has a release {} that does not follow from release {} of the source; if the store was restored, or the last pull was from another one, ask for the latest release",
+                            "cannot pull into the layer {layer:?}: it has a release {} that does not follow from release {} of the source; hint: if the store was restored, or the last pull was from another one, ask for the latest release",
                             held.number, offered.number
                         );
                         Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Release))
@@ -61,7 +61,7 @@ impl PullJob {
                     true => Ok(Some(release)),
                     false => Err(Fault::new(
                         FaultKind::Corrupt,
-                        "cannot read latest.json: it contradicts its manifest; restore it, or push again",
+                        "cannot read latest.json: it contradicts its manifest; hint: restore it, or push again",
                     )),
                 }
             }

@@ -95,7 +95,7 @@ impl PullJob {
             .release
             .map_or(note.is_pinned, |it| it != ReleaseChoice::Latest);
         if note.clips() && cfg!(not(feature = "objects")) {
-            let detail = "cannot clip the features: it is not compiled in; build geoclaim with the feature objects";
+            let detail = "cannot clip the features: it is not compiled in; hint: build geoclaim with the feature objects";
             return Err(Fault::configuration(detail).about(Setting::CargoFeatures));
         }
         Ok(note)
@@ -201,7 +201,7 @@ impl PullJob {
                     "the copy remembers this choice, which release {} no longer fits",
                     release.number
                 );
-                fault.advising(&advice).about(Setting::AllTables)
+                fault.adding(&advice).about(Setting::AllTables)
             } else {
                 fault
             }
@@ -240,7 +240,7 @@ impl PullJob {
                 .await;
             let plan = plan.map_err(|fault| {
                 if has_returned {
-                    fault.advising("the copy remembers this selection from before the table left")
+                    fault.adding("the copy remembers this selection from before the table left")
                 } else {
                     fault
                 }
@@ -276,7 +276,7 @@ impl PullJob {
             .of_dataset(&table.upgraded().schema, note.clips());
         let (choice, mut shape) = chosen.map_err(|fault| {
             if before.is_some_and(|it| it.choice == note.choice) {
-                fault.advising(&format!(
+                fault.adding(&format!(
                     "the layer remembers this selection, which release {} no longer fits",
                     release.number
                 ))

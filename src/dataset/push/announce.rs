@@ -210,7 +210,7 @@ impl Announcer {
             }
         }
         Err(Fault::unavailable(format!(
-            "cannot announce release {} in the topic {}: another writer keeps adding records, or has an open transaction; stop it, and push again",
+            "cannot announce release {} in the topic {}: another writer keeps adding records, or has an open transaction; hint: stop it, and push again",
             release.number,
             self.connection().topic_name()
         )))

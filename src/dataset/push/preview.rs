@@ -57,7 +57,7 @@ impl PushJob {
             self.stages_all = true;
             if self.restored.is_some() {
                 return Err(Fault::configuration(
-                    "cannot preview a rollback: it has no sources; compare the two releases instead",
+                    "cannot preview a rollback: it has no sources; hint: compare the two releases instead",
                 ));
             }
             let (job, files, before, candidate) =

@@ -18,7 +18,7 @@ use crate::{
 fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {
     if schema.has_others {
         return Err(Fault::malformed(
-            "cannot export to a GeoPackage: some properties cannot be columns; export to .parquet or .geojson",
+            "cannot export to a GeoPackage: some properties cannot be columns; hint: export to .parquet or .geojson",
         ));
     }
     let all = schema.geometry_types.len();
@@ -69,7 +69,7 @@ impl ReadJob {
             {
                 let (name, layer) = (path.display(), &pulled.layer);
                 return Err(Fault::configuration(format!(
-                    "cannot export to {name}: that would replace a copy with the pulled layer {layer:?}; pull into it, or choose another file"
+                    "cannot export to {name}: that would replace a copy with the pulled layer {layer:?}; hint: pull into it, or choose another file"
                 )));
             }
             let name = path.clone();

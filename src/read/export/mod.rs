@@ -58,7 +58,7 @@ impl ExportFormat {
             "geojson" | "json" => Ok(Self::GeoJson),
             "geojsonl" | "geojsons" | "jsonl" | "ndjson" => Ok(Self::GeoJsonLines),
             _ => Err(Fault::configuration(format!(
-                "cannot export to {}: its format is unknown; end the name with .parquet, .gpkg, .geojson or .geojsonl; for CSV or another format, convert such a file with ogr2ogr",
+                "cannot export to {}: its format is unknown; hint: end the name with .parquet, .gpkg, .geojson or .geojsonl; hint: for CSV or another format, convert such a file with ogr2ogr",
                 path.display()
             ))),
         }
@@ -258,7 +258,7 @@ impl ExportTable {
             ExportFormat::GeoJson => [&*collection, ",\n", "\n]}\n"],
             ExportFormat::GeoJsonLines if crs.is_some() => {
                 return Err(Fault::configuration(
-                    "cannot write lines of GeoJSON in this reference system: readers take them for WGS 84; choose another format",
+                    "cannot write lines of GeoJSON in this reference system: readers take them for WGS 84; hint: choose another format",
                 ));
             }
             ExportFormat::GeoJsonLines => ["", "\n", if self.is_empty() { "" } else { "\n" }],
@@ -286,12 +286,14 @@ fn cannot_write(path: &Path, error: &io::Error) -> Fault {
     if platform::is_in_use(error) && path.is_file() {
         let name = path.display();
         return Fault::unavailable(format!(
-            "cannot replace {name}: it is open in another program, such as QGIS, or protected; close it there, or choose another name"
+            "cannot replace {name}: it is open in another program, such as QGIS, or protected; hint: close it there, or choose another name"
         ));
     }
     // Without the name of the temporary file.
     let (name, cause) = (path.display(), error.kind());
-    Fault::configuration(format!("cannot write {name}: {cause}; check the path"))
+    Fault::configuration(format!(
+        "cannot write {name}: {cause}; hint: check the path"
+    ))
 }
 
 /// Creates a temporary file, which [`persist`] turns into the file at a path.

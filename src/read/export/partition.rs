@@ -201,13 +201,13 @@ impl TablePartition {
         let own = env!("CARGO_PKG_VERSION");
         if self.version != own {
             return Err(Fault::configuration(format!(
-                "cannot read the partition: geoclaim {} has made it, and this is {own}; install one version on all machines",
+                "cannot read the partition: geoclaim {} has made it, and this is {own}; hint: install one version on all machines",
                 self.version
             )));
         }
         if self.needs_token && !has_store {
             let detail = format!(
-                "cannot read the partition from {}: the address had a token, which a partition does not contain; give the worker the whole address",
+                "cannot read the partition from {}: the address had a token, which a partition does not contain; hint: give the worker the whole address",
                 self.store
             );
             return Err(Fault::configuration(detail).about(Setting::Store));
@@ -225,7 +225,7 @@ impl TablePartition {
             return Err(no_dataset(url, Some(&self.dataset)));
         }
         let detail = format!(
-            "cannot read the partition: the store no longer has release {} of {}, as after a sweep or a restore; make new partitions, and keep releases for as long as a job runs",
+            "cannot read the partition: the store no longer has release {} of {}, as after a sweep or a restore; hint: make new partitions, and keep releases for as long as a job runs",
             self.release, self.dataset
         );
         Err(Fault::new(FaultKind::Missing, detail))

@@ -61,7 +61,7 @@ impl PartNeeds {
 
 fn no_releases() -> Fault {
     Fault::configuration(
-        "cannot make partitions: this is a stream, which has no releases; push it as a dataset, or export it",
+        "cannot make partitions: this is a stream, which has no releases; hint: push it as a dataset, or export it",
     )
 }
 
@@ -87,7 +87,7 @@ impl ReadJob {
             self.settings.validate()?;
             let (url, _, held) = self.origin.address();
             if held.is_some() {
-                let detail = "cannot make partitions: only this process can reach the store; name it by its URL or its directory";
+                let detail = "cannot make partitions: only this process can reach the store; hint: name it by its URL or its directory";
                 return Err(Fault::configuration(detail).about(Setting::Store));
             }
             let (url, needs_token) = (lasting_url(url), has_token(url));

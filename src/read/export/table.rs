@@ -196,7 +196,7 @@ impl ExportTable {
             return Ok(());
         }
         Err(Fault::configuration(format!(
-            "cannot show the features in WGS 84: they are in {system}; write them to a .parquet file"
+            "cannot show the features in WGS 84: they are in {system}; hint: write them to a .parquet file"
         )))
     }
 

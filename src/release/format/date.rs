@@ -42,7 +42,7 @@ impl ReleaseDate {
             return Ok(());
         }
         Err(Fault::configuration(format!(
-            "cannot date the release {}: that is in the future; give an earlier date, or a time with your offset from UTC",
+            "cannot date the release {}: that is in the future; hint: give an earlier date, or a time with your offset from UTC",
             self.0.to_rfc3339()
         )))
     }
@@ -57,7 +57,7 @@ impl ReleaseDate {
             None => ", the time of its push",
         };
         let detail = format!(
-            "cannot date the release {}: release {} has the later date {}{origin}; push the oldest version first, and import older versions into a new dataset",
+            "cannot date the release {}: release {} has the later date {}{origin}; hint: push the oldest version first, and import older versions into a new dataset",
             self.0.to_rfc3339(),
             latest.number,
             latest.date().to_rfc3339()

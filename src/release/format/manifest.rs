@@ -163,7 +163,7 @@ pub(crate) fn encode_pointer(content: &impl Serialize) -> Vec<u8> {
 
 fn needs_upgrade(cause: &str) -> Fault {
     Fault::configuration(format!(
-        "cannot read the dataset: {cause}; upgrade geoclaim"
+        "cannot read the dataset: {cause}; hint: upgrade geoclaim"
     ))
 }
 
@@ -468,7 +468,7 @@ impl ReleasedTable {
             .is_some_and(|it| it.len() as u64 > MANIFEST_BYTES)
         {
             return Err(Fault::malformed(format!(
-                "cannot push the descriptions of a table: they have more than {MANIFEST_BYTES} bytes; remove its largest styles"
+                "cannot push the descriptions of a table: they have more than {MANIFEST_BYTES} bytes; hint: remove its largest styles"
             )));
         }
         self.description = text.as_ref().map(|it| Digest::of(it).to_string());
@@ -521,7 +521,7 @@ impl ReleaseTally {
             return Ok(());
         }
         let detail = format!(
-            "cannot read the release: its parts have {} features, and differ from the {} of its manifest; let the publisher push all features again",
+            "cannot read the release: its parts have {} features, and differ from the {} of its manifest; hint: let the publisher push all features again",
             self.features, expected.features
         );
         Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))

@@ -109,7 +109,7 @@ impl ReleaseFiles {
 /// Returns the error for a number whose file no kept manifest leads to.
 fn unproven(number: u64, gone: u64) -> Fault {
     let detail = format!(
-        "cannot find release {number}: the manifest of release {gone} is lost or no longer kept, so nothing shows that {number}.json belongs to the history of the latest release; restore that manifest, or choose a later release"
+        "cannot find release {number}: the manifest of release {gone} is lost or no longer kept, so nothing shows that {number}.json belongs to the history of the latest release; hint: restore that manifest, or choose a later release"
     );
     Fault::new(FaultKind::Missing, detail)
 }
@@ -123,7 +123,7 @@ fn lacks_number(number: u64, oldest: u64, newest: u64) -> Fault {
     } else {
         format!("the dataset keeps only {oldest} to {newest}")
     };
-    let detail = format!("cannot find release {number}: {why}; choose another one");
+    let detail = format!("cannot find release {number}: {why}; hint: choose another one");
     Fault::new(FaultKind::Missing, detail)
 }
 
@@ -138,7 +138,7 @@ fn none_so_old(oldest: &Release, time: Timestamp) -> Fault {
         ),
     };
     let detail = format!(
-        "cannot find the release of {}: {cause}; choose a later time",
+        "cannot find the release of {}: {cause}; hint: choose a later time",
         time.to_rfc3339()
     );
     Fault::new(FaultKind::Missing, detail)

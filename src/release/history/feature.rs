@@ -171,7 +171,7 @@ impl VersionReader<'_> {
         let row = self.in_base_parts(table, Some(&head))?;
         row.map(Some).ok_or_else(|| {
             let detail = format!(
-                "cannot read the feature {:?}: the index of release {} has it, but no part does; let the publisher push all features again",
+                "cannot read the feature {:?}: the index of release {} has it, but no part does; hint: let the publisher push all features again",
                 self.id, table.base.number
             );
             Fault::new(FaultKind::Corrupt, detail)

@@ -43,7 +43,7 @@ fn rows_between(
     let keys = Vec::from_iter((0..rows.len()).map(|row| (place_of_row(&rows, row), rows.id(row))));
     // Another order would hide rows from the search.
     if keys.is_empty() || !keys.is_sorted() {
-        let detail = "cannot read the partition: a part is not sorted by place; let the publisher push all features again";
+        let detail = "cannot read the partition: a part is not sorted by place; hint: let the publisher push all features again";
         return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
     }
     let kept = rows.retained(|row| decoder.selects(&rows, row) && bounds.contains(keys[row]))?;
@@ -140,7 +140,7 @@ impl TableScan<'_> {
             for (download, about) in downloads.zip(std::mem::take(&mut wanted)) {
                 let (rows, ends) = download?;
                 if about.is_assigned && !bounds.contains(ends[0].borrowed()) {
-                    let detail = "cannot read the partition: its plan was made from a damaged download; make new partitions";
+                    let detail = "cannot read the partition: its plan was made from a damaged download; hint: make new partitions";
                     return Err(Fault::new(FaultKind::Corrupt, detail));
                 }
                 if let Some(at) = about.position {

@@ -209,7 +209,7 @@ impl Comparer<'_> {
         self.flush()?;
         if let Some((count, id)) = self.repeated {
             let detail = format!(
-                "cannot push the input: {count} of its features have the id of another one, such as {id:?}; give each feature its own id"
+                "cannot push the input: {count} of its features have the id of another one, such as {id:?}; hint: give each feature its own id"
             );
             return Err(Fault::malformed(detail).about(Setting::IdRule));
         }

@@ -160,7 +160,7 @@ impl ReleaseFiles {
         let scanned = scan_feature(&body, Default::default(), table.schema.system.body_crs());
         scanned.ok().and_then(|it| it.1).ok_or_else(|| {
             let detail = format!(
-                "cannot read the feature {id:?}: its body has no geometry; choose another release"
+                "cannot read the feature {id:?}: its body has no geometry; hint: choose another release"
             );
             Fault::new(FaultKind::Corrupt, detail)
         })

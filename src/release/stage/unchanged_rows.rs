@@ -136,8 +136,7 @@ pub(crate) fn each_left_out(
     if reader.count == count {
         return Ok(());
     }
-    let detail =
-        "cannot read the release before: its parts differ from its index; push all features again";
+    let detail = "cannot read the release before: its parts differ from its index; hint: push all features again";
     Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
 }
 

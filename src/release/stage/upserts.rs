@@ -57,7 +57,7 @@ impl BatchReceiver for UntouchedGeometries<'_> {
 fn check_ids(upserts: &SortedBatches, deleted: &SortedBatches) -> Result<(), Fault> {
     let refusal = |id: &str, place: &str| {
         Err(Fault::malformed(format!(
-            "cannot push the changes: the id {id:?} is {place}; keep only the last change of each id"
+            "cannot push the changes: the id {id:?} is {place}; hint: keep only the last change of each id"
         )))
     };
     for rows in upserts.all() {

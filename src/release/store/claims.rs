@@ -78,7 +78,7 @@ impl GeometryClaim {
     pub(crate) fn parse(text: &str) -> Result<Self, Fault> {
         let damaged = |why: &str| {
             let detail = format!(
-                "cannot read the reference to a large geometry: {why}; let the publisher push all features again"
+                "cannot read the reference to a large geometry: {why}; hint: let the publisher push all features again"
             );
             Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
         };
@@ -133,7 +133,7 @@ impl GeometryClaim {
             .map_or((wkb.len(), "WKB"), |it| (it.len(), "GeoJSON"));
         if length as u64 > settings.body_bytes {
             let why = format!(
-                "its geometry has {length} bytes as {format}; raise the maximum size of a body"
+                "its geometry has {length} bytes as {format}; hint: raise the maximum size of a body"
             );
             return Err(cannot(why).about(Setting::BodyBytes));
         }
@@ -185,8 +185,9 @@ impl GeometryClaim {
 
 /// Returns the error for a feature of a release whose body is no valid GeoJSON.
 pub(crate) fn damaged_feature(id: &str, why: &str) -> Fault {
-    let detail =
-        format!("cannot read the feature {id:?}: {why}; let the publisher push all features again");
+    let detail = format!(
+        "cannot read the feature {id:?}: {why}; hint: let the publisher push all features again"
+    );
     Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
 }
 
@@ -216,7 +217,7 @@ pub(crate) async fn fetch_body(
                 fault.detail = format!("{}: {fault}", super::mirror::MISSING_BODY);
             }
             let detail = format!(
-                "{}; restore the file, or let the publisher push all features again",
+                "{}; hint: restore the file, or let the publisher push all features again",
                 fault.detail
             );
             Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))

@@ -52,7 +52,7 @@ pub(crate) fn check_folder(directory: &std::path::Path, name: &str) -> Result<()
         None => return Ok(()),
     };
     let detail =
-        format!("cannot use {name:?} as the name of a dataset: {cause}; choose another one");
+        format!("cannot use {name:?} as the name of a dataset: {cause}; hint: choose another one");
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 
@@ -61,11 +61,11 @@ pub(crate) fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     let url = store::without_token(url);
     let detail = match name {
         Some(name) => format!(
-            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; check the name, and that the store is the folder above {RELEASES}/; if it is a stream, use consume, or push it"
+            "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; hint: check the name, and that the store is the folder above {RELEASES}/; hint: if it is a stream, use consume, or push it"
         ),
         None => {
             format!(
-                "cannot choose a dataset in {url}: a web server lists only those with pages, and this one lists none; check the URL, or name one"
+                "cannot choose a dataset in {url}: a web server lists only those with pages, and this one lists none; hint: check the URL, or name one"
             )
         }
     };
@@ -267,7 +267,7 @@ impl ReleaseFiles {
             }
             return Err(Fault::new(
                 FaultKind::Fenced,
-                "cannot write release 1: a sweep has just removed the empty dataset; push again",
+                "cannot write release 1: a sweep has just removed the empty dataset; hint: push again",
             ));
         };
         if let Some(text) = unoffered {
@@ -324,7 +324,7 @@ impl ReleaseFiles {
 
     fn lost_commit(&self, number: u64) -> Fault {
         let detail = format!(
-            "cannot read release {number}: neither {} nor a file that {} names has its manifest; restore them, or move both out of the store and repair the dataset with verify, which goes back to the release before and to what that has withheld",
+            "cannot read release {number}: neither {} nor a file that {} names has its manifest; hint: restore them, or move both out of the store and repair the dataset with verify, which goes back to the release before and to what that has withheld",
             self.0.key(number),
             self.pointer_key()
         );
@@ -336,7 +336,7 @@ impl ReleaseFiles {
         let (key, text) = (self.0.key(release.number), release.encode());
         if !self.0.create(&key, text.clone().into()).await? {
             let detail = format!(
-                "cannot write release {}: another push was faster; push again",
+                "cannot write release {}: another push was faster; hint: push again",
                 release.number
             );
             return Err(Fault::new(FaultKind::Fenced, detail));

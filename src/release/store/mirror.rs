@@ -19,7 +19,7 @@ pub(crate) fn awaiting_mirror(fault: Fault) -> Fault {
     }
     let (cause, advice) = fault.detail.split_at(text.find("; ").unwrap_or(text.len()));
     Fault::unavailable(format!(
-        "{cause}; if the source is a mirror that is being updated, try again later{advice}"
+        "{cause}; hint: if the source is a mirror that is being updated, try again later{advice}"
     ))
 }
 
@@ -30,7 +30,7 @@ mod tests {
     #[test]
     fn a_feature_id_does_not_turn_damage_into_a_missing_file() {
         let kind = |id: &str, cause: &str| {
-            let detail = format!("cannot read the feature {id:?}: {cause}; restore the file");
+            let detail = format!("cannot read the feature {id:?}: {cause}; hint: restore the file");
             awaiting_mirror(Fault::new(FaultKind::Corrupt, detail)).kind
         };
         for id in [MISSING_BODY, &format!(" {RELEASES}/a{MISSING_FILE}")] {

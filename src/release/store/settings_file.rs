@@ -62,7 +62,7 @@ impl ReleaseFiles {
 
     fn damaged_settings(&self) -> Fault {
         let detail = format!(
-            "cannot read {}: it is damaged; delete the file, and push again with the retention, pages and downloads that the dataset shall have",
+            "cannot read {}: it is damaged; hint: delete the file, and push again with the retention, pages and downloads that the dataset shall have",
             self.settings_key()
         );
         Fault::new(FaultKind::Corrupt, detail)

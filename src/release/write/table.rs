@@ -286,7 +286,7 @@ impl PartList {
             if weights[row] > part::MOST_BYTES / 2 {
                 let (id, most) = (rows.id(row), part::MOST_BYTES / 2);
                 let detail = format!(
-                    "cannot push the feature {id:?}: its values have more than {most} bytes; leave out its longest column"
+                    "cannot push the feature {id:?}: its values have more than {most} bytes; hint: leave out its longest column"
                 );
                 return Err(Fault::malformed(detail).about(Setting::DropColumns));
             }

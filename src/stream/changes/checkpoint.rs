@@ -83,7 +83,7 @@ impl GroupCheckpoint {
             return Ok(());
         };
         let detail = format!(
-            "cannot follow the changes with group {group}: {cause}; name a new group, which gets all features anew"
+            "cannot follow the changes with group {group}: {cause}; hint: name a new group, which gets all features anew"
         );
         Err(Fault::configuration(detail).about(Setting::Group))
     }

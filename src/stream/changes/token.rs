@@ -37,7 +37,7 @@ pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(),
     };
     let (partition, offset, event, topic_id) = parse().ok_or_else(|| {
         Fault::configuration(format!(
-            "cannot follow the changes after {token:?}: that is no token; pass the token of a batch unchanged"
+            "cannot follow the changes after {token:?}: that is no token; hint: pass the token of a batch unchanged"
         ))
     })?;
     let cause = match state.span.offsets.get(&partition).cloned() {
@@ -52,7 +52,7 @@ pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(),
         _ => "the topic has lost its last records, as after a restore",
     };
     let detail = format!(
-        "cannot follow the changes after the token: {cause}, so the features that you have may be wrong; begin anew without them, with a new group and no token"
+        "cannot follow the changes after the token: {cause}, so the features that you have may be wrong; hint: begin anew without them, with a new group and no token"
     );
     Err(Fault::configuration(detail).about(Setting::Group))
 }

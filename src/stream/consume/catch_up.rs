@@ -59,7 +59,7 @@ async fn look(
 ) -> Result<CatchUpFinding, Fault> {
     let bookmarks = start.bookmarks.as_deref();
     if bookmarks.is_none() && order.is_none() {
-        let detail = "cannot wait for the copy: its sink keeps no position; use gpkg:FILE, postgres://… or an ordered job";
+        let detail = "cannot wait for the copy: its sink keeps no position; hint: use gpkg:FILE, postgres://… or an ordered job";
         let fault = Fault::configuration(detail).about(Setting::Sink);
         return Ok(CatchUpFinding::Answer(Err(fault)));
     }

@@ -127,7 +127,7 @@ impl ConsumerInput {
         source: SourceSettings,
     ) -> Result<Self, Fault> {
         let ledger_check = job.settings.ledger_retention.map_or(Ok(()), |_| {
-            let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; set no retention";
+            let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; hint: set no retention";
             Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention))
         });
         let topic = job.connection.topic_name().to_owned();

@@ -97,7 +97,7 @@ impl KafkaTopics {
         let needed = blocking(move || {
             deliverable_for(&kafka, &facts).map_err(|fault| {
                 fault
-                    .advising("or set no retention of the ledger, so that it keeps every event")
+                    .offering("or set no retention of the ledger, so that it keeps every event")
                     .about(Setting::LedgerRetention)
             })
         })
@@ -115,7 +115,7 @@ impl KafkaTopics {
         let needed = short_duration(needed);
         Err(Fault::configuration(format!(
             "cannot delete events from the ledger after {kept}: {topic} or {letters} can deliver them again for {needed}, \
-             and they would be applied twice; keep them for {needed} or more, or set no retention"
+             and they would be applied twice; hint: keep them for {needed} or more, or set no retention"
         )).about(Setting::LedgerRetention))
     }
 }

@@ -179,33 +179,34 @@ impl ConsumeJob {
         self.settings.validate()?;
         let letters = self.connection.dead_letter_topic_name();
         if letters == self.connection.topic_name() {
-            let detail = "cannot write dead letters to the topic of the envelopes; name another topic for them";
+            let detail = "cannot write dead letters to the topic of the envelopes; hint: name another topic for them";
             return cannot(detail, Setting::DeadLetterTopic);
         }
         if self.changes.is_some() && self.selection.is_some() {
-            let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; name a new group for other areas, or consume into a GeoPackage or PostGIS";
+            let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS";
             return cannot(detail, Setting::Group);
         }
         if self.changes.is_some() && self.order != crate::ConsumeOrder::Partition {
             return Err(Fault::configuration(
-                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; keep the order of the partition, or use a handler",
+                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; hint: keep the order of the partition, or use a handler",
             ));
         }
         if self.areas_file.is_some() && self.selection.is_some() {
             return Err(Fault::configuration(
-                "cannot follow both a file of areas and a selection handle: each would overrule the other; use one of them",
+                "cannot follow both a file of areas and a selection handle: each would overrule the other; hint: use one of them",
             ));
         }
         let calls = self.concurrent_calls;
         if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
             return Err(Fault::configuration(format!(
-                "cannot allow {calls} concurrent calls: only the closure of `consume_with` takes them, from 1 to {MAX_CALLS}; change or remove `concurrent_calls`"
+                "cannot allow {calls} concurrent calls: only the closure of `consume_with` takes them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
             )));
         }
         let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);
         if self.options.layer.is_some() && !has_layers {
             self.url.as_ref().map_or(Ok(()), SinkUrl::check)?;
-            let detail = "cannot choose a layer: this sink has none; use gpkg:FILE or postgres://…";
+            let detail =
+                "cannot choose a layer: this sink has none; hint: use gpkg:FILE or postgres://…";
             return cannot(detail, Setting::Layer);
         }
         let Some(url) = &self.url else {
@@ -217,16 +218,17 @@ impl ConsumeJob {
                 .trim_end_matches('/')
                 .to_owned()
         };
-        let needs_state = "it needs a sink that stores features; use gpkg:FILE or postgres://…";
+        let needs_state =
+            "it needs a sink that stores features; hint: use gpkg:FILE or postgres://…";
         match url {
             SinkUrl::Topic(topic) if *topic == letters => cannot(
                 &format!(
-                    "cannot use the sink kafka:{topic}: dead letters go to this topic; name another one"
+                    "cannot use the sink kafka:{topic}: dead letters go to this topic; hint: name another one"
                 ),
                 Setting::Sink,
             ),
             SinkUrl::Objects(url) if bare(url) == bare(self.connection.store_url()) => cannot(
-                "cannot use the sink: it is the store of the bodies; name another prefix or directory",
+                "cannot use the sink: it is the store of the bodies; hint: name another prefix or directory",
                 Setting::Sink,
             ),
             _ if url.keeps_state() => Ok(()),

@@ -26,11 +26,11 @@ impl ConsumeJob {
         let cause = if !self.starts_from_state {
             return Ok(());
         } else if self.replay.is_some() {
-            "a replay reads the log; choose one of the two"
+            "a replay reads the log; hint: choose one of the two"
         } else if is_copy && self.uncommitted.is_some() {
-            "a copy outlasts its job, so it needs a group; give it one"
+            "a copy outlasts its job, so it needs a group; hint: give it one"
         } else if !is_copy && !can_order {
-            "this sink takes the events of the log; use a GeoPackage, PostGIS, stdout: or an ordered handler with all its areas"
+            "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout: or an ordered handler with all its areas"
         } else {
             return Ok(());
         };
@@ -61,7 +61,7 @@ impl ConsumeJob {
         };
         if self.handler.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
             weaken(
-                "a replay also passes on late and repeated events; to fill a table, call `without_group()` instead, or choose with `ordered`",
+                "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`",
             );
         }
         let sink = &context.sink;
@@ -80,14 +80,14 @@ impl ConsumeJob {
             return None;
         }
         if self.areas.selected_digests().count() < self.areas.digests().len() {
-            weaken("the job reads only some of its areas; select all of them");
+            weaken("the job reads only some of its areas; hint: select all of them");
             return None;
         }
         // The first publisher gives such a topic its state.
         let is_new = state.span.is_kept_forever && state.is_empty();
         if !(state.is_kept() || is_new) || CurrentState::has_lifecycle(&self.connection).await {
             weaken(
-                "the topic keeps no state; write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
+                "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
             );
             // The log must then stand in for a snapshot, which is too slow to be the default of a released sink.
             if self.is_ordered.is_none() && self.handler.is_none() {

@@ -40,7 +40,7 @@ impl CatchUpQuestions {
             Ok(counts) if counts.answered >= number => counts.fault.clone().map_or(Ok(()), Err),
             _ => Err(Fault::new(
                 FaultKind::Fenced,
-                "cannot wait for the copy: its job has ended; see the result of the job",
+                "cannot wait for the copy: its job has ended; hint: see the result of the job",
             )),
         }
     }

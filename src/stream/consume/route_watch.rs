@@ -172,7 +172,7 @@ impl RouteWatch {
         if is_regional {
             tokio::time::timeout(CLOSING_TIME, looking).await.map_err(|_| {
                 Fault::unavailable(format!(
-                    "cannot check that the router of topic {} still has the areas: the store does not answer; run the job again when it does",
+                    "cannot check that the router of topic {} still has the areas: the store does not answer; hint: run the job again when it does",
                     connection.topic_name()
                 ))
             })??;

@@ -230,7 +230,7 @@ impl SinkJob {
         *losses += u32::from(is_contested);
         if *losses > MAX_LOSSES {
             let detail = format!(
-                "cannot keep the position in the sink: another consumer with the name {} changes it; give all members of one copy the same areas, and give each regional copy its own group and name",
+                "cannot keep the position in the sink: another consumer with the name {} changes it; hint: give all members of one copy the same areas, and give each regional copy its own group and name",
                 self.parts.status.name
             );
             return Err(Fault::configuration(detail).about(Setting::Group));

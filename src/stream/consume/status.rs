@@ -66,10 +66,12 @@ impl Consumed {
             Some(gap) => gap.to_string(),
             None if self.interrupted => match self.notices.iter().find(is_retry) {
                 Some(retry) => retry.to_string(),
-                None => "the job was stopped before the end of the topic; run it again".to_owned(),
+                None => {
+                    "the job was stopped before the end of the topic; hint: run it again".to_owned()
+                }
             },
             None => format!(
-                "{} events became dead letters, and the sink has refused {}; see the log for the reasons",
+                "{} events became dead letters, and the sink has refused {}; hint: see the log for the reasons",
                 self.report.dead_lettered, self.report.rejected
             ),
         };

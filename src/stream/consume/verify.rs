@@ -63,8 +63,7 @@ impl VerifyJob {
         self.job.check()?;
         self.job.read_selection();
         let no_replica = || {
-            let detail =
-                "cannot verify the sink: it does not keep features; use gpkg:FILE or postgres://…";
+            let detail = "cannot verify the sink: it does not keep features; hint: use gpkg:FILE or postgres://…";
             Fault::configuration(detail).about(Setting::Sink)
         };
         match &self.job.url {
@@ -73,7 +72,7 @@ impl VerifyJob {
                 if !self.repairs && !std::path::Path::new(file).exists() =>
             {
                 let detail = format!(
-                    "cannot verify {file}: it does not exist; check its name, or consume into it"
+                    "cannot verify {file}: it does not exist; hint: check its name, or consume into it"
                 );
                 return Err(Fault::new(FaultKind::Missing, detail));
             }
@@ -220,7 +219,8 @@ async fn checked_route(
     };
     route.check("read", &context.selection.areas).await?;
     if let Some(cause) = route.retirement() {
-        let detail = format!("cannot verify the copy: {cause}; give the router that area again");
+        let detail =
+            format!("cannot verify the copy: {cause}; hint: give the router that area again");
         return Err(Fault::new(FaultKind::Missing, detail));
     }
     route.check_resynced(&context.selection.areas).await?;
@@ -233,7 +233,7 @@ fn unknown(state: CurrentState) -> Fault {
     let why = match state.is_kept() {
         true => CopyGap::IncompleteState.to_string(),
         false => format!(
-            "the topic has deleted events, and keeps no state; write a snapshot (geoclaim snapshot), then {COMPLETING}"
+            "the topic has deleted events, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}"
         ),
     };
     let fault = || Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}"));

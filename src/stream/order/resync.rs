@@ -93,7 +93,7 @@ impl HandlerResync {
             let region = Region::read(state.clone(), Arc::clone(&outline.areas), progress).await?;
             // The reader takes another state if the wanted one was deleted meanwhile.
             if region.reader.state.span != state.span {
-                let detail = "cannot pass on the state: its snapshot is gone or damaged; write a new one (geoclaim snapshot)";
+                let detail = "cannot pass on the state: its snapshot is gone or damaged; hint: write a new one (geoclaim snapshot)";
                 return Err(Fault::new(FaultKind::Corrupt, detail));
             }
             regions.push(region);

@@ -214,7 +214,7 @@ impl OrderedRun {
             .filter(|it| it.checkpoint.is_moving());
         match moving.find_map(|it| it.refusal.as_ref()) {
             Some(refusal) => Err(Fault::configuration(format!(
-                "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
+                "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
                 refusal.one_line()
             ))),
             None => Ok(()),

@@ -54,7 +54,7 @@ impl OrderedRun {
                 && other.selection.current != self.selection
             {
                 let cause = format!(
-                    "another member of the group {} has other areas, another filter or other clipping; give all members the same, or give each table its own group",
+                    "another member of the group {} has other areas, another filter or other clipping; hint: give all members the same, or give each table its own group",
                     self.checkpoints.group
                 );
                 self.context.notices.give(Notice::WeakOrdering { cause });

@@ -142,7 +142,7 @@ impl Deletions {
         };
         match self.limit {
             Some(limit) if !limit.allows(deleted, existing) => Err(Fault::malformed(format!(
-                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; {published}check that it is whole, or raise the limit"
+                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; {published}hint: check that it is whole, or raise the limit"
             ))
             .about(Setting::MaxDelete)),
             None if deleted * 2 > existing && !self.is_dry_run => {
@@ -206,18 +206,20 @@ fn check_whole(
 ) -> Result<(), Fault> {
     let cannot = |why: &str| Fault::malformed(format!("cannot delete missing features: {why}"));
     if report.interrupted {
-        return Err(cannot("the run was stopped; publish again"));
+        return Err(cannot("the run was stopped; hint: publish again"));
     }
     if report.is_incomplete() {
         return Err(cannot(
-            "not all features were published; correct the errors, then publish again",
+            "not all features were published; hint: correct the errors, then publish again",
         ));
     }
     if let Some(cause) = missing_pages {
-        return Err(cannot(&format!("{cause}; name all pages in one command")));
+        return Err(cannot(&format!(
+            "{cause}; hint: name all pages in one command"
+        )));
     }
     if report.read == 0 && limit.is_none() {
-        let why = "the input has no features; if that can be right, set a limit such as 100%, or name the ids to delete";
+        let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
         return Err(cannot(why).about(Setting::MaxDelete).about(Setting::Delete));
     }
     Ok(())

@@ -152,7 +152,7 @@ impl FeedReceipt {
 
 fn ended(action: &str) -> Fault {
     let detail = format!(
-        "cannot {action} the event: the job of the feed has ended, and its result says why; start a new feed"
+        "cannot {action} the event: the job of the feed has ended, and its result says why; hint: start a new feed"
     );
     Fault::new(FaultKind::Fenced, detail)
 }

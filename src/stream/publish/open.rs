@@ -186,7 +186,7 @@ impl PublishJob {
             .await?
         {
             let detail = format!(
-                "cannot publish to {topic}: it is a dataset, which only push changes; push the whole table, or choose another topic"
+                "cannot publish to {topic}: it is a dataset, which only push changes; hint: push the whole table, or choose another topic"
             );
             return Err(Fault::configuration(detail).about(Setting::Topic));
         }
@@ -260,14 +260,14 @@ impl PublishJob {
         }
         match &self.input {
             JobInput::Feed(_) if self.deletes_missing => Err(Fault::configuration(
-                "cannot delete missing features in a feed: it is never the whole dataset; delete each feature through the sender",
+                "cannot delete missing features in a feed: it is never the whole dataset; hint: delete each feature through the sender",
             )
             .about(Setting::DeleteMissing)),
             JobInput::Feed(_) if self.is_dry_run => Err(Fault::configuration(
-                "cannot make a dry run of a feed: no event would become durable; publish the features as a source",
+                "cannot make a dry run of a feed: no event would become durable; hint: publish the features as a source",
             )),
             JobInput::Nothing if self.deletes_missing => Err(Fault::configuration(
-                "cannot delete missing features without input: they are those that the input does not have; name the input",
+                "cannot delete missing features without input: they are those that the input does not have; hint: name the input",
             )
             .about(Setting::DeleteMissing)),
             #[cfg(feature = "kafka")]

@@ -125,26 +125,26 @@ impl SourceTopic {
             Err(Fault::configuration(detail).about(setting))
         };
         if self.name == job.connection.topic_name() {
-            return cannot(" to itself; choose another target", Setting::Topic);
+            return cannot(" to itself; hint: choose another target", Setting::Topic);
         }
         if *job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) == IdRule::Index {
-            let why = " with the index as the id: the first feature of each record would have the id 0; take the id from a property, or from the content";
+            let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
             return cannot(why, Setting::IdRule);
         }
         if let IdRule::Properties(_) = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) {
-            let why = " with several id columns: a tombstone has only the key of its record; take the id from that key, or from one property";
+            let why = " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property";
             return cannot(why, Setting::IdRule);
         }
         if job.order != EventOrder::Input {
-            let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; keep the order of the input";
+            let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input";
             return cannot(why, Setting::Topic);
         }
         if job.is_dry_run {
-            let why = " as a dry run: a topic is a feed, which is not compared with the state; publish files instead";
+            let why = " as a dry run: a topic is a feed, which is not compared with the state; hint: publish files instead";
             return cannot(why, Setting::Topic);
         }
         if job.deletes_missing {
-            let why = " and delete missing features: a topic is not a whole dataset; publish files instead";
+            let why = " and delete missing features: a topic is not a whole dataset; hint: publish files instead";
             return cannot(why, Setting::DeleteMissing);
         }
         Ok(())

@@ -57,7 +57,7 @@ impl RoutedAreas {
             let mut same = before.iter().filter(|it| it.1 == *polygons);
             if let Some((other, _)) = same.find(|it| it.0.parse::<usize>().is_ok()) {
                 return Err(Fault::configuration(format!(
-                    "cannot route the area number {id}: it has the polygons of the former number {other}, so the consumers of its topic would get another region; give each area the property id, with the number that it has had"
+                    "cannot route the area number {id}: it has the polygons of the former number {other}, so the consumers of its topic would get another region; hint: give each area the property id, with the number that it has had"
                 )));
             }
         }
@@ -70,7 +70,7 @@ impl RoutedAreas {
             return Ok(());
         }
         let detail = format!(
-            "cannot go on in the group {group}: a router with the same sink has started in the group {}; give all routers the same group",
+            "cannot go on in the group {group}: a router with the same sink has started in the group {}; hint: give all routers the same group",
             self.group
         );
         Err(Fault::configuration(detail).about(Setting::Group))

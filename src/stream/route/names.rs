@@ -28,7 +28,7 @@ pub(crate) fn topics_of(
     let ids = areas.all().ids();
     if ids.is_empty() || ids.len() > MOST_AREAS {
         return Err(Fault::configuration(format!(
-            "cannot route to {} areas: each needs a topic; give 1 to {MOST_AREAS}",
+            "cannot route to {} areas: each needs a topic; hint: give 1 to {MOST_AREAS}",
             ids.len()
         )));
     }
@@ -45,7 +45,7 @@ pub(crate) fn topics_of(
         let letters = default_dead_letters(&topic);
         let cannot = |cause: String| {
             let detail = format!(
-                "cannot route the area {id:?} to the topic {topic:?}: {cause}; change the id of the area, or the name of the sink"
+                "cannot route the area {id:?} to the topic {topic:?}: {cause}; hint: change the id of the area, or the name of the sink"
             );
             Fault::configuration(detail).about(Setting::Sink)
         };

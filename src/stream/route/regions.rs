@@ -215,7 +215,7 @@ impl RouteSource {
         let needed = self.record_bytes();
         if let Some(bytes) = state.span.max_message_bytes.filter(|it| *it < needed) {
             let cause = format!(
-                "it takes records of only {bytes} bytes; set its max.message.bytes to {}",
+                "it takes records of only {bytes} bytes; hint: set its max.message.bytes to {}",
                 needed + ADDED_BYTES
             );
             return Err(refusal(&name, &cause));
@@ -227,7 +227,7 @@ impl RouteSource {
         let earlier = match RouteRecord::read(&self.store, &name).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => None,
             Ok(found) if !is_empty && !found.as_ref().is_some_and(has_fed) => {
-                let cause = "it has records that no router of this store has written, and would lose their features; delete it, or name other topics";
+                let cause = "it has records that no router of this store has written, and would lose their features; hint: delete it, or name other topics";
                 return Err(refusal(&name, cause));
             }
             earlier => earlier?,
@@ -235,7 +235,7 @@ impl RouteSource {
         let is_foreign = |it: &&RouteRecord| it.source != source && state.span.has_id(&it.topic_id);
         if let Some(other) = earlier.as_ref().filter(is_foreign) {
             let cause = format!(
-                "it has the features of topic {}; delete it, or name other topics",
+                "it has the features of topic {}; hint: delete it, or name other topics",
                 other.source
             );
             return Err(refusal(&name, &cause));
@@ -251,7 +251,7 @@ impl RouteSource {
             let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
                 Some(cause) if is_empty => cause,
                 Some(cause) => format!("{cause}, and if it has lost records, delete it, so that the router fills it anew"),
-                None => "it keeps no complete state; delete it, so that the router creates and fills it anew".to_owned(),
+                None => "it keeps no complete state; hint: delete it, so that the router creates and fills it anew".to_owned(),
             };
             return Err(refusal(&name, &cause));
         }

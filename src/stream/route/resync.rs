@@ -91,7 +91,7 @@ impl RouterResync {
         // The reader takes another state if the wanted one was deleted meanwhile.
         if region.reader.state.span != span {
             return Err(Fault::unavailable(
-                "cannot resync the regional topics: the snapshot of the source is gone or damaged; write a new one (geoclaim snapshot)",
+                "cannot resync the regional topics: the snapshot of the source is gone or damaged; hint: write a new one (geoclaim snapshot)",
             ));
         }
         Worker::run(&progress, move |worker| {
@@ -159,7 +159,7 @@ impl RouterResync {
     ) -> Result<(), Fault> {
         if !held.is_complete() {
             return Err(Fault::configuration(format!(
-                "cannot resync topic {}: its state is incomplete; delete it, so that the router creates and fills it anew",
+                "cannot resync topic {}: its state is incomplete; hint: delete it, so that the router creates and fills it anew",
                 self.run.regions.name(topic.number)
             )));
         }

@@ -153,12 +153,12 @@ impl Router {
         }
         if !state.is_kept() {
             return Err(Fault::configuration(format!(
-                "cannot route topic {topic}: it keeps no state in this store, so the router cannot know which areas have a feature; check the store, or run geoclaim snapshot once"
+                "cannot route topic {topic}: it keeps no state in this store, so the router cannot know which areas have a feature; hint: check the store, or run geoclaim snapshot once"
             )));
         }
         if !state.is_complete() {
             let detail = format!(
-                "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; publish the whole table, and delete the missing features"
+                "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; hint: publish the whole table, and delete the missing features"
             );
             return Err(Fault::unavailable(detail).about(Setting::DeleteMissing));
         }

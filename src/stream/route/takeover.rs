@@ -194,7 +194,7 @@ impl RouterRun {
         };
         if !owned.keys().copied().any(is_behind) {
             return Err(Fault::unavailable(
-                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; try again",
+                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; hint: try again",
             ));
         }
         self.share.mark_gap(is_behind);

@@ -147,12 +147,12 @@ impl ConsumeArgs {
         self.sink.check()?;
         if self.objects.is_given() && !matches!(self.sink, SinkUrl::Objects(_)) {
             return Err(Failure::misuse(
-                "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; give --sink file://… or s3://…",
+                "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; hint: give --sink file://… or s3://…",
             ));
         }
         if self.output.is_given() && !matches!(self.sink, SinkUrl::Topic(_)) {
             return Err(Failure::misuse(
-                "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; give --sink kafka:TOPIC",
+                "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; hint: give --sink kafka:TOPIC",
             ));
         }
         self.replay.check(&self.sink)

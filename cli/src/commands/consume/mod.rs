@@ -29,7 +29,7 @@ use crate::{
 pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     if args.areas.value().is_none() {
         return Err(Failure::misuse(
-            "cannot consume: no areas are given; give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry",
+            "cannot consume: no areas are given; hint: give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry",
         ));
     }
     let health = args.monitoring.start().await?;
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
             true => {
                 "cannot finish the replay: interrupted; the sink can lack features until you repeat it"
             }
-            false => "cannot read the topic to its end: interrupted; run the command again",
+            false => "cannot read the topic to its end: interrupted; hint: run the command again",
         }));
     }
     let is_different = compared.as_ref().is_some_and(|result| !result.is_same());

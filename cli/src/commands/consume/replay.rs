@@ -73,12 +73,12 @@ impl ReplayArgs {
         };
         if !(sink.keeps_state() && other.keeps_state()) {
             return Err(Failure::misuse(
-                "cannot compare: --compare needs two sinks that store features; use gpkg:FILE or postgres://…",
+                "cannot compare: --compare needs two sinks that store features; hint: use gpkg:FILE or postgres://…",
             ));
         }
         if sink == other && self.compare_consumer.is_none() {
             return Err(Failure::misuse(
-                "cannot compare the sink with itself; name another sink with --compare",
+                "cannot compare the sink with itself; hint: name another sink with --compare",
             ));
         }
         output::warning(

@@ -92,20 +92,20 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     }
     if no_copy || give_up_damaged {
         return Err(Failure::misuse(
-            "cannot verify both a store and a copy: --no-copy and --give-up-damaged are for a store; leave out --sink and --aoi",
+            "cannot verify both a store and a copy: --no-copy and --give-up-damaged are for a store; hint: leave out --sink and --aoi",
         ));
     }
     if let Some(copy) = copy {
         if is_typed("--sink") {
             return Err(Failure::misuse(
-                "cannot verify two copies: both COPY and --sink are given; leave out one",
+                "cannot verify two copies: both COPY and --sink are given; hint: leave out one",
             ));
         }
         consume.sink = copy;
     }
     if consume.replay.is_given() {
         return Err(Failure::misuse(
-            "cannot verify a replay: a verification compares with the current state; leave out --from-start, --from and --from-offsets",
+            "cannot verify a replay: a verification compares with the current state; hint: leave out --from-start, --from and --from-offsets",
         ));
     }
     let pulled = pulled_layers(&consume).await?;
@@ -131,7 +131,7 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
                 && !Path::new(file).exists()
             {
                 return Err(Failure::misuse(format!(
-                    "cannot verify {file}: no such file; check the path"
+                    "cannot verify {file}: no such file; hint: check the path"
                 )));
             }
             consume.areas.read()?;

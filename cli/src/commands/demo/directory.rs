@@ -99,7 +99,7 @@ impl DemoDirectory {
         }
         if let Some(foreign) = foreign {
             return Err(Failure::misuse(format!(
-                "cannot write the results to {}: it has other files, such as {}; name a new directory with --dir",
+                "cannot write the results to {}: it has other files, such as {}; hint: name a new directory with --dir",
                 path.display(),
                 output::printable(&foreign.file_name().unwrap_or_default().to_string_lossy())
             )));

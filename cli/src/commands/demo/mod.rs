@@ -33,7 +33,8 @@ use update::DemoUpdate;
 const FEATURES: &[u8] = include_bytes!("../../../sample/features.geojson");
 const AREAS: &[u8] = include_bytes!("../../../sample/areas.geojson");
 
-const INTERRUPTED: &str = "cannot finish the demo: interrupted; run it again to see its result";
+const INTERRUPTED: &str =
+    "cannot finish the demo: interrupted; hint: run it again to see its result";
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
@@ -67,7 +68,7 @@ impl DemoArgs {
         }
         if self.files.iter().any(|file| file.as_os_str() == "-") {
             return Err(Failure::misuse(
-                "cannot read standard input: the demo reads its input twice; name a file",
+                "cannot read standard input: the demo reads its input twice; hint: name a file",
             ));
         }
         sources(&self.files, &FileOptions::default(), |path, options| {

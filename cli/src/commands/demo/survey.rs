@@ -88,7 +88,7 @@ impl Envelopes {
         centres.sort_by(|a, b| distance(a).total_cmp(&distance(b)));
         let Some([x, y]) = centres.first() else {
             return Err(Failure::wrong(
-                "cannot choose an area: no feature with a position was published; correct the file, or give --aoi WEST,SOUTH,EAST,NORTH",
+                "cannot choose an area: no feature with a position was published; hint: correct the file, or give --aoi WEST,SOUTH,EAST,NORTH",
             ));
         };
         let reach = [0, 1].map(|axis| {

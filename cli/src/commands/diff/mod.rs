@@ -113,7 +113,9 @@ fn extension(path: &Path) -> String {
 pub(super) fn output_file(text: &str) -> Result<PathBuf, &'static str> {
     match FORMATS.contains(&&*extension(Path::new(text))) {
         true => Ok(text.into()),
-        false => Err("its format is unknown; end the name with .csv, .geojson, .parquet or .html"),
+        false => {
+            Err("its format is unknown; hint: end the name with .csv, .geojson, .parquet or .html")
+        }
     }
 }
 
@@ -145,7 +147,7 @@ pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
     };
     tokio::select! {
         ended = compare => ended.map(|()| ExitCode::SUCCESS),
-        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the diff: interrupted; run the command again")),
+        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the diff: interrupted; hint: run the command again")),
     }
 }
 
@@ -157,7 +159,7 @@ async fn compare_releases(
 ) -> Result<(), Failure> {
     if crate::settings_file::env::is_typed("--layer") {
         return Err(Failure::misuse(
-            "cannot use --layer: no copy is given; name a copy, or choose tables of the dataset with --tables",
+            "cannot use --layer: no copy is given; hint: name a copy, or choose tables of the dataset with --tables",
         ));
     }
     let job = super::export::read_job(&args.connection)?;
@@ -183,7 +185,7 @@ async fn compare_copy(
         && !Path::new(file).exists()
     {
         return Err(Failure::misuse(format!(
-            "cannot compare {file}: no such file; check the path"
+            "cannot compare {file}: no such file; hint: check the path"
         )));
     }
     let job = super::pull::of_source(copy.clone(), store, args.connection.given_topic());
@@ -202,7 +204,7 @@ async fn compare_copy(
     if jobs.len() > 1 && args.output.is_some() {
         let layers = Vec::from_iter(jobs.iter().filter_map(PullJob::layer_name));
         return Err(Failure::misuse(format!(
-            "cannot write the changes to one file: the copy has the layers {}; name one (--layer)",
+            "cannot write the changes to one file: the copy has the layers {}; hint: name one (--layer)",
             layers.join(", ")
         )));
     }
@@ -343,8 +345,11 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     if extension(path) == "html" {
         diff.check_shown()?;
         diff.table.check_wgs84()?;
-        let cannot =
-            |error| Failure::misuse(format!("cannot write {name}: {error}; check the path"));
+        let cannot = |error| {
+            Failure::misuse(format!(
+                "cannot write {name}: {error}; hint: check the path"
+            ))
+        };
         let mut map = empty_map(diff);
         let mut text = Vec::new();
         for feature in diff.shown_features() {
@@ -371,5 +376,5 @@ pub(super) fn write(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
 
 fn release_cursor(text: &str) -> Result<ReleaseCursor, String> {
     text.parse()
-        .map_err(|why| format!("{why}; for a date, run diff DATE"))
+        .map_err(|why| format!("{why}; hint: for a date, run diff DATE"))
 }

@@ -163,12 +163,12 @@ impl LoadTestArgs {
         let has_ledger = self.sink.as_ref().is_none_or(SinkUrl::keeps_state);
         if !has_ledger {
             return Err(Failure::misuse(
-                "cannot measure latencies with this sink: it has no ledger; use --sink gpkg:FILE or postgres://…",
+                "cannot measure latencies with this sink: it has no ledger; hint: use --sink gpkg:FILE or postgres://…",
             ));
         }
         if self.consumers == 0 && (self.sink.is_none() || self.group.is_none()) {
             return Err(Failure::misuse(
-                "cannot read the ledger of your consumers: their sink or group is unknown; give --sink and --group",
+                "cannot read the ledger of your consumers: their sink or group is unknown; hint: give --sink and --group",
             ));
         }
         if let Some(file) = &self.plot {

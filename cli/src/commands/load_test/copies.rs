@@ -57,7 +57,7 @@ impl TestedCopy {
         };
         let area = area.ok_or_else(|| {
             Failure::misuse(
-                "cannot cut --aoi into regions: it is no box; give WEST,SOUTH,EAST,NORTH",
+                "cannot cut --aoi into regions: it is no box; hint: give WEST,SOUTH,EAST,NORTH",
             )
         })?;
         let region = |(number, bbox): (u32, Bbox)| {

@@ -46,12 +46,12 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let place = connection.place();
     if args.consumers > 1 && place.is_local() {
         return Err(Failure::misuse(
-            "cannot start several consumers without Kafka: a consumer group of a local topic has one member; give --brokers, or --consumers 1",
+            "cannot start several consumers without Kafka: a consumer group of a local topic has one member; hint: give --brokers, or --consumers 1",
         ));
     }
     if args.router && place.is_local() {
         return Err(Failure::misuse(
-            "cannot start a router without Kafka: it needs transactions; give --brokers, or leave out --router",
+            "cannot start a router without Kafka: it needs transactions; hint: give --brokers, or leave out --router",
         ));
     }
     // Short, because each feature id begins with it.

@@ -267,7 +267,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
     let has_files = !args.input.files.is_empty();
     if *delete_missing && !has_files {
         return Err(Failure::misuse(
-            "cannot use --delete-missing without files: it deletes what they do not have; name the files, or - for standard input",
+            "cannot use --delete-missing without files: it deletes what they do not have; hint: name the files, or - for standard input",
         ));
     }
     let metadata = EventMetadata::new()

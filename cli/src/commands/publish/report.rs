@@ -55,7 +55,7 @@ impl PushProblems {
     /// Prints the problem that still waits, unless the failure of the push has it.
     pub(crate) fn finish(&self, failure: Option<&Failure>) {
         let is_repeated = |problem: &Problem| {
-            failure.is_some_and(|it| it.message.contains(Setting::split(&problem.problem).0))
+            failure.is_some_and(|it| it.sentence().contains(Setting::split(&problem.problem).0))
         };
         let waiting = self.replace(None).filter(|it| !is_repeated(it));
         waiting.iter().for_each(print_problems());
@@ -134,20 +134,20 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
     };
     if id_property.is_some() && report.have_member_ids && report.published == 0 {
         return output::refusal::print(&Failure::wrong(format!(
-            "{missing}; they have the member \"id\", so leave out --id-property"
+            "{missing}; hint: they have the member \"id\", so leave out --id-property"
         )));
     }
     let instead = id_property.map_or("", |_| " instead of --id-property");
     let content = format!("--id content{instead}, if a changed feature may count as a new one");
     let remedy = match &report.id_properties[..] {
-        [] => format!("no property tells them apart; give {content}"),
+        [] => format!("no property tells them apart; hint: give {content}"),
         [best, others @ ..] => {
             let others = match others.is_empty() {
                 true => String::new(),
                 false => format!(" (or {})", others.join(", ")),
             };
             format!(
-                "{}:\n  --id-property {}{others}\nor give {content}",
+                "hint: {}:\n  --id-property {}{others}\nhint: or give {content}",
                 match report.published {
                     0 => "name a property that identifies them",
                     _ => "add an id in the file, or name a property that all features have",

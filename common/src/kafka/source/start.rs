@@ -67,7 +67,7 @@ pub(super) fn confirm_ends<C: ConsumerContext>(
             let fault = match partition.end {
                 Some(end) => behind(&topic, *id, *offset, end),
                 None => Fault::unavailable(format!(
-                    "cannot find the end of partition {id} of topic {topic}: its leader does not answer; check that the brokers run"
+                    "cannot find the end of partition {id} of topic {topic}: its leader does not answer; hint: check that the brokers run"
                 )),
             };
             if waiting.elapsed() > PATIENCE {

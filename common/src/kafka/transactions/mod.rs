@@ -206,7 +206,7 @@ impl TransactionalWriter {
             if self.has_many_topics && is_fenced(fault) && started.elapsed() >= TRANSACTION_TIMEOUT
             {
                 return Err(Fault::unavailable(format!(
-                    "cannot commit a transaction: the broker has aborted it after {} s; check the network and the brokers",
+                    "cannot commit a transaction: the broker has aborted it after {} s; hint: check the network and the brokers",
                     TRANSACTION_TIMEOUT.as_secs()
                 )));
             }

@@ -117,7 +117,7 @@ pub(super) fn unpack(row: &Row<'_>, from: i64) -> Result<Vec<StoredRecord>> {
         return Ok(vec![record(last, [bytes(2)?, bytes(3)?], headers)]);
     };
     let damaged = || {
-        let detail = format!("the records up to offset {last} are damaged; restore the file");
+        let detail = format!("the records up to offset {last} are damaged; hint: restore the file");
         Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CORRUPT), Some(detail))
     };
     let members = members_of(row.get_ref(3)?.as_blob()?).ok_or_else(damaged)?;

@@ -41,7 +41,7 @@ impl FileTopic {
         }
         let deleted = || {
             Err(Fault::unavailable(format!(
-                "cannot read topic {}: records were deleted before they were read; try again",
+                "cannot read topic {}: records were deleted before they were read; hint: try again",
                 self.name
             )))
         };

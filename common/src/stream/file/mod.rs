@@ -90,7 +90,7 @@ impl FileTopic {
             return Self::create(path);
         }
         Err(Fault::configuration(format!(
-            "cannot open topic {}: no such file; publish to it first",
+            "cannot open topic {}: no such file; hint: publish to it first",
             path.display()
         )))
     }
@@ -283,7 +283,7 @@ impl FileTopic {
             return Ok(());
         }
         Err(Fault::configuration(format!(
-            "cannot read topic {} any more: its file was deleted or replaced; start the program again",
+            "cannot read topic {} any more: its file was deleted or replaced; hint: start the program again",
             self.name
         )))
     }
@@ -336,7 +336,7 @@ impl FileTopic {
         match FileLock::try_new(file) {
             Ok(lock) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(cannot(
-                "another process reads it; stop that process, or use another group with its own sink".to_owned(),
+                "another process reads it; hint: stop that process, or use another group with its own sink".to_owned(),
             )),
             Err(TryLockError::Error(error)) => Err(cannot(format!("{}: {error}", path.display()))),
         }

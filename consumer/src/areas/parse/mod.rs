@@ -137,7 +137,9 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
         |error| {
             wrong(
                 "the file",
-                format!("{error}; if it is in Latin-1, convert it with iconv -f CP1252 -t UTF-8"),
+                format!(
+                    "{error}; hint: if it is in Latin-1, convert it with iconv -f CP1252 -t UTF-8"
+                ),
             )
         },
     )?;
@@ -155,7 +157,9 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
     }
     if found.is_empty() {
         let of_filter = |filter| {
-            format!("no area matches {filter}; check the names and the values of its properties")
+            format!(
+                "no area matches {filter}; hint: check the names and the values of its properties"
+            )
         };
         return Err(wrong(
             "the file",
@@ -204,7 +208,7 @@ impl Nesting<'_> {
                 .ok_or_else(|| no_polygon(place));
         }
         let epsg = reproject::named(&name)
-            .map_err(|cause| wrong(place, format!("{cause}; {TRANSFORM}")))?;
+            .map_err(|cause| wrong(place, format!("{cause}; hint: {TRANSFORM}")))?;
         let crs = epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
         Ok(Self { crs, ..self })
     }
@@ -299,7 +303,7 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
         {
             return Err(wrong(
                 &id,
-                "a bbox is an area only in WGS 84; give the area a polygon",
+                "a bbox is an area only in WGS 84; hint: give the area a polygon",
             ));
         }
         (Some("Feature") | None, None, Some(bbox)) => {
@@ -410,7 +414,7 @@ fn boxed(id: &str, numbers: &[f64]) -> Result<Area, AreaError> {
         }
     };
     if south.abs().min(north.abs()) > 360.0 {
-        let problem = "the box is not in degrees; for other coordinates, give a polygon such as 'SRID=2056;POLYGON((…))'";
+        let problem = "the box is not in degrees; hint: for other coordinates, give a polygon such as 'SRID=2056;POLYGON((…))'";
         return Err(wrong(id, problem));
     }
     if west <= east && (east > 180.0 || west < -180.0) {

@@ -106,7 +106,7 @@ fn one_geometry(text: &str) -> Result<String, String> {
             Geometry::Polygon(polygon) => polygons.push(polygon),
             Geometry::MultiPolygon(parts) => polygons.extend(parts),
             Geometry::GeometryCollection(members) => waiting.extend(members),
-            _ => return Err("a point or line needs a distance; give a GeoJSON feature with the property radius_m".to_owned()),
+            _ => return Err("a point or line needs a distance; hint: give a GeoJSON feature with the property radius_m".to_owned()),
         }
     }
     let ring = |ring: &LineString| Vec::from_iter(ring.coords().map(|at| [at.x, at.y]));

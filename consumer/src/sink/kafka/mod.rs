@@ -138,7 +138,7 @@ impl TopicSink {
     ) -> Result<Self, Fault> {
         if output.topic == input.topic {
             return Err(Fault::configuration(format!(
-                "cannot write to topic {}: it is also the input topic; choose another output topic",
+                "cannot write to topic {}: it is also the input topic; hint: choose another output topic",
                 input.topic
             )));
         }
@@ -187,7 +187,7 @@ impl TopicSink {
     #[must_use]
     pub fn with_guessed_limit(self, topic: &str) -> Self {
         self.inner.state().beyond_guess = Some(Fault::configuration(format!(
-            "cannot write a record of more than {} bytes to topic {topic}: the broker does not tell its limit; grant DescribeConfigs for the topic {topic}",
+            "cannot write a record of more than {} bytes to topic {topic}: the broker does not tell its limit; hint: grant DescribeConfigs for the topic {topic}",
             self.inner.writer.max_bytes
         )));
         self

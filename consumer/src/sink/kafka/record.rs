@@ -117,7 +117,7 @@ impl RecordWriter {
         let advice =
             "raise its max.message.bytes, or emit envelopes, which do not contain stored bodies";
         format!(
-            "cannot write a record of {bytes} bytes: the topic accepts at most {}; {advice}",
+            "cannot write a record of {bytes} bytes: the topic accepts at most {}; hint: {advice}",
             self.max_bytes
         )
     }

@@ -123,7 +123,7 @@ impl ObjectSink {
             .is_some_and(|degrees| !(degrees > 0.0 && degrees <= 10.0))
         {
             return Err(Fault::configuration(
-                "cannot clip: the tolerance for simplifying must be more than 0 and at most 10 degrees; change it",
+                "cannot clip: the tolerance for simplifying must be more than 0 and at most 10 degrees; hint: change it",
             ).about(Setting::Simplify));
         }
         store::check_creates(&store).await?;

@@ -100,9 +100,11 @@ async fn left_alone(store: &Store, path: &Path, job: &ClipJob) -> Result<WriteRe
     let what =
         format!("cannot write {path}: the existing object is not a complete output of its job");
     let advice = "inspect it, then write beside it under a new generation, or overwrite it";
-    Err(Fault::new(FaultKind::Rejected, format!("{what}; {advice}"))
-        .about(Setting::Generation)
-        .about(Setting::Existing))
+    Err(
+        Fault::new(FaultKind::Rejected, format!("{what}; hint: {advice}"))
+            .about(Setting::Generation)
+            .about(Setting::Existing),
+    )
 }
 
 /// Returns the file extension of a job's complete output; `None` if there is none.

@@ -266,7 +266,7 @@ impl PostgisSink {
         }
         compared.map_err(|fault| match self.read_only.is_some() && super::reading::is_read_only(&fault) {
             true => Fault::configuration(format!(
-                "cannot compare a large geometry: {}; use a server and a role that allow temporary tables",
+                "cannot compare a large geometry: {}; hint: use a server and a role that allow temporary tables",
                 fault.detail
             )),
             false => fault,

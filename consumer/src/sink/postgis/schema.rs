@@ -151,7 +151,7 @@ pub(super) async fn prepare(
         let mut fault = cannot("read the schema version", &error);
         if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
             fault.detail +=
-                "; grant USAGE and CREATE on the schema, and use the role that owns the tables";
+                "; hint: grant USAGE and CREATE on the schema, and use the role that owns the tables";
         }
         fault
     })?;
@@ -215,7 +215,7 @@ pub(super) fn check_version(version: i32) -> Result<usize, Fault> {
     let (done, known) = (usize::try_from(version).unwrap_or(0), MIGRATIONS.len());
     let newer = || {
         Fault::configuration(format!(
-            "cannot use the PostgreSQL tables: the schema has version {version}, and this geoclaim supports up to {known}; upgrade geoclaim"
+            "cannot use the PostgreSQL tables: the schema has version {version}, and this geoclaim supports up to {known}; hint: upgrade geoclaim"
         ))
     };
     (done <= known).then_some(done).ok_or_else(newer)
@@ -304,7 +304,8 @@ pub(super) fn unusable(tables: &LayerTables, error: &Error) -> Fault {
         Some(&SqlState::UNDEFINED_COLUMN | &SqlState::UNDEFINED_TABLE)
     ) {
         let name = tables.name();
-        fault.detail += &format!("; restore it, or drop the table {name} to have it filled again");
+        fault.detail +=
+            &format!("; hint: restore it, or drop the table {name} to have it filled again");
     }
     fault
 }
@@ -326,7 +327,7 @@ async fn create_schema(transaction: &Transaction<'_>, tables: &LayerTables) -> R
     let create = format!("CREATE SCHEMA {}", quoted(schema));
     transaction.batch_execute(&create).await.map_err(|error| {
         let mut fault = cannot(&format!("create the schema {schema}"), &error);
-        fault.detail += "; ask an administrator to create it, or name another one";
+        fault.detail += "; hint: ask an administrator to create it, or name another one";
         fault.about(Setting::Layer)
     })
 }
@@ -414,7 +415,7 @@ async fn has_postgis(transaction: &Transaction<'_>) -> Result<(), Fault> {
     let hint = |error: Error| {
         let fault = cannot("create the extension postgis", &error);
         Fault::configuration(format!(
-            "{}; install PostGIS, or ask an administrator to run CREATE EXTENSION postgis",
+            "{}; hint: install PostGIS, or ask an administrator to run CREATE EXTENSION postgis",
             fault.detail
         ))
     };

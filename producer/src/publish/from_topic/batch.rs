@@ -209,7 +209,7 @@ fn with_way_back(problem: &str) -> String {
     let (sentence, mut settings) = Setting::split(problem);
     settings.push(Setting::SourceGroup);
     let text = format!(
-        "{sentence}; this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
+        "{sentence}; hint: this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
     );
     settings.into_iter().fold(text, |text, it| it.after(text))
 }

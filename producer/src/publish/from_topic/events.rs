@@ -117,7 +117,7 @@ impl TopicRun {
                 let allowed = &self.input.allowed_urls;
                 if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
                     return Ok(Err(Setting::AllowedUrls.after(format!(
-                        "the feature is at {}, which is not allowed; allow its folder",
+                        "the feature is at {}, which is not allowed; hint: allow its folder",
                         pointer.place()
                     ))));
                 }
@@ -277,7 +277,7 @@ fn unreadable(fault: &Fault) -> String {
     let detail = &fault.detail;
     if detail.contains("receive.message.max.bytes") {
         format!(
-            "{detail}; set this Kafka property to three times the size of the largest record, and send the features again"
+            "{detail}; hint: set this Kafka property to three times the size of the largest record, and send the features again"
         )
     } else {
         detail.clone()

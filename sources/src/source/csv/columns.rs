@@ -185,11 +185,11 @@ impl TableTypes {
         let causes = causes.join(", and ");
         let detail = if are_released {
             Setting::SchemaChange.after(format!(
-                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; name it as one of text, and allow that change"
+                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; hint: name it as one of text, and allow that change"
             ))
         } else {
             format!(
-                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; name it as one of text"
+                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; hint: name it as one of text"
             )
         };
         let detail = Setting::TextColumns.after(detail);

@@ -70,7 +70,7 @@ impl GeometryPlace {
                     .map(|it| (Self::Point(it.into()), None)));
             }
             _ => return Err(Setting::GeometryColumns.after(
-                "a geometry has one column, or two; name that with WKT, or longitude and latitude",
+                "a geometry has one column, or two; hint: name that with WKT, or longitude and latitude",
             )),
         }
         let is_in = |names: &str, name: &str| names.split(' ').any(|it| it == name);
@@ -139,7 +139,7 @@ impl GeometryPlace {
             (texts, _) => names(texts),
         };
         Err(Setting::GeometryColumns.after(format!(
-            "several columns can have the geometry: {several:?}; name the right ones"
+            "several columns can have the geometry: {several:?}; hint: name the right ones"
         )))
     }
 
@@ -222,7 +222,7 @@ impl GeometryPlace {
 }
 
 fn with_advice(problem: impl std::fmt::Display) -> String {
-    format!("{problem}; {FOR_THE_OWNER}")
+    format!("{problem}; hint: {FOR_THE_OWNER}")
 }
 
 /// Returns the words of a name in lower case, without a unit in brackets.

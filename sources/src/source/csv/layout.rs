@@ -81,7 +81,7 @@ impl CsvLayout {
                 names => format!("{names:?}"),
             };
             Err(Setting::GeometryColumns.after(format!(
-                "it is a CSV file or other text without columns {wanted}, but with {:?}; name those of the geometry",
+                "it is a CSV file or other text without columns {wanted}, but with {:?}; hint: name those of the geometry",
                 &names[..names.len().min(LISTED)]
             )))
         })
@@ -341,6 +341,6 @@ pub(in crate::source) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<
 
 pub(super) fn not_utf8(line: u64) -> String {
     Setting::InputEncoding.after(format!(
-        "line {line} is not UTF-8; name its encoding, which is windows-1252 for Excel in western Europe"
+        "line {line} is not UTF-8; hint: name its encoding, which is windows-1252 for Excel in western Europe"
     ))
 }

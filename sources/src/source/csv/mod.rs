@@ -160,7 +160,7 @@ fn check_text_columns(file: &SurveyedFile, types: &TableTypes) -> io::Result<()>
         return Ok(());
     };
     let problem = format!(
-        "it has no column {name:?}, but {:?}; correct the name",
+        "it has no column {name:?}, but {:?}; hint: correct the name",
         &names[..names.len().min(40)]
     );
     Err(io::Error::other(Setting::TextColumns.after(problem)))
@@ -173,8 +173,7 @@ fn check_names(columns: &[CsvColumn], request: &BatchRequest) -> io::Result<()> 
     if wanted.clone().count() > PUSHED_COLUMNS
         || wanted.any(|name| name.len() > NAME_BYTES || name.contains('\0'))
     {
-        let problem =
-            "it has more than 1,000 columns, or one with an overlong name; choose the columns";
+        let problem = "it has more than 1,000 columns, or one with an overlong name; hint: choose the columns";
         return Err(io::Error::other(Setting::Columns.after(problem)));
     }
     Ok(())

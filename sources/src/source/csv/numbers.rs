@@ -103,12 +103,12 @@ pub(super) fn is_coordinate(text: &str) -> bool {
 pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, String> {
     let shown = || String::from_iter(text.chars().take(40));
     match (readings(text), mark) {
-        ([None, None], _) => Err(format!("the coordinate {:?} is no decimal number; {FOR_THE_OWNER}", shown())),
+        ([None, None], _) => Err(format!("the coordinate {:?} is no decimal number; hint: {FOR_THE_OWNER}", shown())),
         ([Some(only), None] | [None, Some(only)], _) => Ok(only),
         ([Some(point), Some(comma)], _) if point == comma => Ok(point),
         ([Some(number), _], Some(DecimalMark::Point)) | ([_, Some(number)], Some(DecimalMark::Comma)) => Ok(number),
         (_, None) => Err(Setting::DecimalMark.after(format!(
-            "the coordinate {:?} can be read in two ways, and the others have both decimal marks; name the right one",
+            "the coordinate {:?} can be read in two ways, and the others have both decimal marks; hint: name the right one",
             shown()
         ))),
     }

@@ -93,7 +93,7 @@ impl QuoteCheck {
         if self.cells > CSV_CELLS {
             let line = self.line;
             return Err(format!(
-                "line {line} has more than {CSV_CELLS} cells; remove its surplus separators"
+                "line {line} has more than {CSV_CELLS} cells; hint: remove its surplus separators"
             ));
         }
         Ok(())
@@ -102,7 +102,7 @@ impl QuoteCheck {
     fn problem(&self) -> String {
         let line = self.opened;
         format!(
-            "a quote in line {line} is never closed; correct it, and check that the file is whole"
+            "a quote in line {line} is never closed; hint: correct it, and check that the file is whole"
         )
     }
 }

@@ -45,7 +45,7 @@ impl Read for CheckedText {
         }
         self.allowed = self.allowed.checked_sub(read as u64).ok_or_else(|| {
             let problem =
-                "a row is larger than a body may be; check its quotes, or raise the limit";
+                "a row is larger than a body may be; hint: check its quotes, or raise the limit";
             io::Error::other(Setting::BodyBytes.after(problem))
         })?;
         Ok(read)
@@ -140,7 +140,7 @@ impl CsvRecords {
             return Ok(Some(Ok(cells)));
         };
         Ok(Some(Err(format!(
-            "it has {values} values, and the header {columns}; {advice}"
+            "it has {values} values, and the header {columns}; hint: {advice}"
         ))))
     }
 }

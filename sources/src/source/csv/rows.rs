@@ -95,7 +95,7 @@ impl CsvRowReading {
         let unfit = to.builder().and_then(BatchBuilder::take_problem);
         let wkb = self.place.wkb(cells, self.mark).map_err(|problem| {
             if to.count == 0 && self.place.has_words(cells) {
-                return problem + "; remove this row if it has units or descriptions";
+                return problem + "; hint: remove this row if it has units or descriptions";
             }
             problem
         })?;

@@ -183,7 +183,7 @@ impl GdalLayer {
             (checked, _) => checked?,
         }
         if run.warnings().any(|it| it.contains("List type for field")) {
-            return Err("it has lists, which this GDAL cannot copy; convert it with ogr2ogr -preserve_fid FILE.geojson FILE".to_owned());
+            return Err("it has lists, which this GDAL cannot copy; hint: convert it with ogr2ogr -preserve_fid FILE.geojson FILE".to_owned());
         }
         let mut table = table?;
         let rows = table.number("count(*)")?.unsigned_abs();
@@ -194,7 +194,7 @@ impl GdalLayer {
             .filter(|it| rows < *it && shapefile.is_none())
         {
             return Err(format!(
-                "GDAL has converted {rows} of {expected} features; write the file again with ogr2ogr, and check it"
+                "GDAL has converted {rows} of {expected} features; hint: write the file again with ogr2ogr, and check it"
             ));
         }
         // Some versions of GDAL write this for any layer without a system.
@@ -247,7 +247,7 @@ impl GdalLayer {
             std::path::absolute(directory).and_then(|it| TempDir::with_prefix_in("geoclaim-", it));
         let folder = folder.map_err(|error| {
             let problem = format!(
-                "no temporary folder can be made in {}: {error}; name another directory",
+                "no temporary folder can be made in {}: {error}; hint: name another directory",
                 directory.display()
             );
             geoclaim_common::Setting::SpoolDirectory.after(problem)
@@ -330,7 +330,7 @@ impl GeometryConverter {
         }
         match last_writes(&self.layer.dataset) == self.layer.written {
             true => table,
-            false => Err("it was changed while GDAL read it; publish it again".to_owned()),
+            false => Err("it was changed while GDAL read it; hint: publish it again".to_owned()),
         }
     }
 }

@@ -42,7 +42,7 @@ impl GdalRun {
     pub(super) fn of(command: &mut Command) -> Result<Self, String> {
         let ended = command.output().map_err(|error| {
             format!(
-                "{} of GDAL cannot be started ({error}); {GDAL_ADVICE}, or name the folder of its programs in {VARIABLE}",
+                "{} of GDAL cannot be started ({error}); hint: {GDAL_ADVICE}, or name the folder of its programs in {VARIABLE}",
                 command.get_program().display()
             )
         })?;
@@ -71,7 +71,9 @@ impl GdalRun {
     pub(super) fn check(&self) -> Result<(), String> {
         let ending = || self.messages.lines().next().filter(|_| !self.has_ended);
         match self.errors().next().or_else(ending) {
-            Some(cause) => Err(format!("GDAL fails: {cause}; check that the file is whole")),
+            Some(cause) => Err(format!(
+                "GDAL fails: {cause}; hint: check that the file is whole"
+            )),
             None => Ok(()),
         }
     }

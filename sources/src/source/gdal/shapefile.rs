@@ -39,10 +39,10 @@ impl ShapefileFacts {
         let shapes = has_shape.len() as u64;
         match rows_of(&part(file, "dbf")) {
             // GDAL would read the geometries alone, and every feature would lose its properties.
-            Err(_) if !as_areas => return Err("its .dbf file is missing or empty; copy that too, or convert the geometries alone with ogr2ogr FILE.gpkg FILE".to_owned()),
+            Err(_) if !as_areas => return Err("its .dbf file is missing or empty; hint: copy that too, or convert the geometries alone with ogr2ogr FILE.gpkg FILE".to_owned()),
             // Without an index, GDAL has been told to make one.
             Ok(rows) if rows != shapes && !index.is_empty() => return Err(format!(
-                "its parts do not belong together: it has {shapes} shapes, but its .dbf file has {rows} rows; copy all parts again"
+                "its parts do not belong together: it has {shapes} shapes, but its .dbf file has {rows} rows; hint: copy all parts again"
             )),
             _ => {}
         }
@@ -73,10 +73,10 @@ impl ShapefileFacts {
     pub(in crate::source) fn problem_of_text(&self, column: &str, error: Utf8Error) -> String {
         match self.is_utf8 && error.error_len().is_none() {
             true => format!(
-                "the text in the column {column:?} is cut inside a letter, because the column is too narrow; shorten the text, or export a GeoPackage"
+                "the text in the column {column:?} is cut inside a letter, because the column is too narrow; hint: shorten the text, or export a GeoPackage"
             ),
             false => format!(
-                "the column {column:?} has invalid UTF-8; if the Shapefile is in Latin-1, set the variable SHAPE_ENCODING=CP1252"
+                "the column {column:?} has invalid UTF-8; hint: if the Shapefile is in Latin-1, set the variable SHAPE_ENCODING=CP1252"
             ),
         }
     }

@@ -108,10 +108,10 @@ impl LayerGeometries {
             {
                 return Ok(straight_geometry_of(blob)
                     .map(Some)
-                    .map_err(|problem| format!("{problem}; {FOR_THE_OWNER}")));
+                    .map_err(|problem| format!("{problem}; hint: {FOR_THE_OWNER}")));
             }
             Err(WkbError::Curve(_)) => None,
-            Err(problem) => return Ok(Err(format!("{problem}; {FOR_THE_OWNER}"))),
+            Err(problem) => return Ok(Err(format!("{problem}; hint: {FOR_THE_OWNER}"))),
             Ok(own) if own.bounds.is_none() || !self.is_transformed => return Ok(Ok(Some(own))),
             Ok(own) => Some(own),
         };
@@ -154,9 +154,10 @@ impl LayerGeometries {
                 }))
             }
             _ if is_transformed => Err(
-                "GDAL cannot transform the geometry to WGS 84; check its coordinates".to_owned(),
+                "GDAL cannot transform the geometry to WGS 84; hint: check its coordinates"
+                    .to_owned(),
             ),
-            _ => Err(format!("GDAL cannot read the curve; {FOR_THE_OWNER}")),
+            _ => Err(format!("GDAL cannot read the curve; hint: {FOR_THE_OWNER}")),
         })
     }
 }

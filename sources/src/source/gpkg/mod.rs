@@ -26,7 +26,7 @@ use super::names::LayerRank;
 use crate::{read::file_start, table::quoted};
 
 /// Problem of a file whose rollback journal must be played back. That would write to the user's source.
-const UNFINISHED: &str = "a program has ended while it changed the file; open the file once for writing, \
+const UNFINISHED: &str = "a program has ended while it changed the file; hint: open the file once for writing, \
                           for example in QGIS, which undoes that change, and do not delete its -journal file";
 
 /// Opens a file that may come from anyone. All that is read then belongs to one moment.
@@ -46,7 +46,9 @@ pub(super) fn connect(file: &Path) -> Result<Connection, String> {
 }
 
 pub(super) fn damaged(error: impl std::fmt::Display) -> String {
-    format!("SQLite fails: {error}; check that the file is whole, and that no program locks it")
+    format!(
+        "SQLite fails: {error}; hint: check that the file is whole, and that no program locks it"
+    )
 }
 
 pub(super) fn is_sqlite(file: &Path) -> bool {

@@ -313,6 +313,6 @@ fn value_of<'r>(
     }
     cell_of(value, *kind).map_err(|error| match shapefile {
         Some(shapefile) => shapefile.problem_of_text(name, error),
-        None => format!("the column {name:?} has invalid UTF-8; {FOR_THE_OWNER}"),
+        None => format!("the column {name:?} has invalid UTF-8; hint: {FOR_THE_OWNER}"),
     })
 }

@@ -94,7 +94,7 @@ impl ChangedTimes {
             if is_too_many(lost, all) {
                 let example = &values.example;
                 return Err(Setting::DropColumns.after(format!(
-                    "the column {name:?} would lose {lost} of its {all} dates, such as {example}); ask the owner of the data for dates such as 2024-05-01, or leave out the column"
+                    "the column {name:?} would lose {lost} of its {all} dates, such as {example}); hint: ask the owner of the data for dates such as 2024-05-01, or leave out the column"
                 )));
             }
         }

@@ -73,7 +73,9 @@ pub(super) async fn of(
         .query_opt(COMMENTS, &[&oid])
         .await
         .map_err(fault_of)?
-        .ok_or_else(|| Fault::unavailable("another session has replaced its table; push again"))?;
+        .ok_or_else(|| {
+            Fault::unavailable("another session has replaced its table; hint: push again")
+        })?;
     let names = [row.get(2), row.get(3)];
     let mut description = TableDescription {
         about: About::of_comment(row.get(0)),

@@ -62,7 +62,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
     let layer = in_schema.as_deref().or(layer);
     let described = access.run(async |client| match (&options.sql, layer) {
         (Some(_), Some(_)) => {
-            let problem = "both a table and a query are named; leave out one";
+            let problem = "both a table and a query are named; hint: leave out one";
             Err(Fault::configuration(problem).about(Setting::Sql))
         }
         (Some(sql), None) => {
@@ -92,13 +92,13 @@ fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> 
 fn check_rights(query: &TableQuery, opening: &Opening) -> Result<(), String> {
     if let Some(cause) = query.policy.as_ref().filter(|_| opening.needs_all_rows) {
         return Err(Setting::RowSecurity.after(format!(
-            "row-level security can hide rows from this role, and all copies would lose them ({cause}); use a role with BYPASSRLS, or accept the visible rows as the whole table"
+            "row-level security can hide rows from this role, and all copies would lose them ({cause}); hint: use a role with BYPASSRLS, or accept the visible rows as the whole table"
         )));
     }
     let is_wanted = |name: &&String| opening.choice.as_ref().is_none_or(|it| it.has(name));
     match query.unreadable.iter().find(is_wanted) {
         Some(name) => Err(Setting::DropColumns.after(Setting::Columns.after(format!(
-            "the role may not read the column {name:?}; grant SELECT on it, or leave it out"
+            "the role may not read the column {name:?}; hint: grant SELECT on it, or leave it out"
         )))),
         None => Ok(()),
     }
@@ -272,14 +272,14 @@ impl DatabaseRows {
         // From here on, the table is locked against changes of its columns.
         if !self.query.is_current(client).await? {
             return Err(Fault::unavailable(
-                "its columns have just changed; publish it again",
+                "its columns have just changed; hint: publish it again",
             ));
         }
         let broken = |error| match fault_of(error) {
             fault if fault.kind == FaultKind::Unavailable => {
-                Fault::unavailable(fault.detail + "; publish it again")
+                Fault::unavailable(fault.detail + "; hint: publish it again")
             }
-            fault => Fault::malformed(fault.detail + "; correct the query or the row"),
+            fault => Fault::malformed(fault.detail + "; hint: correct the query or the row"),
         };
         let is_spelled = to.builder().is_none_or(|it| it.request.needs_spelling());
         let rows = client
@@ -367,7 +367,7 @@ impl DatabaseRows {
         };
         match self.srid.filter(|srid| at == 0 && !self.rule.ignores_names && is_other(srid)) {
             Some(srid) => Err(Setting::Sql.after(format!(
-                "a table has one CRS, but its SRID is {own}, and that of other rows {srid}; select ST_Transform({}, {srid})",
+                "a table has one CRS, but its SRID is {own}, and that of other rows {srid}; hint: select ST_Transform({}, {srid})",
                 self.query.geometry_column()
             ))),
             None => Ok(Some(wkb)),
@@ -415,13 +415,13 @@ impl DatabaseRows {
         }
         let geometry = made.transpose().or(own.transpose()).transpose();
         let geometry = geometry.map_err(|problem| {
-            Setting::Sql.after(format!("{problem}; {FOR_THE_OWNER} with a query"))
+            Setting::Sql.after(format!("{problem}; hint: {FOR_THE_OWNER} with a query"))
         })?;
         let geometry = geometry.map(|it| it.with_own_system(self.rule.is_declared));
         if let Some(geometry) = &geometry {
             let known = geometry.crs.map(|epsg| reproject::named(&epsg.to_string()));
             known.transpose().map_err(|cause| {
-                Setting::Sql.after(cause + "; select ST_Transform(COLUMN, 4326)")
+                Setting::Sql.after(cause + "; hint: select ST_Transform(COLUMN, 4326)")
             })?;
         }
         Ok(geometry)

@@ -71,7 +71,7 @@ fn refused(error: tokio_postgres::Error) -> Fault {
         fault if fault.kind == FaultKind::Unavailable => fault,
         fault => Fault::configuration(
             fault.detail
-                + "; check the query, and that the user may SELECT and has USAGE on the schema of PostGIS",
+                + "; hint: check the query, and that the user may SELECT and has USAGE on the schema of PostGIS",
         ),
     }
 }
@@ -92,10 +92,12 @@ impl TableQuery {
         let geometry = columns.iter().position(is_wanted);
         if geometry.is_none() && needs_geometry {
             let fault = match named {
-                [] => Fault::configuration("the query has no column with geometries; select one")
-                    .about(Setting::Sql),
+                [] => Fault::configuration(
+                    "the query has no column with geometries; hint: select one",
+                )
+                .about(Setting::Sql),
                 _ => Fault::configuration(format!(
-                    "it has no column {:?} with geometries; name one",
+                    "it has no column {:?} with geometries; hint: name one",
                     named.join(",")
                 ))
                 .about(Setting::GeometryColumns),
@@ -111,7 +113,7 @@ impl TableQuery {
         let mut names = std::collections::HashSet::new();
         if let Some((_, twice)) = others.iter().find(|(_, it)| !names.insert(it.name())) {
             let problem = format!(
-                "the query has two columns {:?}; rename one with AS",
+                "the query has two columns {:?}; hint: rename one with AS",
                 twice.name()
             );
             return Err(Fault::configuration(problem).about(Setting::Sql));

@@ -140,7 +140,7 @@ pub(super) async fn chosen(
     let problem = match (&found[..], name) {
         ([only], _) => return Ok((*only).clone()),
         ([], _) if offered.is_empty() => {
-            let problem = "it has no table with geometries that this user may read; check the database, and grant SELECT";
+            let problem = "it has no table with geometries that this user may read; hint: check the database, and grant SELECT";
             return Err(Fault::configuration(problem));
         }
         ([], Some(name)) => format!(
@@ -150,8 +150,9 @@ pub(super) async fn chosen(
         _ => format!("it has several tables with geometries: {:?}", list(&found)),
     };
     if is_for_push && name.is_none() {
-        let fault = Fault::configuration(problem + "; name one, or take all tables of a schema");
+        let fault =
+            Fault::configuration(problem + "; hint: name one, or take all tables of a schema");
         return Err(fault.about(Setting::InputLayer).about(Setting::AllTables));
     }
-    Err(Fault::configuration(problem + "; name one").about(Setting::InputLayer))
+    Err(Fault::configuration(problem + "; hint: name one").about(Setting::InputLayer))
 }

@@ -46,13 +46,13 @@ impl SchemaTables {
             let schemas = Vec::from_iter(schemas);
             let problem = match named {
                 _ if schemas.is_empty() => {
-                    "it has no table that this user may read; check the database, and grant SELECT"
+                    "it has no table that this user may read; hint: check the database, and grant SELECT"
                         .to_owned()
                 }
                 Some(named) => {
-                    format!("it has no tables in a schema {named:?}, but in {schemas:?}; name one")
+                    format!("it has no tables in a schema {named:?}, but in {schemas:?}; hint: name one")
                 }
-                None => format!("it has tables in several schemas: {schemas:?}; name one"),
+                None => format!("it has tables in several schemas: {schemas:?}; hint: name one"),
             };
             return Err(cannot(
                 Fault::configuration(problem).about(Setting::InputSchema),
@@ -100,7 +100,7 @@ impl SchemaTables {
         }
         if sources.len() != chosen.len() {
             return Err(cannot(Fault::unavailable(
-                "a table has just been renamed; push again",
+                "a table has just been renamed; hint: push again",
             )));
         }
         Ok(sources)

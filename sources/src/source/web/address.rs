@@ -43,10 +43,10 @@ pub(in crate::source) fn shown(text: &str) -> String {
 /// Returns the address that an input names. `accepts_page` allows that of a service with pages.
 pub(super) fn parsed(text: &str, accepts_page: bool) -> Result<Url, Fault> {
     let cannot = |why: &str| Fault::configuration(format!("cannot read {}: {why}", shown(text)));
-    let mut url = url_of(text).map_err(|error| cannot(&format!("{error}; correct it")))?;
+    let mut url = url_of(text).map_err(|error| cannot(&format!("{error}; hint: correct it")))?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(cannot(
-            "it contains credentials; write the user and the password into ~/.netrc",
+            "it contains credentials; hint: write the user and the password into ~/.netrc",
         ));
     }
     url.set_fragment(None);
@@ -59,12 +59,14 @@ pub(super) fn parsed(text: &str, accepts_page: bool) -> Result<Url, Fault> {
         let layer = parameter(&url, &["typename", "typenames"]);
         let layer = shell_word(layer.as_deref().unwrap_or("LAYER").as_ref());
         let advice = through_gdal(&format!("WFS:{}", without_secrets(&url)), &layer);
-        return Err(cannot(&format!("it is a WFS, which has pages; {advice}")));
+        return Err(cannot(&format!(
+            "it is a WFS, which has pages; hint: {advice}"
+        )));
     }
     if driver == "OAPIF:" || collection_of(&url).is_some() {
         let advice = advice_for_pages(url.as_str());
         return Err(cannot(&format!(
-            "it is an OGC API, which has pages; {advice}"
+            "it is an OGC API, which has pages; hint: {advice}"
         )));
     }
     Ok(url)

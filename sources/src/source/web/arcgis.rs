@@ -85,7 +85,7 @@ async fn chosen_layer(service: &EsriService<'_>, wanted: Option<&str>) -> Result
             .map(|(number, name)| format!("{number} {name:?}")),
     );
     let cause = format!(
-        "it is a whole service, with the layers [{}]; add /NUMBER to the address, or name one",
+        "it is a whole service, with the layers [{}]; hint: add /NUMBER to the address, or name one",
         listed.join(", ")
     );
     let fault = service.input.fault(FaultKind::Configuration, cause);
@@ -105,7 +105,7 @@ async fn read(
     let mut download = RowDownload::new(query, &listing);
     download.run(&mut staged).await?;
     if query.geometry.is_some() && !download.has_geometries && listing.rows > 1 {
-        let cause = "the layer declares geometries, but no row has one, so the service hides them; use another service of its owner, or push a file that its portal exports";
+        let cause = "the layer declares geometries, but no row has one, so the service hides them; hint: use another service of its owner, or push a file that its portal exports";
         return Err(query
             .service
             .input

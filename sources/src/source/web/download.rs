@@ -90,7 +90,7 @@ impl WebRequest {
             std::path::absolute(directory).and_then(|it| TempDir::with_prefix_in("geoclaim-", it));
         folder.map_err(|error| {
             Fault::configuration(format!(
-                "cannot download {} into {}: {error}; choose another directory",
+                "cannot download {} into {}: {error}; hint: choose another directory",
                 address::shown(&self.text),
                 directory.display()
             ))
@@ -125,7 +125,7 @@ impl WebRequest {
 
     fn stopped(&self, cause: &dyn fmt::Display) -> Fault {
         let shown = address::shown(&self.text);
-        Fault::unavailable(format!("cannot read {shown}: {cause}; try again"))
+        Fault::unavailable(format!("cannot read {shown}: {cause}; hint: try again"))
     }
 
     fn downloaded(self, folder: TempDir, fetched: Fetched) -> WebDownload {
@@ -174,7 +174,7 @@ async fn fetch(
     _: Option<&Validators>,
 ) -> Result<Option<Fetched>, Fault> {
     let detail = format!(
-        "cannot read {}: it is a web address; build geoclaim with the feature http",
+        "cannot read {}: it is a web address; hint: build geoclaim with the feature http",
         address::shown(url.as_str())
     );
     Err(Fault::configuration(detail).about(Setting::CargoFeatures))

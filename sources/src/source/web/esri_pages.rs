@@ -188,7 +188,7 @@ impl<'a> RowDownload<'a> {
         }
         let of_row = |fault: Fault| {
             let advice = query.advice_for(id);
-            fault.advising(&format!("it fails for the object id {id}; {advice}"))
+            fault.adding(&format!("it fails for the object id {id}; hint: {advice}"))
         };
         self.size.failed(1);
         self.failures.row_failures += 1;
@@ -285,7 +285,7 @@ impl<'a> RowDownload<'a> {
         let LayerQuery { service, key, .. } = self.query;
         integer(attribute(attributes, key)).ok_or_else(|| {
             let cause = format!(
-                "the service sends a row without its object id {key:?}; push a file that its portal exports"
+                "the service sends a row without its object id {key:?}; hint: push a file that its portal exports"
             );
             service.input.fault(FaultKind::Malformed, cause)
         })

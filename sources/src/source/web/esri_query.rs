@@ -68,7 +68,7 @@ impl<'a> LayerQuery<'a> {
     ) -> Result<Self, Fault> {
         let refused = |cause: &str| service.input.fault(FaultKind::Configuration, cause);
         let key = layer.object_id().ok_or_else(|| {
-            refused("it has no field with object ids, as a group or a raster has none; name a feature layer or a table")
+            refused("it has no field with object ids, as a group or a raster has none; hint: name a feature layer or a table")
         })?;
         let geometry = match layer.geometry_type.as_deref() {
             None | Some("" | "esriGeometryNull") if options.is_for_push => None,
@@ -81,7 +81,7 @@ impl<'a> LayerQuery<'a> {
                 let known = type_name(name).and_then(|it| Some((it, GeometryKind::named(it)?)));
                 let (type_name, mut kind) = known.ok_or_else(|| {
                     refused(&format!(
-                        "geoclaim reads no geometries of the type {name:.40} from a service; push a file that its portal exports"
+                        "geoclaim reads no geometries of the type {name:.40} from a service; hint: push a file that its portal exports"
                     ))
                 })?;
                 kind.has_heights = layer.has_z == Some(true);
@@ -127,7 +127,8 @@ impl<'a> LayerQuery<'a> {
             .await
         {
             Err(failure) if failure.setback == Setback::Failed => {
-                let cause = "its owner allows no queries; push a file that its portal exports";
+                let cause =
+                    "its owner allows no queries; hint: push a file that its portal exports";
                 Err(self.service.input.fault(FaultKind::Configuration, cause))
             }
             _ => Ok(()),
@@ -180,7 +181,7 @@ impl<'a> LayerQuery<'a> {
 
     pub(super) fn unwritten(&self, error: &rusqlite::Error) -> Fault {
         let cause = format!(
-            "its temporary GeoPackage cannot be written: {error}; make room for it, or choose another directory"
+            "its temporary GeoPackage cannot be written: {error}; hint: make room for it, or choose another directory"
         );
         let fault = self.service.input.fault(FaultKind::Configuration, cause);
         Fault::configuration(fault.detail).about(Setting::SpoolDirectory)

@@ -91,7 +91,7 @@ impl<'a> EsriService<'a> {
             }
             _ => {
                 let cause = format!(
-                    "geoclaim makes the queries for an ArcGIS layer itself, and takes no parameter {name:.40}; keep only where, outSR and token"
+                    "geoclaim makes the queries for an ArcGIS layer itself, and takes no parameter {name:.40}; hint: keep only where, outSR and token"
                 );
                 return Err(self.input.fault(FaultKind::Configuration, cause));
             }
@@ -184,7 +184,7 @@ impl<'a> EsriService<'a> {
 
     /// Returns a failure that a later run may not have.
     pub(super) fn passing(&self, setback: Setback, cause: &str) -> WebFailure {
-        let cause = format!("{cause}; try again later");
+        let cause = format!("{cause}; hint: try again later");
         let fault = self.input.fault(FaultKind::Unavailable, cause);
         WebFailure { fault, setback }
     }
@@ -195,7 +195,7 @@ impl<'a> EsriService<'a> {
             return self.passing(Setback::Failed, cause);
         }
         let cause = format!(
-            "{cause}; if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc"
+            "{cause}; hint: if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc"
         );
         self.input.fault(FaultKind::Configuration, cause).into()
     }
@@ -210,7 +210,7 @@ impl<'a> EsriService<'a> {
             return self.passing(Setback::Failed, &cause);
         }
         let cause = format!(
-            "the answer is not that of an ArcGIS service ({words:.200}); check the URL, or push a file that its portal exports"
+            "the answer is not that of an ArcGIS service ({words:.200}); hint: check the URL, or push a file that its portal exports"
         );
         self.input.fault(FaultKind::Malformed, cause).into()
     }
@@ -221,7 +221,7 @@ impl<'a> EsriService<'a> {
         if let Some(quota) = error.quota() {
             return self.passing(quota, &cause);
         }
-        let lasting = |kind, advice| self.input.fault(kind, format!("{cause}; {advice}"));
+        let lasting = |kind, advice| self.input.fault(kind, format!("{cause}; hint: {advice}"));
         let proof = self.proof.get();
         let is_proven = proof == AddressProof::Query
             || (proof == AddressProof::Service && self.condition.is_none());

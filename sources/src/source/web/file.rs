@@ -35,8 +35,12 @@ pub(super) async fn fetch(
     };
     let start = file_start(&unnamed).unwrap_or_default();
     let path = folder.join(with_ending(name_of(input.address(), &saved), &start));
-    platform::replace(&unnamed, &path)
-        .map_err(|error| input.fault(FaultKind::Unavailable, format_args!("{error}; try again")))?;
+    platform::replace(&unnamed, &path).map_err(|error| {
+        input.fault(
+            FaultKind::Unavailable,
+            format_args!("{error}; hint: try again"),
+        )
+    })?;
     let path = unpacked(input, path).await?;
     let start = file_start(&path).unwrap_or_default();
     let refusal = format_of(&path).and_then(|format| match (format.remedy, format.name) {
@@ -46,7 +50,7 @@ pub(super) async fn fetch(
         )),
         (Remedy::Command(_), _) => Some(by_hand(input, &format.refusal(&start, "FILE"))),
         (_, name @ ("Shapefile" | "MapInfo file")) => Some(format!(
-            "it is one of the several files of a {name}; use the address of a ZIP archive that has them all"
+            "it is one of the several files of a {name}; hint: use the address of a ZIP archive that has them all"
         )),
         _ => None,
     });
@@ -98,7 +102,10 @@ fn passing_error(input: &WebInput, path: &Path) -> Option<WebFailure> {
         Some(408 | 500 | 504) => Some(Setback::Failed),
         _ => None,
     })?;
-    let cause = format!("the server reports {}; try again later", error.shown());
+    let cause = format!(
+        "the server reports {}; hint: try again later",
+        error.shown()
+    );
     let fault = input.fault(FaultKind::Unavailable, cause);
     Some(WebFailure { fault, setback })
 }
@@ -109,7 +116,7 @@ fn refusal_of_socrata(saved: &SavedFile, start: &[u8]) -> Option<String> {
     let has_features = memchr::memmem::find(start, b"\"Feature\"").is_some();
     (start.trim_ascii_start().starts_with(b"[") && !has_features).then(|| {
         format!(
-            "it is plain JSON from the API of Socrata, not GeoJSON; use the full export {export}"
+            "it is plain JSON from the API of Socrata, not GeoJSON; hint: use the full export {export}"
         )
     })
 }

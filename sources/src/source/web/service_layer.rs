@@ -127,7 +127,7 @@ impl ServiceLayer {
         ids.sort_unstable();
         let pair = ids.windows(2).find(|pair| pair[0] == pair[1]);
         Err(Setting::IdColumns.after(format!(
-            "several rows have the object id {}, as in a join of one to many; name the fields that identify a row, such as {key:?} and the key of the joined table",
+            "several rows have the object id {}, as in a join of one to many; hint: name the fields that identify a row, such as {key:?} and the key of the joined table",
             pair.map_or(0, |pair| pair[0])
         )))
     }
@@ -147,12 +147,12 @@ impl ServiceLayer {
         let key = self.key();
         if run.earlier.key == EarlierKey::Columns(vec![field.clone()]) {
             return Err(Setting::IdColumns.after(format!(
-                "{cause}, and the dataset has its ids from that field; {exclusion}; or change all ids once, to those in {key:?}"
+                "{cause}, and the dataset has its ids from that field; hint: {exclusion}; or change all ids once, to those in {key:?}"
             )));
         }
         if run.is_stream {
             return Err(Setting::IdColumns.after(format!(
-                "{cause}; {exclusion}; or, unless the topic has global ids already, take the ids from {key:?}"
+                "{cause}; hint: {exclusion}; or, unless the topic has global ids already, take the ids from {key:?}"
             )));
         }
         let note = format_args!("{field:?} of {} (see the object id {id})", opening.name);

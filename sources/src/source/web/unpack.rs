@@ -47,7 +47,8 @@ pub(super) async fn unpacked(input: &WebInput, mut file: PathBuf) -> Result<Path
         let _ = std::fs::remove_file(&file);
         file = inner;
     }
-    let cause = format!("it is packed more than {DEPTH} times; download and unpack it yourself");
+    let cause =
+        format!("it is packed more than {DEPTH} times; hint: download and unpack it yourself");
     Err(input.fault(FaultKind::Malformed, cause))
 }
 
@@ -170,10 +171,11 @@ pub(super) fn by_hand(input: &WebInput, refusal: &str) -> String {
         Some(_) => "ADDRESS".to_owned(),
         None => shell_word(without_secrets(input.address()).as_ref()),
     };
-    format!("{refusal}\nwhere FILE is a download of it:\n  curl -fL -o FILE {address}")
+    format!("{refusal}\nhint: where FILE is a download of it:\n  curl -fL -o FILE {address}")
 }
 
 fn damaged(input: &WebInput, error: &io::Error) -> Fault {
-    let cause = format!("it cannot be unpacked ({error}); try again later, or tell its owner");
+    let cause =
+        format!("it cannot be unpacked ({error}); hint: try again later, or tell its owner");
     input.fault(FaultKind::Malformed, cause)
 }

@@ -7,7 +7,6 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
     Fault, Setting,
-    message::as_one_clause,
     schema::SchemaColumn,
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
@@ -111,7 +110,8 @@ fn check_columns(
             properties.into_iter().flatten().cloned().collect()
         }
     };
-    let (name, columns) = (as_one_clause(&source.name), table.columns());
+    let name = &source.name;
+    let columns = table.columns();
     let missing = columns
         .iter()
         .filter(|it| it.kind != CellType::Null && !own.contains(&it.name));
@@ -131,7 +131,7 @@ fn check_columns(
     let unknown = Vec::from_iter(own.iter().filter(is_unknown));
     if !unknown.is_empty() {
         let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
-        let advice = "if they mark rows as deleted, first move these to the deleted ids; push the whole table to add the columns, or leave them out";
+        let advice = "if they mark rows as deleted, first move these to the deleted ids; hint: push the whole table to add the columns, or leave them out";
         refusals.add("", refusal(&cause, advice).about(Setting::DropColumns));
     }
     refusals.check(OF_CHANGES)
@@ -238,7 +238,7 @@ impl UpsertFitter<'_> {
             let values = values.map_err(|row| {
                 let value = Unfit::of(at, &rows.cell(at, row)).value;
                 let why = format!(
-                    "the column {name:?} has the type {kind}, which cannot hold the value {value} as it is; correct the value, or push the whole table to change the type"
+                    "the column {name:?} has the type {kind}, which cannot hold the value {value} as it is; hint: correct the value, or push the whole table to change the type"
                 );
                 (row, why)
             })?;
@@ -285,11 +285,12 @@ impl UpsertFitter<'_> {
                 others.iter().any(|(name, _)| name == "id")
             };
             if !key.is_none_or(is_key) || (self.replaces_members && has_other_member()) {
-                let why = "its id differs from the value of its key; give both the same value";
+                let why =
+                    "its id differs from the value of its key; hint: give both the same value";
                 return Err((row, why.to_owned()));
             }
             if has_numbers && !id.parse::<i64>().is_ok_and(|number| number >= 0) {
-                let why = "the ids of the table are integers from 0 on; correct the id, or push the whole table";
+                let why = "the ids of the table are integers from 0 on; hint: correct the id, or push the whole table";
                 return Err((row, why.to_owned()));
             }
             if self.replaces_members {

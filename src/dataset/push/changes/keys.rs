@@ -39,7 +39,7 @@ fn key_of(table: &ReleasedTable) -> Vec<String> {
 fn other_ids(table: &ReleasedTable, cause: &str) -> Fault {
     let source = table.id_source().unwrap_or(IdSource::Member);
     let detail = format!(
-        "cannot push the changes: the ids of the table come from {}, and {cause}; nothing was sent; give the upserts the ids of the table, and name the column with them",
+        "cannot push the changes: the ids of the table come from {}, and {cause}; nothing was sent; hint: give the upserts the ids of the table, and name the column with them",
         described(&source)
     );
     Fault::new(FaultKind::Rejected, detail).about(Setting::IdColumns)
@@ -53,7 +53,7 @@ pub(super) fn with_advice_for_ids(table: &ReleasedTable, fault: Fault) -> Fault 
     let cause = without_advice(fault.message());
     let source = described(&table.id_source().unwrap_or(IdSource::Member));
     let detail = format!(
-        "{cause}; the ids of the table come from {source}, so give the upserts a column with these, and name it"
+        "{cause}; hint: the ids of the table come from {source}, so give the upserts a column with these, and name it"
     );
     Fault::malformed(detail).about(Setting::IdColumns)
 }

@@ -49,7 +49,7 @@ fn as_json(ids: impl IntoIterator<Item = impl Serialize>) -> Vec<Value> {
 }
 
 fn refusal(cause: &str, advice: &str) -> Fault {
-    let detail = format!("cannot push the changes: {cause}; nothing was sent; {advice}");
+    let detail = format!("cannot push the changes: {cause}; nothing was sent; hint: {advice}");
     Fault::new(FaultKind::Rejected, detail)
 }
 
@@ -139,7 +139,7 @@ impl PushJob {
         let mut refusals = Refusals::default();
         for (_, action, setting) in conflicts.into_iter().filter(|it| it.0) {
             let detail = format!(
-                "cannot push the changes: they cannot {action}; push the whole table for that"
+                "cannot push the changes: they cannot {action}; hint: push the whole table for that"
             );
             refusals.add("", Fault::configuration(detail).about(setting));
         }
@@ -157,7 +157,7 @@ impl PushJob {
         }
         let damage = without_advice(fault.message());
         let detail = format!(
-            "cannot push the changes: the latest release is damaged: {damage}; restore its files, or push the whole table and write all files anew"
+            "cannot push the changes: the latest release is damaged: {damage}; hint: restore its files, or push the whole table and write all files anew"
         );
         Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
     }

@@ -52,7 +52,7 @@ fn check_known(name: &str, tables: &[String]) -> Result<(), Fault> {
         return Ok(());
     }
     let detail = format!(
-        "cannot push changes to the table {name:?}: there are only {}; name the table that they are for",
+        "cannot push changes to the table {name:?}: there are only {}; hint: name the table that they are for",
         listed(tables)
     );
     Err(Fault::configuration(detail).about(Setting::Tables))
@@ -87,7 +87,7 @@ impl PushJob {
             if (self.names_tables() || deleted.iter().any(is_named))
                 && self.connection.place().is_nowhere()
             {
-                let detail = "cannot push changes to a named table: the dataset is one table without a name; name no table";
+                let detail = "cannot push changes to a named table: the dataset is one table without a name; hint: name no table";
                 return Err(Fault::configuration(detail).about(Setting::Tables));
             }
             let (input, set) = self.only_table(latest, notices)?;

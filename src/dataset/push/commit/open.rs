@@ -14,7 +14,7 @@ enum DatasetFolder {
 
 pub(super) fn lacks_topic(topic: &str) -> Fault {
     let detail = format!(
-        "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; connect to its brokers or its local directory"
+        "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; hint: connect to its brokers or its local directory"
     );
     Fault::new(FaultKind::Rejected, detail).about(Setting::Brokers)
 }

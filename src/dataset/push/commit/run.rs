@@ -74,11 +74,11 @@ impl PushJob {
         let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
         self.prepare_changes()?;
         if self.sources.get_mut().is_empty() && self.restored.is_none() && self.changes.is_none() {
-            return Err(cannot("there is no input; name a file"));
+            return Err(cannot("there is no input; hint: name a file"));
         }
         if self.message.len() > MESSAGE_BYTES {
             return Err(cannot(&format!(
-                "the message has more than {MESSAGE_BYTES} bytes; shorten it"
+                "the message has more than {MESSAGE_BYTES} bytes; hint: shorten it"
             )));
         }
         if let Some(date) = self.date {
@@ -102,7 +102,7 @@ impl PushJob {
         }
         self.settings.validate(None)?;
         match CurrentState::has_lifecycle(&self.connection).await {
-            true => Err(cannot("a lifecycle rule of the bucket would delete the bodies; remove the rule, and let the sweep delete them").about(Setting::Store)),
+            true => Err(cannot("a lifecycle rule of the bucket would delete the bodies; hint: remove the rule, and let the sweep delete them").about(Setting::Store)),
             false => Ok(()),
         }
     }
@@ -195,7 +195,7 @@ impl PushJob {
                 && files
                     .change_settings(given)
                     .await
-                    .map_err(|fault| fault.advising(&advice))?;
+                    .map_err(|fault| fault.adding(&advice))?;
             if is_in_doubt {
                 notices.give(Notice::RetentionUnknown {
                     dataset: topic.to_owned(),
@@ -337,7 +337,7 @@ impl PushJob {
                 "release {} is in the store, and the next push announces it",
                 release.number
             );
-            pushed.sent = announced.map_err(|fault| fault.advising(&advice))?;
+            pushed.sent = announced.map_err(|fault| fault.adding(&advice))?;
             tracing::info!(
                 envelopes = pushed.sent,
                 "announced the release in the topic"

@@ -1,6 +1,6 @@
 //! Tells what a release makes public and what it removes, and gives the options that undo this.
 
-use geoclaim_common::{Fault, Setting, platform::shell_word};
+use geoclaim_common::{Fault, Setting, message::HINT_LINE, platform::shell_word};
 
 use super::release::ReleaseDraft;
 use crate::{
@@ -72,7 +72,7 @@ impl ReleaseDraft {
             return refusal;
         }
         ways.push("or accept that copies lose these columns".to_owned());
-        refusal.advising(&ways.join("\n"))
+        refusal.advising(&ways.join(HINT_LINE))
     }
 
     /// Tells of each changed column, and warns of new ones in a table that withholds some.

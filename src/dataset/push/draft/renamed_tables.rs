@@ -76,7 +76,7 @@ impl<'a> Renamings<'a> {
     pub(super) fn finish(self, is_empty: bool) -> Result<Vec<String>, Fault> {
         if let Some(fault) = self.unreadable.filter(|_| !self.lost.is_empty()) {
             return Err(fault
-                .advising("or name the tables to release")
+                .offering("or name the tables to release")
                 .about(Setting::Tables));
         }
         let mut doubtful = self.doubtful.iter();
@@ -91,15 +91,15 @@ impl<'a> Renamings<'a> {
         };
         match open {
             Some((new, old)) if old.rules.is_limited() => Err(refusal(format!(
-                "the dataset leaves out columns of the table {:?}, which is gone, and the new {new:?} could have their values; nothing was sent; name the tables to release; if that is one, name its columns to leave out again, or keep all with '{new}.*'",
+                "the dataset leaves out columns of the table {:?}, which is gone, and the new {new:?} could have their values; nothing was sent; hint: name the tables to release; hint: if that is one, name its columns to leave out again, or keep all with '{new}.*'",
                 old.name
             )).about(Setting::Tables).about(Setting::DropColumns).about(Setting::Columns)),
             Some((new, old)) => Err(refusal(format!(
-                "the table {:?} is gone, and the new {new:?} has its columns, but other rows or ids; nothing was sent; name the tables to release",
+                "the table {:?} is gone, and the new {new:?} has its columns, but other rows or ids; nothing was sent; hint: name the tables to release",
                 old.name
             )).about(Setting::Tables)),
             None if is_empty => Err(refusal(format!(
-                "it has none of the tables of the dataset, but {:?}; nothing was sent; name the tables to release",
+                "it has none of the tables of the dataset, but {:?}; nothing was sent; hint: name the tables to release",
                 self.others
             )).about(Setting::Tables)),
             None => Ok(self.others),

@@ -44,7 +44,7 @@ impl PushJob {
         }
         if let Some(file) = before.files.first_damage(&release, worker)? {
             let detail = format!(
-                "cannot roll back to release {number}: its file {file} is missing or damaged; choose another release"
+                "cannot roll back to release {number}: its file {file} is missing or damaged; hint: choose another release"
             );
             return Err(Fault::new(FaultKind::Corrupt, detail));
         }
@@ -74,7 +74,7 @@ impl PushJob {
                 let present = latest.table(&table.name);
                 if !has_values(&table) && present.is_some_and(has_values) {
                     let detail = format!(
-                        "cannot roll back to release {number}: the dataset withholds all columns of its table; nothing was sent; {advice} --allow-schema-change"
+                        "cannot roll back to release {number}: the dataset withholds all columns of its table; nothing was sent; hint: {advice} --allow-schema-change"
                     );
                     return Err(Fault::new(FaultKind::Rejected, detail));
                 }

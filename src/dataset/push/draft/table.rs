@@ -422,7 +422,7 @@ impl PushJob {
         let sources: Result<Vec<_>, _> = sources.into_iter().map(boxed).collect();
         let sources = sources.map_err(|error| {
             let detail = format!(
-                "cannot read the bounding box of the release before: {error}; give another one, or drop it"
+                "cannot read the bounding box of the release before: {error}; hint: give another one, or drop it"
             );
             Fault::malformed(detail).about(Setting::NoBbox)
         })?;
@@ -449,7 +449,7 @@ fn check_for_topic(table: &ReleasedTable) -> Result<(), Fault> {
         return Ok(());
     };
     Err(Fault::malformed(format!(
-        "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
+        "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; hint: push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
     )))
 }
 

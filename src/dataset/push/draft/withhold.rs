@@ -80,7 +80,7 @@ pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
         return Ok(());
     }
     let detail = format!(
-        "cannot roll back: that release cannot do without {}, which the dataset withholds; nothing was sent; choose a later release, or push the earlier input",
+        "cannot roll back: that release cannot do without {}, which the dataset withholds; nothing was sent; hint: choose a later release, or push the earlier input",
         names.join(", ")
     );
     Err(Fault::new(FaultKind::Rejected, detail))
@@ -94,7 +94,7 @@ impl Disclosure<'_> {
         rules.dropped.retain(|it| gone.get(it) != Some(&true));
         let advice = advice_to_release(&self.table.name, rules, &self.unasked);
         let detail = format!(
-            "cannot push the input: {cause}; nothing was sent; {advice}\notherwise, leave out the private columns too"
+            "cannot push the input: {cause}; nothing was sent; hint: {advice}\nhint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
     }
@@ -178,10 +178,10 @@ impl Disclosure<'_> {
             return None;
         }
         if now.is_empty() {
-            let detail = "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; push the former format, or, if these geometries are public, take all columns and drop the private ones again";
+            let detail = "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; hint: push the former format, or, if these geometries are public, take all columns and drop the private ones again";
             return Some(Fault::new(FaultKind::Rejected, detail));
         }
-        let detail = "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; name the columns with the geometry";
+        let detail = "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; hint: name the columns with the geometry";
         Some(Fault::new(FaultKind::Rejected, detail).about(Setting::GeometryColumns))
     }
 }

@@ -72,9 +72,12 @@ impl Guards {
         names.sort();
         names.dedup();
         let cause = if names.is_empty() {
-            "the dataset has no named tables; give the limit without a name".to_owned()
+            "the dataset has no named tables; hint: give the limit without a name".to_owned()
         } else {
-            format!("the dataset has only {}; correct the name", listed(&names))
+            format!(
+                "the dataset has only {}; hint: correct the name",
+                listed(&names)
+            )
         };
         let fault = Fault::configuration(format!("cannot limit the table {name:?}: {cause}"));
         Err(fault.about(
@@ -137,7 +140,7 @@ impl Guards {
             return None;
         }
         let detail = format!(
-            "{OF_INPUT}: {}; {NOTHING_SENT}; check the input, or allow this{hint}",
+            "{OF_INPUT}: {}; {NOTHING_SENT}; hint: check the input, or allow this{hint}",
             causes.join(FURTHER_CAUSE)
         );
         let settings = violations.iter().map(|violation| violation.setting);

@@ -27,7 +27,7 @@ impl PushJob {
         let name = self.connection.topic_name();
         if self.changes.is_some() && latest.is_none() {
             let detail = format!(
-                "cannot push the changes: the dataset {name} has no release; check its name and its store, or push the whole table first"
+                "cannot push the changes: the dataset {name} has no release; hint: check its name and its store, or push the whole table first"
             );
             return Err(Fault::new(FaultKind::Missing, detail));
         }
@@ -40,7 +40,7 @@ impl PushJob {
             _ => format!("the latest release is {number}"),
         };
         let detail = format!(
-            "cannot push the input: its parent is release {parent}, but {cause}; nothing was sent; check whether it has been pushed already, or make it for the latest release"
+            "cannot push the input: its parent is release {parent}, but {cause}; nothing was sent; hint: check whether it has been pushed already, or make it for the latest release"
         );
         Err(Fault::new(FaultKind::Rejected, detail).about(Setting::Parent))
     }
@@ -74,7 +74,7 @@ impl PushJob {
             None => "check the input",
         };
         let detail = format!(
-            "cannot push the input: the release would have {features} features, and {expected} are expected; nothing was sent; {advice}"
+            "cannot push the input: the release would have {features} features, and {expected} are expected; nothing was sent; hint: {advice}"
         );
         Err(Fault::new(FaultKind::Rejected, detail).about(Setting::ExpectFeatures))
     }

@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     Fault, FaultKind,
-    message::{FURTHER_CAUSE, MessageParts},
+    message::{FURTHER_CAUSE, HINT, HINT_LINE, MessageParts},
 };
 
 use crate::base::selection::in_table;
@@ -50,7 +50,7 @@ impl Refusals {
         let (mut causes, mut hints, mut outcome) = (Vec::new(), Vec::new(), None);
         let (named, others) = self.0.split_at(self.0.len().min(NAMED));
         for (table, fault) in named {
-            let parts = MessageParts::of(fault.message(), &[]);
+            let parts = MessageParts::of(fault.message());
             causes.extend(parts.causes.iter().map(|cause| match parts.action {
                 own if own.is_empty() || own == action => of_table(table, cause),
                 own => of_table(table, &format!("{own}: {cause}")),
@@ -64,7 +64,7 @@ impl Refusals {
         causes.extend((!others.is_empty()).then(|| format!("{} more", others.len())));
         let mut detail = format!("{action}: {}", causes.join(FURTHER_CAUSE));
         detail.extend(outcome.map(|it| format!("; {it}")));
-        let mut separator = "; ";
+        let mut separator = HINT;
         let mut given: Vec<&str> = Vec::new();
         for (_, hint) in hints {
             if given.iter().any(|it| it.starts_with(hint.text)) && hint.command.is_none() {
@@ -73,7 +73,7 @@ impl Refusals {
             given.push(hint.text);
             detail.extend([separator, hint.text]);
             detail.extend(hint.command.map(|it| format!("\n  {it}")));
-            separator = hint.command.map_or("; ", |_| "\n");
+            separator = hint.command.map_or(HINT, |_| HINT_LINE);
         }
         let settings = named.iter().flat_map(|it| it.1.settings());
         Err(settings.fold(Fault::new(kind, detail), Fault::about))

@@ -139,7 +139,7 @@ impl PushJob {
             validators.push(download.validators().cloned());
             let opened = task::spawn_blocking(move || source.with_download(download)).await;
             sources.push(opened.map_err(|error| {
-                Fault::unavailable(format!("cannot open a download: {error}; push again"))
+                Fault::unavailable(format!("cannot open a download: {error}; hint: push again"))
             })??);
         }
         *self.sources.lock() = Source::of_one_dataset(sources);
@@ -187,7 +187,10 @@ impl PushJob {
             Ok::<_, Fault>(())
         };
         if let Err(fault) = written.await {
-            tracing::warn!("the next push downloads its input again: {fault}");
+            tracing::warn!(
+                "the next push downloads its input again: {}",
+                fault.one_line()
+            );
         }
     }
 }

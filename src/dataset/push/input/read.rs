@@ -204,10 +204,10 @@ impl<'a> Input<'a> {
             }
             _ if reader.notes.has_broken_page() => "try again later".to_owned(),
             [only] => Setting::AcceptPage.after(format!(
-                "{NAME_ALL}; if it is an OGC API, {}\n{ACCEPT}",
+                "{NAME_ALL}; hint: if it is an OGC API, {}\nhint: {ACCEPT}",
                 advice_for_pages(&only.name)
             )),
-            _ => Setting::AcceptPage.after(format!("{NAME_ALL}; {ACCEPT}")),
+            _ => Setting::AcceptPage.after(format!("{NAME_ALL}; hint: {ACCEPT}")),
         }
     }
 
@@ -219,7 +219,7 @@ impl<'a> Input<'a> {
             let advice = reader.notes.advice_for_pages();
             let advice = advice.unwrap_or_else(|| self.advice_for_collections(reader));
             return Err(Fault::malformed(format!(
-                "cannot push the input: {cause}; {advice}"
+                "cannot push the input: {cause}; hint: {advice}"
             )));
         }
         // In a pipe, that shows only now. A dropped column can be there under another name.
@@ -288,11 +288,11 @@ fn refusal(reader: &TableReader, first: &Problem, faulty: u64, all: u64) -> Faul
     };
     let detail = match (first.kind, names) {
         (ProblemKind::NoId, Some(names)) if faulty == 1 => Setting::IdRule.after(format!(
-            "cannot push {}: it has no {id}; take the ids from a property, such as {names}",
+            "cannot push {}: it has no {id}; hint: take the ids from a property, such as {names}",
             first.at()
         )),
         (ProblemKind::NoId, Some(names)) => Setting::IdRule.after(format!(
-            "cannot push {faulty} of {all} features: they have no {id}, such as {}; take the ids from a property, such as {names}",
+            "cannot push {faulty} of {all} features: they have no {id}, such as {}; hint: take the ids from a property, such as {names}",
             first.at()
         )),
         // A source that cannot be opened has no place.

@@ -154,7 +154,8 @@ impl<'a> StatisticsCollector<'a> {
 
     /// Adds the id and the properties of a feature. Returns why no table can hold it, if that is so.
     pub(super) fn add_feature(&mut self, id: &str, properties: &str) -> Result<(), String> {
-        let members = members(properties).ok_or("its properties are no object; correct them")?;
+        let members =
+            members(properties).ok_or("its properties are no object; hint: correct them")?;
         let value = members.iter().rfind(|it| it.0 == self.id_column);
         let is_in_column = value
             .and_then(|it| scalar_text(it.1.get().as_bytes()))

@@ -255,14 +255,14 @@ impl PushJob {
                 .find(|it| set.has(it) && !it.is_empty())
             else {
                 let detail = format!(
-                    "cannot push the table {name:?}: the input lacks it, and has {}; correct the name",
+                    "cannot push the table {name:?}: the input lacks it, and has {}; hint: correct the name",
                     listed(&set.listed())
                 );
                 return Err(Fault::configuration(detail));
             };
             if is_table_of_qgis(name) {
                 let detail = format!(
-                    "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; leave it out, and release the metadata"
+                    "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; hint: leave it out, and release the metadata"
                 );
                 return Err(Fault::configuration(detail).about(Setting::Describe));
             }
@@ -276,11 +276,11 @@ impl PushJob {
         if known.is_empty() || set.listed().is_empty() {
             return Err(Fault::new(
                 FaultKind::Rejected,
-                "cannot push the input: it has no table; check the input",
+                "cannot push the input: it has no table; hint: check the input",
             ));
         }
         let detail = format!(
-            "cannot push the input: it has none of the tables {}, but {}; nothing was sent; check the input, or name its tables and allow that",
+            "cannot push the input: it has none of the tables {}, but {}; nothing was sent; hint: check the input, or name its tables and allow that",
             listed(known),
             listed(&set.listed())
         );
@@ -296,7 +296,7 @@ impl PushJob {
             .find(|it| !tables.contains(&it.0))
         {
             Some((name, _)) => Err(Fault::configuration(format!(
-                "cannot choose the ids of the table {name:?}: the release has no table of this name; correct the name"
+                "cannot choose the ids of the table {name:?}: the release has no table of this name; hint: correct the name"
             ))),
             None => Ok(()),
         }
@@ -326,7 +326,7 @@ impl PushJob {
         own.dedup();
         if own.len() > 1 {
             return Err(Fault::configuration(format!(
-                "cannot take the ids of the table {table:?} from two sources; give only one, or name all columns of the key together"
+                "cannot take the ids of the table {table:?} from two sources; hint: give only one, or name all columns of the key together"
             )).about(Setting::IdColumns));
         }
         Ok([own.pop(), general])
@@ -372,6 +372,6 @@ pub(crate) fn with_columns(
 
 pub(crate) fn several_with_topic() -> Fault {
     Fault::configuration(
-        "cannot push several tables to a topic: its consumers know only one; push them to a store alone, or each as a dataset of its own",
+        "cannot push several tables to a topic: its consumers know only one; hint: push them to a store alone, or each as a dataset of its own",
     )
 }

@@ -258,7 +258,7 @@ fn oversized(rows: &Rows, most_bytes: u64) -> BTreeMap<usize, String> {
         .filter(|it| it.1 as u64 > most_bytes)
     {
         let why = format!(
-            "the row has {bytes} bytes, and the limit is {most_bytes}; raise the maximum size of a body"
+            "the row has {bytes} bytes, and the limit is {most_bytes}; hint: raise the maximum size of a body"
         );
         found.insert(row, Setting::BodyBytes.after(why));
     }
@@ -271,7 +271,7 @@ fn oversized(rows: &Rows, most_bytes: u64) -> BTreeMap<usize, String> {
         let texts = texts.as_string::<i32>().iter().enumerate();
         for (row, _) in texts.filter(|it| it.1.is_some_and(is_too_deep)) {
             let why = format!(
-                "the column {:?} is nested more than {} levels deep; ask the owner of the data to correct the value, or leave out the column",
+                "the column {:?} is nested more than {} levels deep; hint: ask the owner of the data to correct the value, or leave out the column",
                 column.name,
                 limits::JSON_DEPTH
             );

@@ -162,7 +162,7 @@ impl ShapeFacts<'_> {
         let all = BTreeSet::from_iter(self.sources.iter().map(|it| it.geometries.edges));
         if all.len() > 1 {
             return Err(Fault::malformed(
-                "cannot push the input: a table has one kind of edges, but only some sources have geodesic ones; push them as two datasets",
+                "cannot push the input: a table has one kind of edges, but only some sources have geodesic ones; hint: push them as two datasets",
             ));
         }
         let edges = only(all)
@@ -208,7 +208,7 @@ impl ShapeFacts<'_> {
         if found.len() > 1 && !self.stats.systems.is_empty() {
             let names = Vec::from_iter(found.iter().map(ToString::to_string)).join(", ");
             return Err(Fault::malformed(format!(
-                "cannot push the input: a table has one CRS, but it has {names}; transform it with ogr2ogr -t_srs"
+                "cannot push the input: a table has one CRS, but it has {names}; hint: transform it with ogr2ogr -t_srs"
             )));
         }
         // Another spelling of the same system is no change.

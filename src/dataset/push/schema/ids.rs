@@ -90,7 +90,7 @@ pub(crate) fn check_successor(table: &ReleasedTable, lost: &[&ReleasedTable]) ->
         let is_alike = old.column_names().iter().all(|it| has_name(&columns, it));
         if is_chosen && is_alike && table.rules.id_source.as_ref() != Some(&source) {
             let cause = format!(
-                "it has the columns of a table that is gone, whose ids have come from {}; nothing was sent; name the source of the ids",
+                "it has the columns of a table that is gone, whose ids have come from {}; nothing was sent; hint: name the source of the ids",
                 described(&source)
             );
             return Err(refusal(&table.name, &cause));
@@ -281,7 +281,7 @@ impl IdPlan {
             return Ok(());
         }
         let cause = format!(
-            "{cause}; nothing was sent; take other ids, or, if the key is public, name it among the columns to release"
+            "{cause}; nothing was sent; hint: take other ids, or, if the key is public, name it among the columns to release"
         );
         if copies.is_empty() {
             return Err(refusal(name, &cause));
@@ -340,7 +340,7 @@ impl IdPlan {
             return Ok(());
         }
         let cause = format!(
-            "its ids have come from {}, and would come from {}; nothing was sent; check the input, or name the source of the ids",
+            "its ids have come from {}, and would come from {}; nothing was sent; hint: check the input, or name the source of the ids",
             described(old),
             described(new)
         );

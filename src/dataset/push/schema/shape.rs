@@ -77,7 +77,7 @@ impl ShapeFacts<'_> {
     /// Returns the shape, and adds what the publisher must know about its types to `notes`.
     pub(crate) fn shape(&self, notes: &InputNotes) -> Result<TableShape, Fault> {
         if self.stats.properties.has_others() {
-            let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; choose the columns";
+            let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; hint: choose the columns";
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
         let InputColumns {
@@ -92,7 +92,7 @@ impl ShapeFacts<'_> {
         let lacks_geometry = absent.clone().count() == self.sources.len();
         if let Some(source) = absent.clone().next().filter(|_| !lacks_geometry) {
             return Err(Fault::malformed(format!(
-                "cannot push the input: {} has no geometry, unlike the other files of its table; leave it out, or push each file as a table",
+                "cannot push the input: {} has no geometry, unlike the other files of its table; hint: leave it out, or push each file as a table",
                 source.name
             ))
             .about(Setting::AllTables));
