@@ -58,7 +58,7 @@ def test_notes_stay_with_stable_numbers_whose_rows_exchange_their_content(progra
     before = copy.query("SELECT fid, note FROM parcels ORDER BY fid")
     for names in ["bacdef", "bfcdex"]:
         export(program, names)
-        program.run("pull", copy).says("stayed with the numbers")
+        program.run("pull", copy).says("warning: in the layer", "stayed with the numbers")
         assert copy.query("SELECT fid, note FROM parcels ORDER BY fid") == before
 
 

@@ -79,31 +79,11 @@ fn print_notice(notice: &Notice) {
     let text = with_options(&notice.to_string());
     match notice {
         Notice::AreasKept { .. } => error(&text),
-        Notice::UnregisteredTopic { .. }
-        | Notice::BriefRetention { .. }
-        | Notice::RetentionUnknown { .. }
-        | Notice::BackupKept { .. }
-        | Notice::StoreDamage { .. }
-        | Notice::Routing { .. }
-        | Notice::LargeDeletion { .. }
-        | Notice::PipedDeletion { .. }
-        | Notice::StillInOlderReleases { .. }
-        | Notice::ColumnsReleased { .. }
-        | Notice::ColumnsWithheld { .. }
-        | Notice::NotRestored { .. }
-        | Notice::NoLongerWithheld { .. }
-        | Notice::UnexpectedIds { .. }
-        | Notice::Input(_)
-        | Notice::ForeignRecords { .. }
-        | Notice::StaleSource { .. }
-        | Notice::NotPulled { .. }
-        | Notice::EmptyLayer { .. }
-        | Notice::LogRemains { .. }
-        | Notice::Upgraded { .. }
-        | Notice::ValuesChanged { .. }
-        | Notice::OtherLayers { .. }
-        | Notice::OtherOwners { .. }
-        | Notice::MissingPages { .. } => warning(&printable(&text)),
+        // These are usual in a first run.
+        Notice::NewDataset { .. }
+        | Notice::LocalStore { .. }
+        | Notice::NoDeadLetterTopic { .. } => important_note(&printable(&text)),
+        _ if notice.is_warning() => warning(&printable(&text)),
         _ => important_note(&printable(&text)),
     }
 }
