@@ -14,6 +14,7 @@ use geoclaim_sources::{
 };
 use geoclaim_table::{Rows, description::TableDescription};
 
+pub use super::other_members::outline_of;
 use super::{
     Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
     other_members::note_other_members, prepare::prepare_in,

@@ -12,6 +12,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::sink::wkb_of_body;
 use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, MemberRanges, ScanError, ScanOptions};
+use geoclaim_producer::publish::table::outline_of;
 use geoclaim_table::{
     ColumnBuilder, HeadBuilder, JsonColumns, RowDigest, RowHead, Rows, TableShape, Unfit,
     arrow_array::{ArrayRef, BinaryArray, StringArray, cast::AsArray as _},
@@ -48,24 +49,13 @@ pub(crate) fn feature_head(id: &str, body: &[u8], found: &MemberRanges) -> (u8, 
     }
     let is_of_row =
         |json: &[u8]| geoclaim_geometry::geojson::scalar_text(json).is_some_and(|it| it == id);
-    let mut known = [
+    let known = [
         found.id.clone().filter(|_| own_id.is_some_and(is_of_row)),
         found.properties.clone(),
         found.geometry.clone(),
     ];
-    known.sort_unstable_by_key(|at| at.as_ref().map(|it| it.start));
-    let known = known.iter().flatten();
-    let starts = [0].into_iter().chain(known.clone().map(|it| it.end));
-    let ends = known.clone().map(|it| it.start).chain([body.len()]);
-    let between = starts.zip(ends).map(|(start, end)| &body[start..end]);
-    // Most features have only these members and `type`, and are not parsed again.
-    if between.clone().flatten().filter(|it| **it == b':').count() <= known.count() + 1 {
-        return (flags, None);
-    }
-    let outline = Vec::from_iter(between).join(&b"null"[..]);
-    let outline = String::from_utf8_lossy(&outline);
-    let object = outline.trim_start_matches('\u{feff}');
-    (flags, chosen_members(object, |name| name != "type"))
+    let others = |object: String| chosen_members(&object, |name| name != "type");
+    (flags, outline_of(body, known).and_then(others))
 }
 
 /// Returns a JSON object with only the chosen members that are not null; `None` if it has none.
