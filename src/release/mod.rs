@@ -31,7 +31,8 @@ mod write;
 pub(crate) use format::bbox::{feature_of_geometry, straight_rows, widened};
 pub use format::date::ReleaseDate;
 pub(crate) use format::from_geojson::{
-    digest_of_number, feature_head, scan_feature, spelled, typed, untyped, with_spelled,
+    chosen_members, digest_of_number, feature_head, scan_feature, spelled, typed, untyped,
+    with_spelled,
 };
 pub(crate) use format::links::Ancestors;
 pub(crate) use format::manifest::{ChangeSet, Release, ReleaseTally, ReleasedTable, spelling_of};

@@ -144,6 +144,18 @@ def test_foreign_members_follow_the_choice_also_in_a_rollback(program, choice):
     register.push().says("no changes")
 
 
+def test_withheld_members_leave_the_ids_from_content_as_they_were(program):
+    register = Register(program, "a.geojsonl")
+    feature = {"type": "Feature", "properties": {"name": "n"}, "geometry": {"type": "Point", "coordinates": [8, 47]}}
+    lines = [json.dumps(feature | {"owner": it}, separators=(",", ":")) for it in ["Annabel", "Benedict"]]
+    Path("a.geojsonl").write_text("\n".join(lines))
+    register.push("--id=content")
+    ids = register.ids()
+    assert register.push("--columns=name", "-q").said == ""
+    register.run("sweep", "--keep-releases=1", "--delete")
+    assert register.ids() == ids and "Annabel" not in stored()
+
+
 def test_only_moved_rows_suggest_a_renumbering(program):
     register = Register(program, "wells.gpkg")
 

@@ -15,6 +15,7 @@ use super::{
     event::{PreparedEvent, UnpublishedEvent},
     input::{BATCH, InputItem},
     origin::EventOrigin,
+    other_members::note_other_members,
     prepare::prepare_with_facts,
     report::add,
     room::BodyShare,
@@ -104,7 +105,7 @@ impl Publisher {
         let measure = || {
             body.accept(&self.notes, |raw, crs| {
                 let (record, members, _) = prepare_with_facts(crs, raw, origin, &self.settings)?;
-                super::other_members::note_other_members(&raw.bytes, &members, &self.notes);
+                note_other_members(&raw.bytes, &members, &self.notes, |_| true);
                 Ok(record)
             })
         };

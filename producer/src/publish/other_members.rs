@@ -23,17 +23,21 @@ pub fn outline_of(body: &[u8], mut values: [Option<Range<usize>>; 3]) -> Option<
     Some(outline.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// Counts a valid body in the notes if it is a feature with another member.
-pub(super) fn note_other_members(body: &[u8], found: &MemberRanges, notes: &InputNotes) {
+/// Counts a valid body in the notes if it is a feature with another member that is kept.
+pub(super) fn note_other_members(
+    body: &[u8],
+    found: &MemberRanges,
+    notes: &InputNotes,
+    is_kept: impl Fn(&str) -> bool,
+) {
     if found.kind != GeoJsonType::Feature {
         return;
     }
     let values = [&found.id, &found.properties, &found.geometry].map(Clone::clone);
     let outline = outline_of(body, values);
     let all = outline.as_deref().and_then(members).unwrap_or_default();
-    let others = all
-        .iter()
-        .filter(|(name, value)| !USUAL_MEMBERS.contains(&&**name) && value.get() != "null");
+    let kept = all.iter().filter(|(name, _)| is_kept(name));
+    let others = kept.filter(|it| !USUAL_MEMBERS.contains(&&*it.0) && it.1.get() != "null");
     let names = Vec::from_iter(others.take(10).map(|(name, _)| format!("{name:.40?}")));
     if !names.is_empty() {
         notes.add(NoteKind::OtherMembers, names.join(", "));

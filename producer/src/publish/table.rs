@@ -219,7 +219,8 @@ impl TableReader {
                     .add_if_without_id(&body.raw, body.crs, &self.settings),
             )
         })?;
-        note_other_members(&body.raw.bytes, &members, &self.notes);
+        let is_kept = |name: &str| body.keeps_member(name);
+        note_other_members(&body.raw.bytes, &members, &self.notes, is_kept);
         Ok(AcceptedBody {
             id,
             members,

@@ -9,7 +9,7 @@ use geoclaim_geometry::{
 };
 
 use super::{
-    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem,
+    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem, USUAL_MEMBERS,
     crs::{CrsRule, name_of},
     with_row_id,
 };
@@ -54,6 +54,13 @@ impl InputBody {
     /// Lets [`Self::accept`] leave out the properties that are not chosen.
     pub(crate) fn with_choice(self, choice: Option<Arc<ColumnChoice>>) -> Self {
         Self { choice, ..self }
+    }
+
+    /// Returns whether a push stores a member of the feature. A list of columns keeps no foreign one.
+    #[doc(hidden)]
+    pub fn keeps_member(&self, name: &str) -> bool {
+        let is_chosen = |choice: &ColumnChoice| choice.kept.is_none() && choice.has(name);
+        USUAL_MEMBERS.contains(&name) || self.choice.as_deref().is_none_or(is_chosen)
     }
 
     /// Calls `measure` with the chosen properties. Succeeds only if the others are gone.

@@ -28,8 +28,6 @@ pub(crate) struct ColumnChoice {
     pub(crate) inherits_kept: bool,
     /// Whether the member `id` is left out too, because it repeats a column that is.
     pub(crate) drops_id: bool,
-    /// Whether it also applies to foreign members. A list of the kept names then keeps none.
-    pub(crate) covers_members: bool,
 }
 
 impl ColumnChoice {
@@ -49,13 +47,8 @@ impl ColumnChoice {
         let text = str::from_utf8(body).ok()?.trim_start_matches('\u{feff}');
         let mut feature = Vec::with_capacity(body.len());
         feature.push(b'{');
-        let all = members(text)?;
-        // A bare geometry has other members than a feature.
-        let is_feature = all.iter().any(|it| it.1.get() == r#""Feature""#);
-        for (name, value) in all {
-            let is_covered = self.covers_members && is_feature && !USUAL_MEMBERS.contains(&&*name);
-            let is_withheld = is_covered && (self.kept.is_some() || !self.has(&name));
-            if is_withheld || (self.drops_id && name == "id") {
+        for (name, value) in members(text)? {
+            if self.drops_id && name == "id" {
                 continue;
             }
             begin_member(&name, &mut feature);
@@ -81,23 +74,4 @@ fn begin_member(name: &str, object: &mut Vec<u8>) {
     }
     Cell::Text(name.into()).write(object);
     object.push(b':');
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_keeps_no_foreign_member_but_a_bare_geometry() {
-        let choice = ColumnChoice {
-            kept: Some(vec!["a".to_owned()]),
-            covers_members: true,
-            ..ColumnChoice::default()
-        };
-        let feature = br#"{"a":1,"coordinates":[8,47],"type":"Feature","properties":{"a":2}}"#;
-        let chosen = r#"{"type":"Feature","properties":{"a":2}}"#;
-        assert_eq!(choice.apply(feature).unwrap(), chosen);
-        let point = r#"{"type":"Point","coordinates":[8,47]}"#;
-        assert_eq!(choice.apply(point.as_bytes()).unwrap(), point);
-    }
 }

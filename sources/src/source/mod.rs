@@ -455,7 +455,6 @@ impl Source {
             inherited,
             inherits_kept: own.is_none_or(|it| it.kept.is_none()),
             drops_id: false,
-            covers_members: true,
         }));
         self
     }

@@ -15,8 +15,8 @@ use super::{
 use crate::{
     base::worker::{OrderedWork, Worker},
     release::{
-        BatchReceiver, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, fetch_body,
-        format::from_geojson::chosen_members, scan::format_1::FeatureBatch, scan_feature,
+        BatchReceiver, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, chosen_members,
+        fetch_body, scan::format_1::FeatureBatch, scan_feature,
     },
 };
 

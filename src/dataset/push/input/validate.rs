@@ -20,8 +20,8 @@ use geoclaim_table::{
 
 use super::statistics::{RowStatistics, StatisticsCollector};
 use crate::release::{
-    DigestScheme, StagedRows, Stager, feature_head, scan_feature, spilled_bytes, untyped,
-    with_spelled,
+    DigestScheme, StagedRows, Stager, chosen_members, feature_head, scan_feature, spilled_bytes,
+    untyped, with_spelled,
 };
 
 /// What a batch of an input is checked with.
@@ -151,6 +151,9 @@ impl BatchValidation<'_> {
             .ok()?;
         let (flags, members) =
             feature_head(&accepted.id, &accepted.body.raw.bytes, &accepted.members);
+        // Only now, because the stored ids from content are digests of these members too.
+        let is_kept = |name: &str| accepted.body.keeps_member(name);
+        let members = members.and_then(|object| chosen_members(&object, is_kept));
         let geometry = accepted.body.wkb.as_deref().or(accepted.scanned.as_deref());
         self.add_geometry(
             geometry,
