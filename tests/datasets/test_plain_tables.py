@@ -47,5 +47,6 @@ def test_the_index_of_dask_stays_only_in_a_dataset_that_has_it(program, had_inde
         program.push("t.csv", *STORE)
     push("abc")
     assert push("bc") == (0, 2 * had_index, 1)
+    assert push("bc", "--allow-schema-change") == (0, 0, 0)
     assert (INDEX in released(program)) == had_index
     assert push("bc", "--drop-columns", INDEX, "--allow-schema-change") == (0, 2 * had_index, 0)

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, schema::ColumnType};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::WGS_84};
 use geoclaim_table::ExportNote;
 use parquet::file::reader::ChunkReader;
@@ -31,10 +31,9 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
 impl Opening {
     /// Returns whether the dataset has a column, the options name it, or the ids of a stream depend on it.
     fn needs_column(&self, name: &str) -> bool {
-        let choice = self.choice.iter();
-        let mut named = choice.flat_map(|it| it.kept.iter().flatten().chain(&it.dropped));
+        let mut named = self.choice.iter().flat_map(|choice| choice.names());
         named.any(|it| it == name)
-            || self.run.earlier.columns.iter().any(|it| it.name == name)
+            || self.run.earlier.former_types.contains_key(name)
             || (self.run.is_stream && self.run.id_rule == IdRule::Content)
     }
 
@@ -43,7 +42,6 @@ impl Opening {
     fn takes_export(&self, note: &ExportNote) -> bool {
         let earlier = &self.run.earlier;
         let mut named = Vec::from_iter(self.run.id_rule.columns());
-        named.extend(&earlier.former_texts);
         named.extend(self.choice.iter().flat_map(|choice| choice.names()));
         let wants_other_ids = match &earlier.key {
             EarlierKey::Open => self.run.id_rule == IdRule::Index,
@@ -55,6 +53,7 @@ impl Opening {
         self.run.wants_batches
             && earlier.role != InputRole::DeletedIds
             && !named.contains(&&note.id_column)
+            && earlier.former_types.get(&note.id_column) != Some(&ColumnType::Text)
             && !wants_other_ids
     }
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::schema::SchemaColumn;
+use geoclaim_common::schema::{ColumnType, SchemaColumn};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{identity::IdRule, metadata::EventProperties};
@@ -44,16 +44,14 @@ pub struct EarlierData {
     pub system: Option<geoclaim_geometry::system::ReferenceSystem>,
     /// Whether that system may change. Otherwise it stays if a source only has a newer code for it.
     pub allows_other_system: bool,
-    /// Columns that stay doubles, although a GeoPackage declares them as `FLOAT`.
-    pub double_columns: Vec<String>,
     /// Whether the dataset lacks the table so far.
     pub is_new: bool,
     /// Whether the descriptions of its tables are read.
     pub descriptions: DescriptionNeed,
     /// Columns of a CSV file that the publisher has declared as text. They stay so, unless the options name others.
     pub declared_texts: Vec<String>,
-    /// Columns that stay text in a CSV file if a value would lose a digit as a number.
-    pub former_texts: Vec<String>,
+    /// The type of each of its columns, also if the types are inferred anew.
+    pub former_types: BTreeMap<String, ColumnType>,
     /// Columns that the publisher has named for the geometry.
     pub geometry_columns: Vec<String>,
     /// The column that a database with several has given its geometries from.

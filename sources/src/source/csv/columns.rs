@@ -295,8 +295,9 @@ fn declared_type(
     let named = &file.options.text_columns;
     let was_text =
         earlier_column(name, opening).is_some_and(|column| column.kind == ColumnType::Text);
-    let has_codes =
-        described.is_none() && earlier.former_texts.contains(name) && decimals.code().is_some();
+    let has_codes = described.is_none()
+        && earlier.former_types.get(name) == Some(&ColumnType::Text)
+        && decimals.code().is_some();
     let stays_text = named.is_empty() && (has_codes || earlier.declared_texts.contains(name));
     if (was_text && described.is_none()) || stays_text || named.contains(name) {
         return Some(DeclaredType::Text);

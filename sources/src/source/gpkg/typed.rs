@@ -29,14 +29,14 @@ impl GpkgTable {
         let mut lengthened = Vec::new();
         let integers = self.needed_integers().map_err(damaged)?;
         for (stored, SchemaColumn { name, kind, .. }) in &self.columns {
+            let was_double =
+                opening.run.earlier.former_types.get(name) == Some(&ColumnType::Float64);
             let found = match kind {
                 ColumnType::Timestamp | ColumnType::LocalTimestamp => {
                     Some(self.type_of_times(stored)?)
                 }
                 // The next delivery may happen to fit, and must not narrow the column again.
-                ColumnType::Float32 if opening.run.earlier.double_columns.contains(name) => {
-                    Some(CellType::Float64)
-                }
+                ColumnType::Float32 if was_double => Some(CellType::Float64),
                 ColumnType::Float32 if self.has_doubles(stored).map_err(damaged)? => {
                     widened.push(name);
                     Some(CellType::Float64)

@@ -1,6 +1,6 @@
 //! Reads one table of a push, and compares it with what was before. Writes nothing.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
 use geoclaim_geometry::{
@@ -266,7 +266,7 @@ impl PushJob {
         };
         let so_far = EarlierData {
             columns: standing.map_or_else(Vec::new, |table| table.schema.columns.clone()),
-            former_texts: columns_of_type(earlier, ColumnType::Text),
+            former_types: types_of(earlier),
             declared_texts: rules.text_columns.clone(),
             geometry_columns: named_geometry_columns(&rules),
             geometry_name: geometry_name(&rules, earlier),
@@ -278,7 +278,6 @@ impl PushJob {
             assumes_wgs84: has_topic || system.is_some_and(|system| system.epsg == WGS_84),
             system: system.cloned(),
             allows_other_system: infers_anew,
-            double_columns: columns_of_type(earlier, ColumnType::Float64),
             is_new: earlier.is_none(),
             descriptions,
             role,
@@ -458,13 +457,10 @@ fn system_of(table: &ReleasedTable) -> Option<&ReferenceSystem> {
     (!table.schema.lacks_geometry).then_some(&table.schema.system)
 }
 
-/// Returns the names of the columns that have had a type.
-fn columns_of_type(earlier: Option<&ReleasedTable>, kind: ColumnType) -> Vec<String> {
+/// Returns the type that each column has had.
+fn types_of(earlier: Option<&ReleasedTable>) -> BTreeMap<String, ColumnType> {
     let columns = earlier.iter().flat_map(|table| &table.schema.columns);
-    columns
-        .filter(|column| column.kind == kind)
-        .map(|column| column.name.clone())
-        .collect()
+    columns.map(|it| (it.name.clone(), it.kind)).collect()
 }
 
 /// Returns the name that the geometry column of a table has had in its source.
