@@ -72,6 +72,14 @@ def test_a_repeated_name_does_not_evade_the_choice(farms, ending):
     assert farms.public() == {"name"} and farms.push("-q").said == ""
 
 
+def test_a_public_name_that_comes_twice_is_a_warning_until_one_is_dropped(farms):
+    nightly = "--columns=id,name", "-q"
+    farms.write("name").push(*nightly)
+    farms.write("name,name").push(*nightly).says("warning", 'also leave out "name_2"', "--drop-columns")
+    farms.push("--drop-columns=name_2")
+    assert farms.push(*nightly).said == "" and farms.public() == {"name"}
+
+
 @pytest.mark.parametrize("choice", ["--drop-columns=owner,phone", "--columns=name"])
 def test_one_column_is_released_again_also_after_a_rollback(farms, choice):
     farms.write("name,owner,phone").push(choice, "--id-property=id")

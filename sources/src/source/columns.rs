@@ -59,7 +59,7 @@ impl ColumnChoice {
 
 impl Opening {
     /// Notes that a repeated column gets a `new` name. Returns a problem if only that name would
-    /// decide which of the two is published.
+    /// decide which of the two is published. A listed column that can be public already is a warning.
     pub(super) fn note_renamed(&self, name: &str, new: &str) -> Result<(), String> {
         let cause = format!("has several columns {name:?}, so one is called {new:?}");
         if let Some(choice) = &self.choice
@@ -67,9 +67,16 @@ impl Opening {
             && !choice.names().any(|it| it == new)
             && !self.run.id_rule.columns().iter().any(|it| it == name)
         {
-            return Err(Setting::DropColumns.after(format!(
-                "it {cause}, and either can be the private one; hint: rename one in the source, or also leave out {new:?}"
-            )));
+            let problem = Setting::DropColumns.after(format!(
+                "{cause}, and either can be the private one; hint: rename one in the source, or also leave out {new:?}"
+            ));
+            let continues = self.run.is_stream || self.run.earlier.former_types.contains_key(name);
+            if choice.has(new) || !continues {
+                return Err(format!("it {problem}"));
+            }
+            let detail = format!("{} {problem}", self.name);
+            self.notes.add(NoteKind::Choice, detail);
+            return Ok(());
         }
         let detail = format!("{} {cause}", self.name);
         self.notes.add(NoteKind::RenamedColumn, detail);
