@@ -55,6 +55,11 @@ def test_a_column_that_slips_in_is_named_until_it_is_erased(farms):
     assert "a e mail" not in stored() and farms.push("-q").said == ""
 
 
+def test_a_first_push_warns_of_a_dropped_name_in_another_case(farms):
+    farms.follow(farms.write("name,owner,Owner").push("--drop-columns=owner", "-q").says('["Owner"]', "become public"))
+    assert farms.public() == {"name"}
+
+
 def test_a_new_column_of_an_open_table_is_only_a_note(farms):
     farms.write("name").push()
     farms.write("name,colour").push().says('the column "colour" is new')

@@ -45,6 +45,13 @@ fn only_in(table: &ReleasedTable, other: Option<&ReleasedTable>) -> Vec<String> 
     names
 }
 
+fn warn_of_released(table: &str, columns: Vec<String>, notices: &NoticeList) {
+    if !columns.is_empty() {
+        let option = option_value(table, &columns);
+        notices.give(Notice::ColumnsReleased { columns, option });
+    }
+}
+
 impl ReleaseDraft {
     /// Returns advice for each table that loses columns as a side effect: of a rollback, or of a
     /// list that adds others.
@@ -75,17 +82,23 @@ impl ReleaseDraft {
         refusal.advising(&ways.join(HINT_LINE))
     }
 
+    /// Warns of the columns of a first release that have a dropped name in another case. That is no
+    /// refusal, because dropping one of two such columns is also how a table gets rid of the clash.
+    pub(super) fn tell_of_namesakes(&self, notices: &NoticeList) {
+        for table in self.tables.iter().map(|it| &it.table) {
+            let mut columns = table.column_names();
+            columns.retain(|it| has_name(&table.rules.dropped, it));
+            warn_of_released(&table.name, columns, notices);
+        }
+    }
+
     /// Tells of each changed column, and warns of new ones in a table that withholds some.
     pub(super) fn tell_of_columns(&self, latest: &Release, notices: &NoticeList) {
         for table in self.tables.iter().map(|it| &it.table) {
             let old = latest.table(&table.name);
-            let columns = only_in(table, old);
-            if let Some(rules) = latest.rules_of(&table.name)
-                && (rules.is_limited() || table.rules.is_limited())
-                && !columns.is_empty()
-            {
-                let option = option_value(&table.name, &columns);
-                notices.give(Notice::ColumnsReleased { columns, option });
+            let rules = latest.rules_of(&table.name);
+            if rules.is_some_and(|it| it.is_limited() || table.rules.is_limited()) {
+                warn_of_released(&table.name, only_in(table, old), notices);
             }
             let before = old.map_or(&[][..], |it| &it.schema.columns);
             let is_exact = !old.is_some_and(ReleasedTable::has_values_of_format_1);

@@ -138,6 +138,8 @@ impl PushJob {
             if let Some(latest) = &before.release {
                 candidate.follow(latest);
                 candidate.refusal = withhold::check(&candidate, latest).err();
+            } else {
+                candidate.tell_of_namesakes(&notices);
             }
             candidate.refusal = candidate.refusal.take().or_else(|| job.refusal(&candidate));
             if let Some(latest) = &before.release {
