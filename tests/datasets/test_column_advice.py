@@ -62,7 +62,9 @@ def test_a_first_push_warns_of_a_dropped_name_in_another_case(farms):
 
 def test_a_new_column_of_an_open_table_is_only_a_note(farms):
     farms.write("name").push()
-    farms.write("name,colour").push().says('the column "colour" is new')
+    trial = farms.write("name,colour").push("--dry-run").answers('the column "colour" is new')
+    assert "is new" not in trial.said
+    farms.push().says('the column "colour" is new')
     assert farms.write("name,colour,size").push("-q").said == ""
 
 

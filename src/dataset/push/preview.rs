@@ -8,7 +8,7 @@ use geoclaim_table::{RowSort, SortedBatches};
 
 use super::{PushJob, Pushed, draft::table::ExaminedTable};
 use crate::{
-    ConsumeSettings, JobFuture, TableDiff,
+    ConsumeSettings, JobFuture, Notice, TableDiff,
     base::worker::Worker,
     dataset::diff::{DiffDetail, TableSide, compare},
     notice::NoticeList,
@@ -49,10 +49,14 @@ impl PushJob {
     #[inline(never)]
     fn boxed_preview(mut self, detail: DiffDetail) -> JobFuture<PushPreview> {
         Box::pin(async move {
-            let (started, notices) = (
-                Stopwatch::start(),
-                NoticeList::new(self.connection.notice_handler()),
-            );
+            let started = Stopwatch::start();
+            let handler = self.connection.notice_handler();
+            let notices = NoticeList::new(Arc::new(move |notice: &Notice| {
+                // The diff has these changes.
+                if !matches!(notice, Notice::ColumnChanged { .. }) {
+                    handler(notice);
+                }
+            }));
             self.prepare().await?;
             self.stages_all = true;
             if self.restored.is_some() {
