@@ -6,6 +6,7 @@ import geopandas
 import pyarrow.parquet
 import pyogrio
 import pytest
+import shapely
 
 import geoclaim
 
@@ -23,6 +24,15 @@ def test_a_frame_has_its_geometry_type_unless_the_dataset_has_none(parcels: geop
     assert dataset.push(frame, id="parcel_id").is_new == (before == "nothing")
     dataset.pull("copy.gpkg")
     assert pyogrio.read_info("copy.gpkg", layer="parcels")["geometry_type"] == ("Unknown" if before == "untyped" else "Polygon")
+
+
+def test_multipolygons_can_follow_polygons_without_an_option(parcels: geopandas.GeoDataFrame) -> None:
+    dataset = geoclaim.connect(store="store", dataset="parcels")
+    boxes = list(parcels.envelope)
+    for shapes in [boxes, [shapely.MultiPolygon([it]) for it in boxes]]:
+        dataset.push(parcels[["parcel_id", "geometry"]].set_geometry(shapes, crs=parcels.crs), id="parcel_id")
+        dataset.pull("copy.gpkg")
+        assert pyogrio.read_info("copy.gpkg", layer="parcels")["geometry_type"] == shapes[0].geom_type
 
 
 def test_a_refused_frame_is_called_the_data(parcels: geopandas.GeoDataFrame) -> None:
