@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use geoclaim_common::{Digest, Fault};
 use tokio::sync::Mutex;
-use tokio_postgres::{Client, Error, GenericClient};
+use tokio_postgres::{Client, Error, GenericClient, types::ToSql};
 use uuid::Uuid;
 
 use super::{JobRow, LeaseSql, TABLE, fence_of, hanging_of, seconds};
@@ -115,6 +115,12 @@ impl PostgresLeases {
             slot.insert(Arc::new(self.database.connect().await?)),
         ))
     }
+
+    /// Runs a statement, and returns the number of rows that it has changed.
+    async fn execute(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<u64, Fault> {
+        let client = self.client().await?;
+        client.execute(sql, values).await.map_err(fault_of)
+    }
 }
 
 #[async_trait]
@@ -126,15 +132,8 @@ impl Leases for PostgresLeases {
     async fn renew(&self, lease: &Lease) -> Result<(), Fault> {
         let job = lease.job().to_string();
         let lasts = seconds(self.lasts);
-        let renewed = self
-            .client()
-            .await?
-            .execute(
-                &self.statements.renew,
-                &[&self.consumer, &job, &lease.owner(), &lasts],
-            )
-            .await;
-        if renewed.map_err(fault_of)? == 1 {
+        let values: [&(dyn ToSql + Sync); 4] = [&self.consumer, &job, &lease.owner(), &lasts];
+        if self.execute(&self.statements.renew, &values).await? == 1 {
             Ok(())
         } else {
             Err(lease.lost())
@@ -146,15 +145,10 @@ impl Leases for PostgresLeases {
     }
 
     async fn release(&self, lease: Lease) -> Result<(), Fault> {
-        let released = self
-            .client()
-            .await?
-            .execute(
-                &self.statements.release,
-                &[&self.consumer, &lease.job().to_string(), &lease.owner()],
-            )
-            .await;
-        released.map(drop).map_err(fault_of)
+        let job = lease.job().to_string();
+        let values: [&(dyn ToSql + Sync); 3] = [&self.consumer, &job, &lease.owner()];
+        self.execute(&self.statements.release, &values).await?;
+        Ok(())
     }
 
     fn lasts(&self) -> Duration {
@@ -192,23 +186,16 @@ impl Intents for PostgresLeases {
     }
 
     async fn result(&self, job: Digest) -> Result<Option<String>, Fault> {
-        let found = self
-            .find(&*self.client().await?, job)
-            .await
-            .map_err(fault_of)?;
+        let client = self.client().await?;
+        let found = self.find(&*client, job).await.map_err(fault_of)?;
         Ok(found.and_then(|found| found.result))
     }
 
     async fn pending(&self, older_than: Duration, most: u32) -> Result<Vec<PendingIntent>, Fault> {
-        let given = (seconds(older_than), i64::from(most));
-        let rows = self
-            .client()
-            .await?
-            .query(
-                &self.statements.pending,
-                &[&self.consumer, &given.0, &given.1],
-            )
-            .await;
+        let age = seconds(older_than);
+        let values: [&(dyn ToSql + Sync); 3] = [&self.consumer, &age, &i64::from(most)];
+        let client = self.client().await?;
+        let rows = client.query(&self.statements.pending, &values).await;
         let of_row =
             |row: &tokio_postgres::Row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
         let rows: Result<Vec<_>, Error> = rows.and_then(|rows| rows.iter().map(of_row).collect());
@@ -220,15 +207,8 @@ impl Intents for PostgresLeases {
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        let given = (seconds(older_than), i64::from(most));
-        let forgotten = self
-            .client()
-            .await?
-            .execute(
-                &self.statements.forget,
-                &[&self.consumer, &given.0, &given.1],
-            )
-            .await;
-        forgotten.map_err(fault_of)
+        let age = seconds(older_than);
+        let values: [&(dyn ToSql + Sync); 3] = [&self.consumer, &age, &i64::from(most)];
+        self.execute(&self.statements.forget, &values).await
     }
 }

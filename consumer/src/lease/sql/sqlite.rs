@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{Digest, Fault, sqlite::SqliteFile};
-use rusqlite::{Connection, OptionalExtension as _, params};
+use rusqlite::{Connection, OptionalExtension as _, Params, params};
 use uuid::Uuid;
 
 use super::{JobRow, LeaseSql, TABLE, fence_of, hanging_of, seconds};
@@ -59,49 +59,40 @@ impl SqliteLeases {
         lease: &Lease,
         result: &str,
     ) -> rusqlite::Result<bool> {
-        commit(transaction, &self.statements, &self.consumer, lease, result)
+        let fence = i64::try_from(lease.fencing_token()).unwrap_or(i64::MAX);
+        let job = lease.job().to_string();
+        let mut commit = transaction.prepare_cached(&self.statements.commit)?;
+        if commit.execute(params![self.consumer, job, lease.owner(), result, fence])? == 1 {
+            return Ok(true);
+        }
+        let found = self.find(transaction, lease.job())?;
+        Ok(found.is_some_and(|found| found.is_committed_by(lease)))
     }
-}
 
-fn find(
-    connection: &Connection,
-    statements: &LeaseSql,
-    consumer: &str,
-    job: Digest,
-) -> rusqlite::Result<Option<JobRow>> {
-    let found = |row: &rusqlite::Row<'_>| {
-        Ok(JobRow {
-            committed_at: row.get(0)?,
-            result: row.get(1)?,
-            token: row.get(2)?,
-        })
-    };
-    connection
-        .prepare_cached(&statements.look)?
-        .query_row(params![consumer, job.to_string()], found)
-        .optional()
-}
+    fn find(&self, connection: &Connection, job: Digest) -> rusqlite::Result<Option<JobRow>> {
+        let found = |row: &rusqlite::Row<'_>| {
+            Ok(JobRow {
+                committed_at: row.get(0)?,
+                result: row.get(1)?,
+                token: row.get(2)?,
+            })
+        };
+        connection
+            .prepare_cached(&self.statements.look)?
+            .query_row(params![self.consumer, job.to_string()], found)
+            .optional()
+    }
 
-fn commit(
-    connection: &Connection,
-    statements: &LeaseSql,
-    consumer: &str,
-    lease: &Lease,
-    result: &str,
-) -> rusqlite::Result<bool> {
-    let fence = i64::try_from(lease.fencing_token()).unwrap_or(i64::MAX);
-    let done = connection
-        .prepare_cached(&statements.commit)?
-        .execute(params![
-            consumer,
-            lease.job().to_string(),
-            lease.owner(),
-            result,
-            fence
-        ])?;
-    Ok(done == 1
-        || find(connection, statements, consumer, lease.job())?
-            .is_some_and(|found| found.is_committed_by(lease)))
+    /// Runs a statement, and returns the number of rows that it has changed.
+    async fn execute(
+        &self,
+        sql: &str,
+        values: impl Params + Send + 'static,
+    ) -> Result<usize, Fault> {
+        let sql = sql.to_owned();
+        let execute = move |file: &mut Connection| file.prepare_cached(&sql)?.execute(values);
+        self.file.with(execute).await
+    }
 }
 
 #[async_trait]
@@ -111,20 +102,10 @@ impl Leases for SqliteLeases {
     }
 
     async fn renew(&self, lease: &Lease) -> Result<(), Fault> {
-        let Self {
-            statements,
-            consumer,
-            lasts,
-            ..
-        } = self.clone();
         let job = lease.job().to_string();
         let token = lease.owner().to_owned();
-        let renew = move |connection: &mut Connection| {
-            connection
-                .prepare_cached(&statements.renew)?
-                .execute(params![consumer, job, token, seconds(lasts)])
-        };
-        if self.file.with(renew).await? == 1 {
+        let values = (self.consumer.clone(), job, token, seconds(self.lasts));
+        if self.execute(&self.statements.renew, values).await? == 1 {
             Ok(())
         } else {
             Err(lease.lost())
@@ -136,17 +117,10 @@ impl Leases for SqliteLeases {
     }
 
     async fn release(&self, lease: Lease) -> Result<(), Fault> {
-        let Self {
-            statements,
-            consumer,
-            ..
-        } = self.clone();
-        let release = move |connection: &mut Connection| {
-            connection
-                .prepare_cached(&statements.release)?
-                .execute(params![consumer, lease.job().to_string(), lease.owner()])
-        };
-        self.file.with(release).await.map(drop)
+        let job = lease.job().to_string();
+        let values = (self.consumer.clone(), job, lease.owner().to_owned());
+        self.execute(&self.statements.release, values).await?;
+        Ok(())
     }
 
     fn lasts(&self) -> Duration {
@@ -157,23 +131,20 @@ impl Leases for SqliteLeases {
 #[async_trait]
 impl Intents for SqliteLeases {
     async fn intend(&self, job: Digest, about: &str) -> Result<LeaseResult, Fault> {
-        let Self {
-            statements,
-            consumer,
-            lasts,
-            ..
-        } = self.clone();
+        let leases = self.clone();
         let token = Uuid::now_v7().to_string();
         let about = about.to_owned();
         let claim = move |connection: &mut Connection| {
-            let given = params![consumer, job.to_string(), token, about, seconds(lasts)];
+            let lasts = seconds(leases.lasts);
+            let given = params![leases.consumer, job.to_string(), token, about, lasts];
             let fence = connection
-                .prepare_cached(&statements.claim)?
+                .prepare_cached(&leases.statements.claim)?
                 .query_row(given, |row| row.get(0))
                 .optional()?;
             Ok(match fence {
                 Some(fence) => LeaseResult::Won(Lease::new(job, fence_of(fence), token)),
-                None => find(connection, &statements, &consumer, job)?
+                None => leases
+                    .find(connection, job)?
                     .map_or(LeaseResult::Held, JobRow::claim),
             })
         };
@@ -181,66 +152,34 @@ impl Intents for SqliteLeases {
     }
 
     async fn commit_with(&self, lease: Lease, result: &str) -> Result<(), Fault> {
-        let Self {
-            statements,
-            consumer,
-            ..
-        } = self.clone();
+        let leases = self.clone();
         let of = lease.again();
         let result = result.to_owned();
-        let is_done = self
-            .file
-            .with(move |connection| commit(connection, &statements, &consumer, &of, &result))
-            .await?;
+        let commit = move |connection: &mut Connection| leases.commit_in(connection, &of, &result);
+        let is_done = self.file.with(commit).await?;
         if is_done { Ok(()) } else { Err(lease.lost()) }
     }
 
     async fn result(&self, job: Digest) -> Result<Option<String>, Fault> {
-        let Self {
-            statements,
-            consumer,
-            ..
-        } = self.clone();
-        let found = self
-            .file
-            .with(move |connection| find(connection, &statements, &consumer, job))
-            .await?;
+        let leases = self.clone();
+        let found = self.file.with(move |file| leases.find(file, job)).await?;
         Ok(found.and_then(|found| found.result))
     }
 
     async fn pending(&self, older_than: Duration, most: u32) -> Result<Vec<PendingIntent>, Fault> {
-        let Self {
-            statements,
-            consumer,
-            ..
-        } = self.clone();
+        let leases = self.clone();
         let look = move |connection: &mut Connection| {
-            let mut rows = connection.prepare_cached(&statements.pending)?;
-            let rows = rows.query_map(params![consumer, seconds(older_than), most], |row| {
-                Ok((row.get(0)?, row.get(1)?, row.get(2)?))
-            })?;
+            let mut rows = connection.prepare_cached(&leases.statements.pending)?;
+            let given = params![leases.consumer, seconds(older_than), most];
+            let rows = rows.query_map(given, |row| <(String, String, i64)>::try_from(row))?;
             rows.collect::<rusqlite::Result<Vec<_>>>()
         };
-        Ok(self
-            .file
-            .with(look)
-            .await?
-            .into_iter()
-            .filter_map(hanging_of)
-            .collect())
+        let rows = self.file.with(look).await?;
+        Ok(rows.into_iter().filter_map(hanging_of).collect())
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        let Self {
-            statements,
-            consumer,
-            ..
-        } = self.clone();
-        let forget = move |connection: &mut Connection| {
-            connection
-                .prepare_cached(&statements.forget)?
-                .execute(params![consumer, seconds(older_than), most])
-        };
-        Ok(self.file.with(forget).await? as u64)
+        let values = (self.consumer.clone(), seconds(older_than), most);
+        Ok(self.execute(&self.statements.forget, values).await? as u64)
     }
 }
