@@ -62,6 +62,7 @@ use super::{
     Replica, Sink, binding::Binding, overrule::WriteMode, tables::LayerTables, wkb,
 };
 use crate::postgres::{Database, fault_of};
+use notes::ConsumerBookkeeping;
 use refill::RefillTask;
 use settings::BatchSettings;
 use statements::PreparedConnection;
@@ -297,6 +298,17 @@ impl PostgisSink {
         };
         Ok(slot.insert(connection))
     }
+
+    async fn own_bookkeeping<'a>(
+        &'a self,
+        slot: &'a mut Option<PreparedConnection>,
+    ) -> Result<ConsumerBookkeeping<'a>, Fault> {
+        Ok(ConsumerBookkeeping {
+            client: &mut self.connected(slot).await?.client,
+            tables: &self.tables,
+            consumer: &self.consumer,
+        })
+    }
 }
 
 /// Runs `work` on a batch, and on the halves of each part that PostgreSQL refuses. For a state that
@@ -351,48 +363,34 @@ impl Sink for PostgisSink {
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        notes::features(&connection.client, &self.tables, &self.consumer, cursor)
-            .await
-            .map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.features(cursor).await.map_err(fault_of)
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        let remembered = notes::store_discarded(
-            &mut connection.client,
-            &self.tables,
-            &self.consumer,
-            &note,
-            max_bytes,
-        )
-        .await;
-        remembered.map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.store_discarded(&note, max_bytes)
+            .await
+            .map_err(fault_of)
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        notes::load_discarded(&connection.client, &self.tables, &self.consumer)
-            .await
-            .map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.load_discarded().await.map_err(fault_of)
     }
 
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        notes::areas(&connection.client, &self.tables, &self.consumer)
-            .await
-            .map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.areas().await.map_err(fault_of)
     }
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        notes::store_areas(&connection.client, &self.tables, &self.consumer, &digests)
-            .await
-            .map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.store_areas(&digests).await.map_err(fault_of)
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
@@ -417,16 +415,8 @@ impl Sink for PostgisSink {
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        let forgotten = notes::forget(
-            &connection.client,
-            &self.tables,
-            &self.consumer,
-            older_than,
-            most,
-        )
-        .await;
-        forgotten.map_err(fault_of)
+        let own = self.own_bookkeeping(&mut slot).await?;
+        own.forget(older_than, most).await.map_err(fault_of)
     }
 
     async fn close(&self) -> Result<(), Fault> {

@@ -10,130 +10,100 @@ use crate::{
     sink::{Features, tables::LayerTables},
 };
 
-/// Returns the features added since the cursor `cursor`, and the next cursor. Transactions can
-/// commit in any order. The cursor is therefore the oldest transaction that was still open, and
-/// later features are returned again.
-///
-/// A dump keeps the transaction numbers of its cluster. In another one, they can lie in the future,
-/// and only the cursor 0 returns those features.
-pub(super) async fn features(
-    client: &Client,
-    tables: &LayerTables,
-    consumer: &str,
-    cursor: u64,
-) -> Result<Features, Error> {
-    const SINCE: &str = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, feature_id
-      FROM (SELECT 1) AS always LEFT JOIN {geoclaim_features} ON consumer = $1 AND entered >= $2::text::xid8
-        AND entered < CASE $2 WHEN '0' THEN '9223372036854775807' ELSE pg_snapshot_xmax(pg_current_snapshot()) END";
-    let mut found = Features::since(cursor);
-    for row in client
-        .query(&*tables.sql(SINCE), &[&consumer, &cursor.to_string()])
-        .await?
-    {
-        found.cursor = row.try_get::<_, &str>(0)?.parse().unwrap_or(cursor);
-        if let Some(feature) = row.try_get::<_, Option<&str>>(1)? {
-            found.add(feature);
+/// The bookkeeping of one consumer, on an open connection.
+pub(super) struct ConsumerBookkeeping<'a> {
+    pub(super) client: &'a mut Client,
+    pub(super) tables: &'a LayerTables,
+    pub(super) consumer: &'a str,
+}
+
+impl ConsumerBookkeeping<'_> {
+    /// Returns the features added since the cursor `cursor`, and the next cursor. Transactions can
+    /// commit in any order. The cursor is therefore the oldest transaction that was still open, and
+    /// later features are returned again.
+    ///
+    /// A dump keeps the transaction numbers of its cluster. In another one, they can lie in the future,
+    /// and only the cursor 0 returns those features.
+    pub(super) async fn features(self, cursor: u64) -> Result<Features, Error> {
+        const SINCE: &str = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, feature_id
+          FROM (SELECT 1) AS always LEFT JOIN {geoclaim_features} ON consumer = $1 AND entered >= $2::text::xid8
+            AND entered < CASE $2 WHEN '0' THEN '9223372036854775807' ELSE pg_snapshot_xmax(pg_current_snapshot()) END";
+        let mut found = Features::since(cursor);
+        let sql = self.tables.sql(SINCE);
+        let since = cursor.to_string();
+        for row in self.client.query(&*sql, &[&self.consumer, &since]).await? {
+            found.cursor = row.try_get::<_, &str>(0)?.parse().unwrap_or(cursor);
+            if let Some(feature) = row.try_get::<_, Option<&str>>(1)? {
+                found.add(feature);
+            }
         }
+        Ok(found)
     }
-    Ok(found)
-}
 
-/// Stores a note, and deletes the consumer's oldest notes beyond `max_bytes`.
-pub(super) async fn store_discarded(
-    client: &mut Client,
-    tables: &LayerTables,
-    consumer: &str,
-    note: &[u8],
-    max_bytes: u64,
-) -> Result<(), Error> {
-    const FORGET: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = $1 AND number IN (
-      SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
-        WHERE consumer = $1) AS notes WHERE newer > $2)";
-    let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
-    let transaction = client.transaction().await?;
-    transaction
-        .execute(
-            &*tables.sql("INSERT INTO {geoclaim_notes} (consumer, note) VALUES ($1, $2)"),
-            &[&consumer, &note],
-        )
-        .await?;
-    transaction
-        .execute(&*tables.sql(FORGET), &[&consumer, &kept])
-        .await?;
-    transaction.commit().await
-}
-
-/// Returns the consumer's notes, oldest first.
-pub(super) async fn load_discarded(
-    client: &Client,
-    tables: &LayerTables,
-    consumer: &str,
-) -> Result<Vec<Vec<u8>>, Error> {
-    let rows = client
-        .query(
-            &*tables.sql("SELECT note FROM {geoclaim_notes} WHERE consumer = $1 ORDER BY number"),
-            &[&consumer],
-        )
-        .await?;
-    rows.iter().map(|row| row.try_get(0)).collect()
-}
-
-/// Returns the digests of the consumer's areas.
-pub(super) async fn areas(
-    client: &Client,
-    tables: &LayerTables,
-    consumer: &str,
-) -> Result<Option<Vec<u64>>, Error> {
-    const AREAS: &str = "SELECT digests FROM {geoclaim_areas} WHERE consumer = $1";
-    let row = client.query_opt(&*tables.sql(AREAS), &[&consumer]).await?;
-    row.map(|row| row.try_get(0).map(digests_of)).transpose()
-}
-
-/// Stores the digests of the consumer's areas.
-pub(super) async fn store_areas(
-    client: &Client,
-    tables: &LayerTables,
-    consumer: &str,
-    digests: &[u64],
-) -> Result<(), Error> {
-    const STORE: &str = "INSERT INTO {geoclaim_areas} VALUES ($1, $2)
-      ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
-    client
-        .execute(&*tables.sql(STORE), &[&consumer, &bytes_of(digests)])
-        .await
-        .map(drop)
-}
-
-/// Deletes old ledger events. Creates the index on their age at the first call, so that consumers
-/// that keep all events do without it.
-pub(super) async fn forget(
-    client: &Client,
-    tables: &LayerTables,
-    consumer: &str,
-    older_than: Duration,
-    most: u32,
-) -> Result<u64, Error> {
-    const FORGET: &str = "DELETE FROM {geoclaim_ledger} WHERE consumer = $1 AND (event_id, feature_id) IN (
-      SELECT event_id, feature_id FROM {geoclaim_ledger}
-      WHERE consumer = $1 AND recorded_at < clock_timestamp() - make_interval(secs => $2) ORDER BY recorded_at LIMIT $3)";
-    // CREATE INDEX blocks the writers and needs the owner of the table, even if the index exists.
-    const HAS_INDEX: &str = "SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
-      WHERE indrelid = to_regclass($1) AND relname = $2::text";
-    let (ledger, index) = (
-        tables.table("geoclaim_ledger"),
-        tables.name_of("geoclaim_ledger_ages"),
-    );
-    if client
-        .query_opt(HAS_INDEX, &[&ledger, &index])
-        .await?
-        .is_none()
-    {
-        client.batch_execute(&tables.sql("CREATE INDEX IF NOT EXISTS {geoclaim_ledger_ages} ON {geoclaim_ledger} (consumer, recorded_at)")).await?;
+    /// Stores a note, and deletes the consumer's oldest notes beyond `max_bytes`.
+    pub(super) async fn store_discarded(self, note: &[u8], max_bytes: u64) -> Result<(), Error> {
+        const STORE: &str = "INSERT INTO {geoclaim_notes} (consumer, note) VALUES ($1, $2)";
+        const FORGET: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = $1 AND number IN (
+          SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
+            WHERE consumer = $1) AS notes WHERE newer > $2)";
+        let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
+        let transaction = self.client.transaction().await?;
+        transaction
+            .execute(&*self.tables.sql(STORE), &[&self.consumer, &note])
+            .await?;
+        transaction
+            .execute(&*self.tables.sql(FORGET), &[&self.consumer, &kept])
+            .await?;
+        transaction.commit().await
     }
-    client
-        .execute(
-            &*tables.sql(FORGET),
-            &[&consumer, &older_than.as_secs_f64(), &i64::from(most)],
-        )
-        .await
+
+    /// Returns the consumer's notes, oldest first.
+    pub(super) async fn load_discarded(self) -> Result<Vec<Vec<u8>>, Error> {
+        const READ: &str = "SELECT note FROM {geoclaim_notes} WHERE consumer = $1 ORDER BY number";
+        let sql = self.tables.sql(READ);
+        let rows = self.client.query(&*sql, &[&self.consumer]).await?;
+        rows.iter().map(|row| row.try_get(0)).collect()
+    }
+
+    /// Returns the digests of the consumer's areas.
+    pub(super) async fn areas(self) -> Result<Option<Vec<u64>>, Error> {
+        const AREAS: &str = "SELECT digests FROM {geoclaim_areas} WHERE consumer = $1";
+        let sql = self.tables.sql(AREAS);
+        let row = self.client.query_opt(&*sql, &[&self.consumer]).await?;
+        row.map(|row| row.try_get(0).map(digests_of)).transpose()
+    }
+
+    /// Stores the digests of the consumer's areas.
+    pub(super) async fn store_areas(self, digests: &[u64]) -> Result<(), Error> {
+        const STORE: &str = "INSERT INTO {geoclaim_areas} VALUES ($1, $2)
+          ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
+        let sql = self.tables.sql(STORE);
+        self.client
+            .execute(&*sql, &[&self.consumer, &bytes_of(digests)])
+            .await
+            .map(drop)
+    }
+
+    /// Deletes old ledger events. Creates the index on their age at the first call, so that consumers
+    /// that keep all events do without it.
+    pub(super) async fn forget(self, older_than: Duration, most: u32) -> Result<u64, Error> {
+        const FORGET: &str = "DELETE FROM {geoclaim_ledger} WHERE consumer = $1 AND (event_id, feature_id) IN (
+          SELECT event_id, feature_id FROM {geoclaim_ledger}
+          WHERE consumer = $1 AND recorded_at < clock_timestamp() - make_interval(secs => $2) ORDER BY recorded_at LIMIT $3)";
+        // CREATE INDEX blocks the writers and needs the owner of the table, even if the index exists.
+        const HAS_INDEX: &str = "SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
+          WHERE indrelid = to_regclass($1) AND relname = $2::text";
+        let ledger = self.tables.table("geoclaim_ledger");
+        let index = self.tables.name_of("geoclaim_ledger_ages");
+        let found = self.client.query_opt(HAS_INDEX, &[&ledger, &index]).await?;
+        if found.is_none() {
+            self.client.batch_execute(&self.tables.sql("CREATE INDEX IF NOT EXISTS {geoclaim_ledger_ages} ON {geoclaim_ledger} (consumer, recorded_at)")).await?;
+        }
+        self.client
+            .execute(
+                &*self.tables.sql(FORGET),
+                &[&self.consumer, &older_than.as_secs_f64(), &i64::from(most)],
+            )
+            .await
+    }
 }
