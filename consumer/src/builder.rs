@@ -15,33 +15,21 @@ use crate::{
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct ConsumerBuilder {
-    store: Store,
-    sink: Arc<dyn Sink>,
-    settings: ConsumeSettings,
+    /// The consumer so far. [`Self::build`] gives it its areas and its index of features, which
+    /// the clones of a builder must not share by default.
+    consumer: Consumer,
     areas: Option<Arc<LiveAreas>>,
-    dead_letters: DeadLetters,
-    cache: Option<Arc<BodyCache>>,
-    clock: Arc<dyn Clock>,
-    counters: Arc<ConsumeCounters>,
-    closes_sink: bool,
-    reports_progress: bool,
-    waits_for_room: bool,
-    removal_guard: Option<Arc<dyn crate::RemovalGuard>>,
-    ordering: Option<Arc<dyn crate::OrderingFilter>>,
-    bookmarks: Option<Arc<Bookmarks>>,
-    knows_since: Option<Timestamp>,
-    order: ConsumeOrder,
-    budgets: Option<BodyBudgets>,
 }
 
 impl Consumer {
     /// Starts building a consumer that fetches bodies from `store` and writes to `sink`.
     pub fn builder(store: Store, sink: impl Sink + 'static) -> ConsumerBuilder {
-        ConsumerBuilder {
+        let consumer = Self {
             store,
             sink: Arc::new(sink),
             settings: ConsumeSettings::default(),
-            areas: None,
+            areas: Arc::new(LiveAreas::new(AreaSet::default())),
+            features: Arc::default(),
             dead_letters: DeadLetters::default(),
             cache: None,
             clock: Arc::new(SystemClock),
@@ -55,6 +43,10 @@ impl Consumer {
             knows_since: None,
             order: ConsumeOrder::default(),
             budgets: None,
+        };
+        ConsumerBuilder {
+            consumer,
+            areas: None,
         }
     }
 }
@@ -62,34 +54,34 @@ impl Consumer {
 impl ConsumerBuilder {
     /// Replaces the sink.
     pub fn sink(mut self, sink: Arc<dyn Sink>) -> Self {
-        self.sink = sink;
+        self.consumer.sink = sink;
         self
     }
 
     /// Gives the sink no offsets to commit, for a source whose records are not in their order.
     pub fn without_progress(mut self) -> Self {
-        self.reports_progress = false;
+        self.consumer.reports_progress = false;
         self
     }
 
     /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
     #[doc(hidden)]
     pub fn waits_for_room(mut self, waits: bool) -> Self {
-        self.waits_for_room = waits;
+        self.consumer.waits_for_room = waits;
         self
     }
 
     /// Sets a check before features leave the sink. Default: none.
     #[doc(hidden)]
     pub fn removal_guard(mut self, guard: Option<Arc<dyn crate::RemovalGuard>>) -> Self {
-        self.removal_guard = guard;
+        self.consumer.removal_guard = guard;
         self
     }
 
     /// Sets the ordering filter. Default: the sink applies the ordering rule, or does without it.
     #[doc(hidden)]
     pub fn referee(mut self, ordering: Arc<dyn crate::OrderingFilter>) -> Self {
-        self.ordering = Some(ordering);
+        self.consumer.ordering = Some(ordering);
         self
     }
 
@@ -106,57 +98,57 @@ impl ConsumerBuilder {
 
     /// Sets where records go that cannot be applied. Default: the consumer stops at such a record.
     pub fn dead_letters(mut self, dead_letters: DeadLetters) -> Self {
-        self.dead_letters = dead_letters;
+        self.consumer.dead_letters = dead_letters;
         self
     }
 
     /// Sets a cache of fetched bodies. Default: none.
     pub fn cache(mut self, cache: Option<BodyCache>) -> Self {
-        self.cache = cache.map(Arc::new);
+        self.consumer.cache = cache.map(Arc::new);
         self
     }
 
     /// Sets limits, batching and retries. Default: [`ConsumeSettings::default`].
     pub fn settings(mut self, settings: ConsumeSettings) -> Self {
-        self.settings = settings;
+        self.consumer.settings = settings;
         self
     }
 
     /// Sets the order in which the sink gets the events of a partition. Default: [`ConsumeOrder::Partition`].
     pub fn order(mut self, order: ConsumeOrder) -> Self {
-        self.order = order;
+        self.consumer.order = order;
         self
     }
 
     /// Sets budgets for bodies that are shared with another consumer. Default: new ones, from the settings.
     #[doc(hidden)]
     pub fn budgets(mut self, budgets: BodyBudgets) -> Self {
-        self.budgets = Some(budgets);
+        self.consumer.budgets = Some(budgets);
         self
     }
 
     /// Sets the clock that the age of an envelope is measured with. Default: the system's clock.
     pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
-        self.clock = Arc::new(clock);
+        self.consumer.clock = Arc::new(clock);
         self
     }
 
     /// Sets counters that are shared with others. Default: new ones.
     pub fn counters(mut self, counters: Arc<ConsumeCounters>) -> Self {
-        self.counters = counters;
+        self.consumer.counters = counters;
         self
     }
 
     /// Leaves the sink open at the end of the run. The caller must then close it.
     pub fn without_closing(mut self) -> Self {
-        self.closes_sink = false;
+        self.consumer.closes_sink = false;
         self
     }
 
     /// Keeps the position in the sink. The bookmarks serve one run, whose areas must not be
     /// replaced. Default: only the consumer group has the position.
     pub fn bookmarks(mut self, bookmarks: Arc<Bookmarks>) -> Self {
-        self.bookmarks = Some(bookmarks);
+        self.consumer.bookmarks = Some(bookmarks);
         self
     }
 
@@ -164,7 +156,7 @@ impl ConsumerBuilder {
     /// consumer counts such events as [unsure](ConsumeCounters::unsure). Default: it knows all events.
     #[doc(hidden)]
     pub fn knowing_since(mut self, time: Option<Timestamp>) -> Self {
-        self.knows_since = time;
+        self.consumer.knows_since = time;
         self
     }
 
@@ -173,28 +165,12 @@ impl ConsumerBuilder {
     /// # Errors
     /// Returns the errors of [`ConsumeSettings::validate`].
     pub fn build(self) -> Result<Consumer, Fault> {
-        self.settings.validate()?;
+        self.consumer.settings.validate()?;
+        let world = || Arc::new(LiveAreas::new(AreaSet::world()));
         Ok(Consumer {
-            settings: self.settings,
-            areas: self
-                .areas
-                .unwrap_or_else(|| Arc::new(LiveAreas::new(AreaSet::world()))),
-            store: self.store,
-            sink: self.sink,
-            dead_letters: self.dead_letters,
-            cache: self.cache,
+            areas: self.areas.unwrap_or_else(world),
             features: Arc::default(),
-            bookmarks: self.bookmarks,
-            knows_since: self.knows_since,
-            order: self.order,
-            budgets: self.budgets,
-            clock: self.clock,
-            counters: self.counters,
-            closes_sink: self.closes_sink,
-            reports_progress: self.reports_progress,
-            waits_for_room: self.waits_for_room,
-            removal_guard: self.removal_guard,
-            ordering: self.ordering,
+            ..self.consumer
         })
     }
 }

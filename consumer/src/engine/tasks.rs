@@ -16,7 +16,7 @@ use super::{
     record::{EngineContext, InFlightRecord, PendingChange, RowFaults, RowPurpose},
     slots::PartitionSlots,
 };
-use crate::{ConsumeOrder, ConsumeSettings, resolve::Resolver};
+use crate::{ConsumeOrder, resolve::Resolver};
 
 /// Maximum time that the tasks and the source get to end after the last record.
 pub(super) const LAST_WORK: Duration = Duration::from_secs(5);
@@ -37,69 +37,45 @@ pub(super) struct ConsumerTasks {
 impl ConsumerTasks {
     /// Starts the tasks, for records or for `rows`.
     pub(super) fn start(consumer: &Consumer, rows: Option<RowPurpose>) -> Self {
-        let Consumer {
-            settings,
-            areas,
-            store,
-            sink,
-            dead_letters,
-            cache,
-            features,
-            clock,
-            counters,
-            closes_sink: _,
-            reports_progress,
-            waits_for_room,
-            removal_guard,
-            ordering,
-            bookmarks,
-            knows_since,
-            order,
-            budgets,
-        } = consumer.clone();
-        let borrows_memory = rows.is_some() && budgets.is_some();
+        let consumer = consumer.clone();
+        let mut settings = consumer.settings;
+        let borrows_memory = rows.is_some() && consumer.budgets.is_some();
         let resolver = Resolver::new(
-            store,
-            Arc::clone(&clock),
+            consumer.store,
+            Arc::clone(&consumer.clock),
             settings.retry,
-            budgets.unwrap_or_else(|| settings.budgets()),
-            Arc::clone(&counters),
+            consumer.budgets.unwrap_or_else(|| settings.budgets()),
+            Arc::clone(&consumer.counters),
         )
-        .cache(cache);
-        let topic = settings.topic.clone();
-        let retry = settings.retry;
-        let applied_check = AppliedCheck::start(Arc::clone(&sink));
+        .cache(consumer.cache);
+        let applied_check = AppliedCheck::start(Arc::clone(&consumer.sink));
         let context = Arc::new(EngineContext {
-            topic,
-            areas,
+            topic: settings.topic.clone(),
+            areas: consumer.areas,
             resolver,
-            sink,
-            dead_letters,
-            features,
-            clock,
-            retry,
-            counters,
+            sink: consumer.sink,
+            dead_letters: consumer.dead_letters,
+            features: consumer.features,
+            clock: consumer.clock,
+            retry: settings.retry,
+            counters: consumer.counters,
             // Each row has another feature, and the offsets of rows can repeat.
-            order: rows.map_or(order, |_| ConsumeOrder::Partition),
+            order: rows.map_or(consumer.order, |_| ConsumeOrder::Partition),
             overtaken: Default::default(),
             area_labels: Default::default(),
             applied_check,
-            reports_progress,
-            waits_for_room,
-            removal_guard,
-            ordering,
-            bookmarks,
-            partial_fetch_bytes: consumer.settings.partial_fetch_bytes,
-            knows_since,
+            reports_progress: consumer.reports_progress,
+            waits_for_room: consumer.waits_for_room,
+            removal_guard: consumer.removal_guard,
+            ordering: consumer.ordering,
+            bookmarks: consumer.bookmarks,
+            partial_fetch_bytes: settings.partial_fetch_bytes,
+            knows_since: consumer.knows_since,
             rows,
             row_faults: Default::default(),
         });
-        let batch_events = settings.batch_events_of(&*context.sink);
-        let settings = ConsumeSettings {
-            batch_events,
-            ..settings
-        };
-        let (ready, applied) = mpsc::channel(batch_events);
+        settings.batch_events = settings.batch_events_of(&*context.sink);
+        let (ready, applied) = mpsc::channel(settings.batch_events);
         let concurrency = settings.concurrency;
         let mut tasks = JoinSet::new();
         tasks.spawn(apply::run(Arc::clone(&context), applied, settings));
