@@ -7,33 +7,22 @@ use geoclaim_common::{
 };
 use geoclaim_sources::EventProperties;
 
-use super::{
-    EventGate, EventOrder, PatchBases, Patcher, Problem, PublishCounters, PublishSettings,
-    Publisher,
-};
+use super::{EventGate, EventOrder, PatchBases, Patcher, Problem, PublishSettings, Publisher};
 use crate::history::RunHistory;
 
 /// Builder for a [`Publisher`]. Made by [`Publisher::builder`].
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct PublisherBuilder {
-    store: Store,
-    writer: Arc<dyn EnvelopeWriter>,
-    settings: PublishSettings,
-    order: EventOrder,
-    event_properties: EventProperties,
-    history: Option<RunHistory>,
-    gate: Option<Arc<dyn EventGate>>,
+    /// The publisher so far, without its patcher and what the writer says about the topic.
+    publisher: Publisher,
     makes_patches: bool,
     patch_bases: Option<Arc<dyn PatchBases>>,
     registers_topic: bool,
-    clock: Arc<dyn Clock>,
-    counters: Arc<PublishCounters>,
-    on_problem: Arc<dyn Fn(&Problem) + Send + Sync>,
 }
 
 impl PublisherBuilder {
     pub(super) fn new(store: Store, writer: Arc<dyn EnvelopeWriter>) -> Self {
-        Self {
+        let publisher = Publisher {
             store,
             writer,
             settings: PublishSettings::default(),
@@ -41,33 +30,45 @@ impl PublisherBuilder {
             event_properties: EventProperties::default(),
             history: None,
             gate: None,
-            makes_patches: false,
-            patch_bases: None,
-            registers_topic: true,
+            patcher: None,
+            topic: None,
+            listed_as: None,
             clock: Arc::new(SystemClock),
             counters: Arc::default(),
             on_problem: Arc::new(|_| {}),
+            missing_ids: Arc::default(),
+            notes: Default::default(),
+            #[cfg(feature = "kafka")]
+            id_prefix: Arc::default(),
+            #[cfg(feature = "kafka")]
+            unnamed_deletion: Arc::new(std::sync::Once::new()),
+        };
+        Self {
+            publisher,
+            makes_patches: false,
+            patch_bases: None,
+            registers_topic: true,
         }
     }
 
     /// Sets how features are read, identified, measured and stored. Default:
     /// [`PublishSettings::default`].
     pub fn settings(mut self, settings: PublishSettings) -> Self {
-        self.settings = settings;
+        self.publisher.settings = settings;
         self
     }
 
     /// Sets the order in which events are sent. The features of a topic always keep their order. Default:
     /// [`EventOrder::Input`].
     pub fn order(mut self, order: EventOrder) -> Self {
-        self.order = order;
+        self.publisher.order = order;
         self
     }
 
     /// Takes the id and the time of each event from properties. A gate must then keep the ids.
     #[doc(hidden)]
     pub fn event_properties(mut self, properties: EventProperties) -> Self {
-        self.event_properties = properties;
+        self.publisher.event_properties = properties;
         self
     }
 
@@ -75,14 +76,14 @@ impl PublisherBuilder {
     /// [`PublishSettings::run`] to the same name, because the report shows that one. Default: the
     /// history in the store if the run has a name, without the events of a killed publisher.
     pub fn history(mut self, history: RunHistory) -> Self {
-        self.history = Some(history);
+        self.publisher.history = Some(history);
         self
     }
 
     /// Lets a gate identify the events instead of a history, and decide which are sent. Default: none,
     /// and all events are sent.
     pub fn gate(mut self, gate: Arc<dyn EventGate>) -> Self {
-        self.gate = Some(gate);
+        self.publisher.gate = Some(gate);
         self
     }
 
@@ -107,7 +108,7 @@ impl PublisherBuilder {
     /// Sets a function that is called for each feature that is not published. Default: problems are
     /// only counted.
     pub fn on_problem(mut self, on_problem: impl Fn(&Problem) + Send + Sync + 'static) -> Self {
-        self.on_problem = Arc::new(on_problem);
+        self.publisher.on_problem = Arc::new(on_problem);
         self
     }
 
@@ -121,7 +122,7 @@ impl PublisherBuilder {
 
     /// Sets the clock for `occurred_at`. Default: the system's clock.
     pub fn clock(mut self, clock: impl Clock + 'static) -> Self {
-        self.clock = Arc::new(clock);
+        self.publisher.clock = Arc::new(clock);
         self
     }
 
@@ -132,35 +133,19 @@ impl PublisherBuilder {
     /// [`geoclaim_common::FaultKind::Configuration`] if the settings contradict each other or the
     /// settings of the topic.
     pub fn build(self) -> Result<Publisher, Fault> {
-        let mut settings = self.settings;
-        let topic = self.writer.topic();
+        let mut publisher = self.publisher;
+        let settings = &mut publisher.settings;
+        let topic = publisher.writer.topic();
         settings.topic_retention = settings.topic_retention.or(topic.retention);
         settings.delivery_timeout = settings.delivery_timeout.or(topic.delivery_timeout);
         settings.validate(topic.max_record_bytes)?;
         let name = topic.name.as_deref().filter(|_| self.registers_topic);
-        let patcher = self
-            .makes_patches
-            .then(|| Patcher::new(Arc::clone(&self.store), &settings, self.patch_bases));
-        Ok(Publisher {
-            patcher: patcher.map(Arc::new),
-            history: self.history,
-            gate: self.gate,
-            settings,
-            order: self.order,
-            event_properties: self.event_properties,
-            listed_as: name.map(|name| listed_name(name, topic.cluster.as_deref())),
-            topic: topic.name,
-            store: self.store,
-            writer: self.writer,
-            clock: self.clock,
-            counters: self.counters,
-            on_problem: self.on_problem,
-            missing_ids: Arc::default(),
-            notes: Default::default(),
-            #[cfg(feature = "kafka")]
-            id_prefix: Arc::default(),
-            #[cfg(feature = "kafka")]
-            unnamed_deletion: Arc::new(std::sync::Once::new()),
-        })
+        publisher.listed_as = name.map(|name| listed_name(name, topic.cluster.as_deref()));
+        publisher.topic = topic.name;
+        if self.makes_patches {
+            let patcher = Patcher::new(Arc::clone(&publisher.store), settings, self.patch_bases);
+            publisher.patcher = Some(Arc::new(patcher));
+        }
+        Ok(publisher)
     }
 }
