@@ -20,15 +20,15 @@ pub enum TablePlace {
     Postgis(PostgisServer),
 }
 
+#[cfg_attr(
+    not(any(feature = "gpkg", feature = "postgis")),
+    allow(unused_variables)
+)]
 impl TablePlace {
     /// Returns the status of some layers, or of all that are pulled. Changes nothing.
     ///
     /// # Errors
     /// Returns an error if the place cannot be read.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn statuses(&self, layers: Option<&[String]>) -> Result<Vec<TableStatus>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
@@ -44,10 +44,6 @@ impl TablePlace {
     ///
     /// # Errors
     /// Returns an error if the place cannot be read, and the errors of `visit`.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn each_digest(
         &self,
         layer: &str,
@@ -67,10 +63,6 @@ impl TablePlace {
     ///
     /// # Errors
     /// Returns an error if the place cannot be read.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn geometry(
         &self,
         layer: &str,
@@ -92,10 +84,6 @@ impl TablePlace {
     ///
     /// # Errors
     /// Returns an error if the place cannot be read.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn compare(
         &self,
         layer: &str,
@@ -115,10 +103,6 @@ impl TablePlace {
     ///
     /// # Errors
     /// Returns an error if the place cannot be read or written.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn set_aside(&self, request: AsideRequest<'_>) -> Result<Vec<AsideCell>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
@@ -135,10 +119,6 @@ impl TablePlace {
     ///
     /// # Errors
     /// Returns an error if the place cannot be written, or if a layer is somebody else's, or refuses its change.
-    #[cfg_attr(
-        not(any(feature = "gpkg", feature = "postgis")),
-        allow(unused_variables)
-    )]
     pub fn apply(&self, group: &GroupChange<'_>) -> Result<Option<GroupOutcome>, Fault> {
         group.check_names()?;
         match self {
