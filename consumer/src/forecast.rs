@@ -16,6 +16,7 @@ use geoclaim_geometry::{
     extent::Extent,
     geojson::{Position, ScanError, ScanOptions, Visitor},
     reproject::scan,
+    wkb::{NOWHERE, joined},
 };
 use serde::Serialize;
 
@@ -143,12 +144,7 @@ impl FetchPlan {
         let Some(bbox) = &extent.bbox else {
             return Ok(None);
         };
-        let mut planar = PlanarBox([
-            f64::INFINITY,
-            f64::INFINITY,
-            f64::NEG_INFINITY,
-            f64::NEG_INFINITY,
-        ]);
+        let mut planar = PlanarBox(NOWHERE);
         scan(body, options, &mut planar)?;
         // The cells are computed, not received, so they are valid. Without cells, the bbox is the
         // cover.
@@ -274,14 +270,8 @@ impl StoredBody {
 struct PlanarBox([f64; 4]);
 
 impl Visitor for PlanarBox {
-    fn position(&mut self, position: Position) {
-        let [west, south, east, north] = self.0;
-        self.0 = [
-            west.min(position.x),
-            south.min(position.y),
-            east.max(position.x),
-            north.max(position.y),
-        ];
+    fn position(&mut self, Position { x, y, .. }: Position) {
+        self.0 = joined(self.0, [x, y, x, y]);
     }
 }
 

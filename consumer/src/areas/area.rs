@@ -8,6 +8,7 @@ use geoclaim_geometry::{
     extent::{EdgeTracker, turns_of},
     geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject::scan,
+    wkb::NOWHERE,
 };
 
 use super::buffer::{MAX_METRES, buffer};
@@ -194,15 +195,9 @@ pub(crate) fn bounds_of_rings(polygon: &Polygon) -> [f64; 4] {
 
 /// Returns the box around positions. Without a position, west is greater than east.
 pub(crate) fn bounds_of_positions<'a>(positions: impl IntoIterator<Item = &'a Coord>) -> [f64; 4] {
-    positions.into_iter().fold(
-        [
-            f64::INFINITY,
-            f64::INFINITY,
-            f64::NEG_INFINITY,
-            f64::NEG_INFINITY,
-        ],
-        |[w, s, e, n], at| [w.min(at.x), s.min(at.y), e.max(at.x), n.max(at.y)],
-    )
+    positions.into_iter().fold(NOWHERE, |[w, s, e, n], at| {
+        [w.min(at.x), s.min(at.y), e.max(at.x), n.max(at.y)]
+    })
 }
 
 /// Visitor that collects the polygons of a geometry, and separately its points and lines.

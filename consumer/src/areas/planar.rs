@@ -30,14 +30,6 @@ pub(crate) fn boxes_meet([w, s, e, n]: [f64; 4], [west, south, east, north]: [f6
     w <= east && west <= e && s <= north && south <= n
 }
 
-/// Empty planar box, which meets nothing. It is the initial value for joining boxes.
-pub(super) const NOWHERE: [f64; 4] = [
-    f64::INFINITY,
-    f64::INFINITY,
-    f64::NEG_INFINITY,
-    f64::NEG_INFINITY,
-];
-
 /// Returns the smallest planar box that contains two boxes.
 pub(super) fn join([w, s, e, n]: [f64; 4], [west, south, east, north]: [f64; 4]) -> [f64; 4] {
     [w.min(west), s.min(south), e.max(east), n.max(north)]

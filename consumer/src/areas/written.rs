@@ -12,16 +12,11 @@ use geoclaim_geometry::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor, scan},
     system::{Conversion, ReferenceSystem, WGS_84},
-    wkb,
+    wkb::{self, NOWHERE},
 };
 use serde_json::json;
 
-use super::{
-    Area, AreaIndex,
-    area::bounds_of_rings,
-    planar::{NOWHERE, join},
-    refine::RefineVisitor,
-};
+use super::{Area, AreaIndex, area::bounds_of_rings, planar::join, refine::RefineVisitor};
 
 /// Factor that makes any coordinate smaller than a degree.
 const SHRINK: f64 = 1.0 / (1_u64 << 50) as f64;

@@ -14,7 +14,7 @@ use geoclaim_geometry::{
         ScanOptions, Visitor,
     },
     system::{Conversion, WGS_84},
-    wkb::GeometryKind,
+    wkb::{GeometryKind, NOWHERE},
 };
 
 use super::FeatureState;
@@ -291,12 +291,7 @@ impl WkbWriter {
         let expected = reserved + 64 + vertices.saturating_mul(ordinates + 1);
         let mut out = SpoolBuffer::new(spool.clone(), expected);
         out.push(&vec![0; reserved]);
-        let bounds = [
-            f64::INFINITY,
-            f64::INFINITY,
-            f64::NEG_INFINITY,
-            f64::NEG_INFINITY,
-        ];
+        let bounds = NOWHERE;
         let frames = Vec::new();
         let line = WrittenLine::default();
         let flaw = None;

@@ -1,7 +1,10 @@
 //! Divides the coordinates of a body into chunks while the body is scanned.
 
 use super::{Chunk, Chunks};
-use crate::geojson::{GeometryType, LineGroup, Position, Visitor, bounds_of_positions};
+use crate::{
+    geojson::{GeometryType, LineGroup, Position, Visitor, bounds_of_positions},
+    wkb::NOWHERE,
+};
 
 /// A visitor that collects the chunks of a body.
 #[derive(Debug)]
@@ -33,14 +36,6 @@ struct LineEnds {
 /// longer.
 const MAX_EXTRA_BYTES: usize = 4_096;
 
-/// Bounds without a position.
-const EMPTY: [f64; 4] = [
-    f64::INFINITY,
-    f64::INFINITY,
-    f64::NEG_INFINITY,
-    f64::NEG_INFINITY,
-];
-
 impl ChunkCollector {
     /// Creates a collector for chunks of at least `bytes` bytes. With 0, it collects nothing.
     pub(crate) fn new(bytes: usize) -> Self {
@@ -48,7 +43,7 @@ impl ChunkCollector {
             bytes,
             kind: None,
             chunks: Vec::new(),
-            bounds: EMPTY,
+            bounds: NOWHERE,
             end: 0,
             begun: (0, 0),
             line: LineEnds::default(),
@@ -166,7 +161,7 @@ impl Visitor for ChunkCollector {
         self.is_continued = self.line.count > 0;
         self.bounds = match self.line.last {
             [x, y] if self.is_continued => [x, y, x, y],
-            _ => EMPTY,
+            _ => NOWHERE,
         };
         self.chunks.push(Chunk {
             start: at,

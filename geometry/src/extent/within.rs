@@ -7,6 +7,7 @@ use crate::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject,
+    wkb::NOWHERE,
 };
 
 /// Returns whether `declared` contains every part of the body, with a tolerance of `tolerance`
@@ -28,19 +29,11 @@ pub fn holds(
         in_rings: false,
         edges: None,
         long: false,
-        part: EMPTY,
+        part: NOWHERE,
     };
     reproject::scan(body, options, &mut check)?;
     Ok(check.holds)
 }
-
-/// West, south, east and north of a part without positions.
-const EMPTY: [f64; 4] = [
-    f64::INFINITY,
-    f64::INFINITY,
-    f64::NEG_INFINITY,
-    f64::NEG_INFINITY,
-];
 
 struct BboxCheck<'a> {
     declared: &'a Bbox,
@@ -69,7 +62,7 @@ impl Visitor for BboxCheck<'_> {
     }
 
     fn begin_part(&mut self) {
-        (self.part, self.long) = (EMPTY, false);
+        (self.part, self.long) = (NOWHERE, false);
     }
 
     fn begin_line(&mut self) {

@@ -12,7 +12,7 @@ use super::{
 use crate::limits;
 
 /// The planar box around no position.
-pub(crate) const NOWHERE: [f64; 4] = [
+pub const NOWHERE: [f64; 4] = [
     f64::INFINITY,
     f64::INFINITY,
     f64::NEG_INFINITY,

@@ -24,8 +24,7 @@ pub(crate) mod walk;
 
 pub use arcs::ArcEdges;
 pub use area::area;
-pub(crate) use check::NOWHERE;
-pub use check::{SoundGeometry, bounds, is_empty, joined, plain, sound};
+pub use check::{NOWHERE, SoundGeometry, bounds, is_empty, joined, plain, sound};
 pub use error::WkbError;
 pub use geodesic::GeodesicEdges;
 pub use geojson::{

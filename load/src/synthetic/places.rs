@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_consumer::areas::{AreaSet, refine};
-use geoclaim_geometry::{Bbox, geojson::ScanOptions};
+use geoclaim_geometry::{Bbox, geojson::ScanOptions, wkb::joined};
 
 use super::body::Shape;
 
@@ -31,17 +31,8 @@ impl Places {
             .flatten();
         let boxes = polygons.map(|polygon| {
             let corners = polygon.exterior().coords();
-            corners.fold(
-                [180.0, 90.0, -180.0, -90.0],
-                |[w, s, e, n]: [f64; 4], corner| {
-                    [
-                        w.min(corner.x),
-                        s.min(corner.y),
-                        e.max(corner.x),
-                        n.max(corner.y),
-                    ]
-                },
-            )
+            let boxes = corners.map(|at| [at.x, at.y, at.x, at.y]);
+            boxes.fold([180.0, 90.0, -180.0, -90.0], joined)
         });
         let boxes = boxes.collect();
         Self { areas, boxes }

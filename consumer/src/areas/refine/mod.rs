@@ -24,11 +24,12 @@ use geoclaim_geometry::{
     extent::{EdgeTracker, MeasureOptions, measure_wkb, turns_of},
     geojson::{BodyCrs, GeometryType, MemberRanges, Position, ScanError, ScanOptions, Visitor},
     reproject::{scan, scan_wkb},
+    wkb::NOWHERE,
 };
 
 use super::{
     AreaIndex,
-    planar::{NOWHERE, bounds_of, join},
+    planar::{bounds_of, join},
     shape::AreaShape,
 };
 use probes::{Probe, Probes};

@@ -11,6 +11,7 @@ use super::{
     fill::{Crossings, inside},
     raster::Raster,
 };
+use crate::wkb::NOWHERE;
 
 /// Maximum number of cells that an edge may span. For a longer edge, the raster becomes coarser
 /// first.
@@ -112,12 +113,7 @@ impl Trace {
             precision,
             allowance: precision.first_marks * POSITIONS_A_MARK,
             rows: 0,
-            bounds: [
-                f64::INFINITY,
-                f64::INFINITY,
-                f64::NEG_INFINITY,
-                f64::NEG_INFINITY,
-            ],
+            bounds: NOWHERE,
             turned: [f64::INFINITY, f64::NEG_INFINITY],
         }
     }
