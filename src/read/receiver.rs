@@ -193,17 +193,11 @@ pub(super) fn state_of(
     crs: BodyCrs,
     areas: &Arc<AreaSet>,
 ) -> Result<FeatureState, Fault> {
-    let scan = ScanOptions {
-        crs,
-        ..ScanOptions::default()
+    let options = MeasureOptions {
+        scan: ScanOptions::for_crs(crs),
+        ..MeasureOptions::default()
     };
-    let measured = measure(
-        &body,
-        &MeasureOptions {
-            scan,
-            ..MeasureOptions::default()
-        },
-    );
+    let measured = measure(&body, &options);
     let (extent, members) = measured.map_err(|why| Fault::malformed(why.to_string()))?;
     Ok(FeatureState {
         areas: Vec::new(),

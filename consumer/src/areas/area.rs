@@ -73,15 +73,8 @@ impl Area {
             is_planar: true,
             ..PolygonCollector::default()
         };
-        geoclaim_geometry::geojson::scan(
-            geometry,
-            &ScanOptions {
-                crs,
-                ..ScanOptions::default()
-            },
-            &mut collect,
-        )
-        .ok()?;
+        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collect)
+            .ok()?;
         let PolygonCollector {
             polygons,
             lines,
@@ -217,10 +210,7 @@ struct PolygonCollector {
 impl PolygonCollector {
     fn scan(geometry: &[u8], crs: BodyCrs) -> Result<Self, ScanError> {
         let mut collect = Self::default();
-        let options = ScanOptions {
-            crs,
-            ..ScanOptions::default()
-        };
+        let options = ScanOptions::for_crs(crs);
         scan(geometry, &options, &mut collect)?;
         collect
             .problem

@@ -193,10 +193,7 @@ impl WrittenAreas {
     /// # Errors
     /// Returns an error if the body is no valid GeoJSON.
     pub fn met_by(&self, body: &[u8]) -> Result<BTreeSet<usize>, ScanError> {
-        let options = ScanOptions {
-            crs: self.system.body_crs(),
-            ..ScanOptions::default()
-        };
+        let options = ScanOptions::for_crs(self.system.body_crs());
         let mut bounds = BoundsFinder(NOWHERE);
         scan(body, &options, &mut bounds)?;
         let Some(bbox) = shrunk(bounds.0) else {

@@ -28,10 +28,7 @@ pub(super) fn clipped(
     if state.extent.suspect {
         return Err("cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; hint: cut it at ±180".to_owned());
     }
-    let options = ScanOptions {
-        crs: state.crs,
-        ..ScanOptions::default()
-    };
+    let options = ScanOptions::for_crs(state.crs);
     let body = state.body.bytes();
     let effort = WorkBudget::for_body(state.body.whole_length());
     // The edges of a partial body are straight, however long they are.

@@ -185,10 +185,7 @@ fn encode_as_written<const HEADER: usize>(
     if is_collection {
         writer.begin_geometry(GeometryType::GeometryCollection);
     }
-    let options = ScanOptions {
-        crs: state.crs,
-        ..ScanOptions::default()
-    };
+    let options = ScanOptions::for_crs(state.crs);
     let text = match (state.members.kind, state.members.geometry.clone()) {
         (GeoJsonType::Feature, Some(geometry)) => &state.body.bytes()[geometry],
         _ => &state.body.bytes()[..],

@@ -14,6 +14,17 @@ pub struct ScanOptions {
     pub crs: BodyCrs,
 }
 
+impl ScanOptions {
+    /// Returns the default options for a body in this reference system.
+    #[doc(hidden)]
+    pub fn for_crs(crs: BodyCrs) -> Self {
+        Self {
+            crs,
+            ..Self::default()
+        }
+    }
+}
+
 /// Whether rings and lines must follow RFC 7946, section 3.1. The bbox is defined in both cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Validity {

@@ -101,10 +101,7 @@ impl LiveMap {
             }
         };
         let milliseconds = (fetching.elapsed().as_secs_f64() * 1e4).round() / 10.0;
-        let options = ScanOptions {
-            crs: crs.map_or(BodyCrs::Wgs84, BodyCrs::Epsg),
-            ..ScanOptions::default()
-        };
+        let options = ScanOptions::for_crs(crs.map_or(BodyCrs::Wgs84, BodyCrs::Epsg));
         blocking(move || {
             let mut outline = Outline::new(MAX_POINTS);
             let members = reproject::scan(&body, &options, &mut outline);

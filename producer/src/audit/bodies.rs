@@ -188,10 +188,7 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
     let body = fetch(store, claim, keeping).await?;
     let make = move || {
         let body = body?;
-        let options = ScanOptions {
-            crs: BodyCrs::IgnoredMember,
-            ..ScanOptions::default()
-        };
+        let options = ScanOptions::for_crs(BodyCrs::IgnoredMember);
         let measuring = MeasureOptions {
             scan: options,
             ..MeasureOptions::default()

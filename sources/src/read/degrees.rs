@@ -21,10 +21,7 @@ pub fn check(
     rule: CrsRule,
     notes: &InputNotes,
 ) -> Result<bool, ReadProblem> {
-    let options = ScanOptions {
-        crs: system.body_crs(),
-        ..ScanOptions::default()
-    };
+    let options = ScanOptions::for_crs(system.body_crs());
     let mut largest = LargestOrdinate(0.0);
     // The measurement reports an invalid body.
     let _ = scan(&raw.bytes, &options, &mut largest);

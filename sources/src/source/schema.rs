@@ -61,10 +61,7 @@ struct FeatureSurvey {
 impl FeatureSurvey {
     fn add(&mut self, raw: &RawBody, crs: BodyCrs) -> Result<(), ReadProblem> {
         let (body, mut heights) = (&*raw.bytes, Heights(false));
-        let options = ScanOptions {
-            crs,
-            ..ScanOptions::default()
-        };
+        let options = ScanOptions::for_crs(crs);
         let members = scan(body, &options, &mut heights).map_err(|error| raw.problem(&error))?;
         let text = |at: std::ops::Range<usize>| String::from_utf8_lossy(&body[at]);
         if let Some(properties) = members.properties {

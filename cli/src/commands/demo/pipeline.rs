@@ -51,10 +51,7 @@ pub(super) async fn publish_all(
         .settings(PublishSettings {
             id_rule: ID_RULE,
             measure: MeasureOptions {
-                scan: ScanOptions {
-                    crs,
-                    ..ScanOptions::default()
-                },
+                scan: ScanOptions::for_crs(crs),
                 cover_bytes: geoclaim::common::limits::COVER_BYTES,
                 ..MeasureOptions::default()
             },

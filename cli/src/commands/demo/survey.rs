@@ -163,10 +163,7 @@ fn survey_all(
                 _ => 200,
             };
             let feature = body.accept(&notes, |raw, crs| {
-                let options = ScanOptions {
-                    crs,
-                    ..ScanOptions::default()
-                };
+                let options = ScanOptions::for_crs(crs);
                 let feature = feature(raw, &options, envelopes, index, met, max_points);
                 feature.ok_or_else(|| ReadProblem::new(raw.place, "not published"))
             });

@@ -105,10 +105,7 @@ pub(crate) fn refine_reduced(
     index: &AreaIndex,
 ) -> Result<(BTreeSet<usize>, MemberRanges), ScanError> {
     let mut refine = RefineVisitor::planar(bbox, index);
-    let options = ScanOptions {
-        crs: BodyCrs::IgnoredMember,
-        ..ScanOptions::default()
-    };
+    let options = ScanOptions::for_crs(BodyCrs::IgnoredMember);
     let members = scan(body, &options, &mut refine)?;
     Ok((refine.places(), members))
 }

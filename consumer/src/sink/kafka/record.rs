@@ -200,10 +200,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
             ..gone
         });
     }
-    let scan = ScanOptions {
-        crs: state.crs,
-        ..ScanOptions::default()
-    };
+    let scan = ScanOptions::for_crs(state.crs);
     // Measures the body again to compute the cover, which readers need for their prefilter.
     let options = MeasureOptions {
         scan,
