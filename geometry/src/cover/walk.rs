@@ -211,10 +211,12 @@ impl Tree {
     }
 
     fn quarters_of(&self, parent: &Node) -> [Node; 4] {
-        let first = parent.quarters;
-        // Across the parent's edge: a quarter of its neighbour, or the neighbour itself if it is
-        // undivided.
-        let beyond = |side: usize, quarter: u32| {
+        let neighbour = |side: usize, quarter: u32, is_sibling: bool| {
+            if is_sibling {
+                return parent.quarters + quarter;
+            }
+            // Across the parent's edge: a quarter of its neighbour, or the neighbour itself if it is
+            // undivided.
             let id = parent.neighbours[side];
             let neighbour = &self.nodes[id as usize];
             if neighbour.state == CellState::Split {
@@ -225,27 +227,12 @@ impl Tree {
         };
         std::array::from_fn(|quarter| {
             let (quarter, x, y) = (quarter as u32, quarter as u32 & 1, quarter as u32 >> 1);
+            // Bit 0 of a quarter is its column, and bit 1 its row.
             let neighbours = [
-                if x == 1 {
-                    first + quarter - 1
-                } else {
-                    beyond(0, quarter + 1)
-                },
-                if x == 0 {
-                    first + quarter + 1
-                } else {
-                    beyond(1, quarter - 1)
-                },
-                if y == 1 {
-                    first + quarter - 2
-                } else {
-                    beyond(2, quarter + 2)
-                },
-                if y == 0 {
-                    first + quarter + 2
-                } else {
-                    beyond(3, quarter - 2)
-                },
+                neighbour(0, quarter ^ 1, x == 1),
+                neighbour(1, quarter ^ 1, x == 0),
+                neighbour(2, quarter ^ 2, y == 1),
+                neighbour(3, quarter ^ 2, y == 0),
             ];
             let column = 2 * parent.column + x as i32;
             let row = 2 * parent.row + y as i32;
