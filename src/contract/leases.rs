@@ -10,7 +10,9 @@ use std::{
 };
 
 use geoclaim_common::{Digest, Fault, FaultKind};
-use geoclaim_consumer::lease::{Intents, Lease, LeaseResult, Leases, batch, while_renewed};
+use geoclaim_consumer::lease::{
+    Intents, Lease, LeaseResult, Leases, PendingIntent, batch, while_renewed,
+};
 
 /// Additional wait for a lease to expire, because stores report times in whole seconds.
 const SLACK: Duration = Duration::from_millis(1_500);
@@ -20,6 +22,16 @@ async fn won<L: Leases + ?Sized>(leases: &Arc<L>, job: Digest) -> Lease {
         LeaseResult::Won(lease) => lease,
         other => panic!("{other:?}"),
     }
+}
+
+async fn intend(intents: &Arc<dyn Intents>, job: Digest) -> LeaseResult {
+    let claimed = intents.intend(job, "an effect").await;
+    claimed.expect("the claim succeeds")
+}
+
+async fn pending_of(intents: &Arc<dyn Intents>) -> Vec<PendingIntent> {
+    let pending = intents.pending(Duration::ZERO, 10).await;
+    pending.expect("the query succeeds")
 }
 
 /// Checks that leases give each job to one worker.
@@ -63,14 +75,9 @@ async fn many_want_one_job<F: Future<Output = Arc<dyn Leases>>>(open: &impl Fn()
         .into_iter()
         .map(|worker| worker.expect("the worker ends"))
         .collect();
-    assert_eq!(
-        (
-            ended.iter().filter(|end| **end == "won").count(),
-            done.load(Ordering::SeqCst)
-        ),
-        (1, 1),
-        "{ended:?}"
-    );
+    let winners = ended.iter().filter(|end| **end == "won").count();
+    assert_eq!(winners, 1, "{ended:?}");
+    assert_eq!(done.load(Ordering::SeqCst), 1, "{ended:?}");
     let again = open().await.claim(job).await.expect("the claim succeeds");
     assert!(
         matches!(again, LeaseResult::Committed),
@@ -86,21 +93,13 @@ async fn one_that_stood_still_is_fenced<F: Future<Output = Arc<dyn Leases>>>(
     let first = open().await;
     let second = open().await;
     let still = won(&first, job).await;
-    assert!(matches!(
-        second.claim(job).await.expect("the claim succeeds"),
-        LeaseResult::Held
-    ));
+    let early = second.claim(job).await.expect("the claim succeeds");
+    assert!(matches!(early, LeaseResult::Held));
     tokio::time::sleep(first.lasts() + SLACK).await;
     let taken = won(&second, job).await;
     assert!(taken.fencing_token() > still.fencing_token());
-    assert_eq!(
-        first
-            .renew(&still)
-            .await
-            .expect_err("the lease is lost")
-            .kind,
-        FaultKind::Fenced
-    );
+    let lost = first.renew(&still).await.expect_err("the lease is lost");
+    assert_eq!(lost.kind, FaultKind::Fenced);
     let late = first.commit(still).await.expect_err("the lease is lost");
     assert_eq!(
         late.kind,
@@ -139,11 +138,7 @@ pub async fn intents<F: Future<Output = Arc<dyn Intents>>>(open: impl Fn() -> F)
     let first = open().await;
     let second = open().await;
     let job = Digest::of(b"intended");
-    let LeaseResult::Won(lease) = first
-        .intend(job, "an effect")
-        .await
-        .expect("the claim succeeds")
-    else {
+    let LeaseResult::Won(lease) = intend(&first, job).await else {
         panic!("a new job can be claimed")
     };
     assert_eq!(
@@ -152,18 +147,11 @@ pub async fn intents<F: Future<Output = Arc<dyn Intents>>>(open: impl Fn() -> F)
         "this is the first claim of the job"
     );
     assert!(
-        first
-            .pending(Duration::ZERO, 10)
-            .await
-            .expect("the query succeeds")
-            .is_empty(),
+        pending_of(&first).await.is_empty(),
         "a job with a valid lease is not reported"
     );
     first.release(lease).await.expect("the release succeeds");
-    let pending = second
-        .pending(Duration::ZERO, 10)
-        .await
-        .expect("the query succeeds");
+    let pending = pending_of(&second).await;
     assert_eq!(
         pending
             .iter()
@@ -171,54 +159,22 @@ pub async fn intents<F: Future<Output = Arc<dyn Intents>>>(open: impl Fn() -> F)
             .collect::<Vec<_>>(),
         [(job, "an effect", 1)]
     );
-    let LeaseResult::Won(lease) = second
-        .intend(job, "an effect")
-        .await
-        .expect("the claim succeeds")
-    else {
+    let LeaseResult::Won(lease) = intend(&second, job).await else {
         panic!("a released job can be claimed")
     };
-    assert_eq!(
-        (
-            lease.fencing_token(),
-            second.result(job).await.expect("the query succeeds")
-        ),
-        (2, None)
-    );
+    assert_eq!(lease.fencing_token(), 2);
+    assert_eq!(second.result(job).await.expect("the query succeeds"), None);
     second
         .commit_with(lease, "done")
         .await
         .expect("the lease is valid");
-    assert!(matches!(
-        first
-            .intend(job, "an effect")
-            .await
-            .expect("the claim succeeds"),
-        LeaseResult::Committed
-    ));
-    assert_eq!(
-        first
-            .result(job)
-            .await
-            .expect("the query succeeds")
-            .as_deref(),
-        Some("done")
-    );
-    assert!(
-        first
-            .pending(Duration::ZERO, 10)
-            .await
-            .expect("the query succeeds")
-            .is_empty()
-    );
-    assert_eq!(
-        first
-            .forget(Duration::from_secs(3_600), 10)
-            .await
-            .expect("the cleanup succeeds"),
-        0,
-        "no job is older than an hour"
-    );
+    assert!(matches!(intend(&first, job).await, LeaseResult::Committed));
+    let result = first.result(job).await.expect("the query succeeds");
+    assert_eq!(result.as_deref(), Some("done"));
+    assert!(pending_of(&first).await.is_empty());
+    let old = first.forget(Duration::from_secs(3_600), 10).await;
+    let old = old.expect("the cleanup succeeds");
+    assert_eq!(old, 0, "no job is older than an hour");
     let forgotten = [
         first.forget(Duration::ZERO, 2).await,
         first.forget(Duration::ZERO, 10).await,
@@ -227,11 +183,9 @@ pub async fn intents<F: Future<Output = Arc<dyn Intents>>>(open: impl Fn() -> F)
         forgotten.map(|forgotten| forgotten.expect("the cleanup succeeds")),
         [2, 2]
     );
+    let again = first.claim(job).await.expect("the claim succeeds");
     assert!(
-        matches!(
-            first.claim(job).await.expect("the claim succeeds"),
-            LeaseResult::Won(_)
-        ),
+        matches!(again, LeaseResult::Won(_)),
         "a forgotten job can be claimed again"
     );
 }

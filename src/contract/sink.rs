@@ -12,7 +12,7 @@ use geoclaim_consumer::sink::{Change, ChangeKind, Effect, Sink};
 
 use super::{change, of_kind};
 
-async fn apply(sink: &Arc<dyn Sink>, changes: Vec<Change>) -> Vec<Effect> {
+pub(super) async fn apply(sink: &Arc<dyn Sink>, changes: Vec<Change>) -> Vec<Effect> {
     sink.apply(Arc::new(changes))
         .await
         .expect("the sink applies the batch")
@@ -49,34 +49,22 @@ pub async fn sink_within_a_run(sink: &Arc<dyn Sink>) {
 async fn once(sink: &Arc<dyn Sink>) {
     use Effect::{Applied, Duplicate, Stale};
     assert_eq!(apply(sink, vec![]).await, []);
-    assert_eq!(
-        apply(
-            sink,
-            vec![
-                change("f", "e1", None, 1),
-                change("f", "e1", None, 1),
-                change("g", "e2", Some(5), 2)
-            ]
-        )
-        .await,
-        [Applied, Duplicate, Applied]
-    );
+    let batch = vec![
+        change("f", "e1", None, 1),
+        change("f", "e1", None, 1),
+        change("g", "e2", Some(5), 2),
+    ];
+    assert_eq!(apply(sink, batch).await, [Applied, Duplicate, Applied]);
     assert_eq!(
         apply(sink, vec![change("f", "e1", None, 1)]).await,
         [Duplicate]
     );
-    assert_eq!(
-        apply(
-            sink,
-            vec![
-                change("g", "e3", Some(4), 3),
-                change("g", "e4", Some(6), 4),
-                change("g", "e5", Some(6), 5)
-            ]
-        )
-        .await,
-        [Stale, Applied, Stale]
-    );
+    let batch = vec![
+        change("g", "e3", Some(4), 3),
+        change("g", "e4", Some(6), 4),
+        change("g", "e5", Some(6), 5),
+    ];
+    assert_eq!(apply(sink, batch).await, [Stale, Applied, Stale]);
     assert_eq!(
         apply(sink, vec![change("f", "e6", None, 6)]).await,
         [Applied],
@@ -104,54 +92,18 @@ async fn exits(sink: &Arc<dyn Sink>) {
     let delete = |event: &str, version| of_kind("x", event, version, ChangeKind::Delete);
     let early = leave("x0", None);
     assert_eq!(apply(sink, vec![leave("x1", Some(3))]).await, [NotStored]);
-    assert_eq!(
-        apply(
-            sink,
-            vec![change("x", "x2", Some(2), 1), change("x", "x3", Some(4), 1)]
-        )
-        .await,
-        [Stale, Applied]
-    );
-    assert_eq!(
-        apply(
-            sink,
-            vec![early, leave("x1", Some(3)), leave("x4", Some(5))]
-        )
-        .await,
-        [Stale, Duplicate, Left]
-    );
-    assert_eq!(
-        apply(
-            sink,
-            vec![leave("x4", Some(5)), change("x", "x5", Some(4), 1)]
-        )
-        .await,
-        [Duplicate, Stale]
-    );
-    assert_eq!(
-        apply(
-            sink,
-            vec![change("x", "x6", Some(6), 1), delete("x7", None)]
-        )
-        .await,
-        [Applied, Left]
-    );
-    assert_eq!(
-        apply(
-            sink,
-            vec![delete("x8", None), change("x", "x9", Some(5), 1)]
-        )
-        .await,
-        [NotStored, Stale]
-    );
-    assert_eq!(
-        apply(
-            sink,
-            vec![change("x", "x10", Some(7), 1), delete("x11", Some(8))]
-        )
-        .await,
-        [Applied, Left]
-    );
+    let batch = vec![change("x", "x2", Some(2), 1), change("x", "x3", Some(4), 1)];
+    assert_eq!(apply(sink, batch).await, [Stale, Applied]);
+    let batch = vec![early, leave("x1", Some(3)), leave("x4", Some(5))];
+    assert_eq!(apply(sink, batch).await, [Stale, Duplicate, Left]);
+    let batch = vec![leave("x4", Some(5)), change("x", "x5", Some(4), 1)];
+    assert_eq!(apply(sink, batch).await, [Duplicate, Stale]);
+    let batch = vec![change("x", "x6", Some(6), 1), delete("x7", None)];
+    assert_eq!(apply(sink, batch).await, [Applied, Left]);
+    let batch = vec![delete("x8", None), change("x", "x9", Some(5), 1)];
+    assert_eq!(apply(sink, batch).await, [NotStored, Stale]);
+    let batch = vec![change("x", "x10", Some(7), 1), delete("x11", Some(8))];
+    assert_eq!(apply(sink, batch).await, [Applied, Left]);
 }
 
 /// Checks that exactly one of 16 concurrent tasks applies a change, and that the others report a
@@ -185,15 +137,9 @@ pub async fn one_of_many(sinks: &[Arc<dyn Sink>], fresh: impl Fn() -> Change) {
         .into_iter()
         .flat_map(|task| task.expect("the task ends"))
         .collect();
-    let applied = ended
-        .iter()
-        .filter(|effect| **effect == Effect::Applied)
-        .count();
-    let known = ended
-        .iter()
-        .filter(|effect| **effect == Effect::Duplicate)
-        .count();
-    assert_eq!((applied, known), (1, 15), "{ended:?}");
+    let count = |wanted: Effect| ended.iter().filter(|effect| **effect == wanted).count();
+    assert_eq!(count(Effect::Applied), 1, "{ended:?}");
+    assert_eq!(count(Effect::Duplicate), 15, "{ended:?}");
 }
 
 /// Runs [`one_of_many`] five times, each time with a new event.
@@ -203,29 +149,16 @@ pub async fn one_of_many(sinks: &[Arc<dyn Sink>], fresh: impl Fn() -> Change) {
 pub async fn one_of_many_again_and_again(sinks: &[Arc<dyn Sink>]) {
     static ROUND: AtomicU32 = AtomicU32::new(0);
     for _ in 0..5 {
-        one_of_many(sinks, || {
-            change(
-                "h",
-                &format!("once-{}", ROUND.fetch_add(1, Ordering::Relaxed)),
-                None,
-                7,
-            )
-        })
-        .await;
+        let event = format!("once-{}", ROUND.fetch_add(1, Ordering::Relaxed));
+        one_of_many(sinks, || change("h", &event, None, 7)).await;
     }
 }
 
 /// Checks that a reopened sink recognises events and versions from before.
 async fn remembers(sink: &Arc<dyn Sink>) {
     use Effect::{Duplicate, Stale};
-    assert_eq!(
-        apply(
-            sink,
-            vec![change("f", "e1", None, 1), change("f", "e6", None, 6)]
-        )
-        .await,
-        [Duplicate, Duplicate]
-    );
+    let batch = vec![change("f", "e1", None, 1), change("f", "e6", None, 6)];
+    assert_eq!(apply(sink, batch).await, [Duplicate, Duplicate]);
     assert_eq!(
         apply(sink, vec![change("x", "x12", Some(5), 1)]).await,
         [Stale]

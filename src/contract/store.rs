@@ -27,14 +27,11 @@ pub async fn store(store: Store, name: &str) {
         .await
         .expect_err("the object is missing");
     assert_eq!(store::fault_of(&missing).kind, FaultKind::Missing, "{name}");
-    let deadline = Duration::from_secs(20);
-    let putter = Arc::new(Putter::new(
-        Arc::clone(&store),
-        PutSettings {
-            deadline,
-            ..PutSettings::default()
-        },
-    ));
+    let settings = PutSettings {
+        deadline: Duration::from_secs(20),
+        ..PutSettings::default()
+    };
+    let putter = Arc::new(Putter::new(Arc::clone(&store), settings));
     let put_once = async |body: &Body| putter.put(body).await.expect("the put succeeds").put;
     assert_eq!(put_once(&body).await, PutOutcome::Written, "{name}");
     assert_eq!(

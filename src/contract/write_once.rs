@@ -4,7 +4,7 @@ use std::{future::Future, sync::Arc};
 
 use geoclaim_consumer::sink::{ChangeKind, Effect, Sink};
 
-use super::{change, of_kind, one_of_many};
+use super::{change, of_kind, one_of_many, sink::apply};
 
 /// Checks that a sink without a ledger writes its output for a body once.
 ///
@@ -19,11 +19,6 @@ use super::{change, of_kind, one_of_many};
 /// If the sink breaks the contract.
 pub async fn write_once<F: Future<Output = Arc<dyn Sink>>>(open: impl Fn() -> F) {
     use Effect::{Applied, Duplicate, NotStored};
-    let apply = async |sink: &Arc<dyn Sink>, changes| {
-        sink.apply(Arc::new(changes))
-            .await
-            .expect("the sink takes the batch")
-    };
     let first = open().await;
     assert_eq!(apply(&first, vec![]).await, []);
     let batch = || {
