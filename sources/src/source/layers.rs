@@ -168,17 +168,15 @@ impl FileLayer {
             crs,
             geometries,
             has_all_rows: true,
-            is_boxed: false,
             schema,
             has_types: true,
             is_numbered: matches!(rows.ids, RowIds::Key(_)),
             other_columns: vec![rows.table.geometry.clone(), rows.table.key_name.clone()],
-            unreadable_columns: Vec::new(),
             key,
-            text_columns: Vec::new(),
             guessed_columns,
             widths: rows.table.widths.clone(),
             description,
+            ..TableFacts::default()
         };
         Ok(OpenedText::of_table(
             rows.start(opening, builder, folder)?,

@@ -179,14 +179,11 @@ impl Source {
                 is_boxed: features.is_boxed(),
                 schema: features.schema(),
                 has_types: true,
-                is_numbered: false,
                 key,
-                text_columns: Vec::new(),
                 other_columns: vec![features.geometry_column().to_owned()],
-                unreadable_columns: Vec::new(),
-                guessed_columns: Vec::new(),
                 widths: features.widths(),
                 description: opening.described(|| Ok(features.description()))?,
+                ..TableFacts::default()
             };
             let rows = match opening.batch_request(table.crs, &table.geometries) {
                 Some(mut request) => {

@@ -140,12 +140,7 @@ impl InputRun {
         Self {
             id_rule,
             version_property,
-            event_properties: EventProperties::default(),
-            wants_batches: false,
-            takes_any_system: false,
-            is_stream: false,
-            earlier: Arc::default(),
-            so_far: Arc::default(),
+            ..Self::default()
         }
     }
 

@@ -21,7 +21,7 @@ use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem, wkb::Geometry
 use geoclaim_table::description::TableDescription;
 
 /// What is known about lines of GeoJSON that were made from a table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct TableFacts {
     /// Reference system of the lines.
     pub crs: BodyCrs,

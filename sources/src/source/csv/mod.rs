@@ -116,18 +116,12 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
     let table = TableFacts {
         crs,
         geometries,
-        has_all_rows: false,
-        is_boxed: false,
         key: SourceKey::of(schema.id_column.clone()),
         text_columns: options.text_columns.clone(),
         schema,
-        has_types: false,
-        is_numbered: false,
         other_columns: file.geometry_columns(),
-        unreadable_columns: Vec::new(),
         guessed_columns: described.collect(),
-        widths: Default::default(),
-        description: Default::default(),
+        ..TableFacts::default()
     };
     Ok(OpenedText::of_table(rows, table))
 }

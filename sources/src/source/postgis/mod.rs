@@ -188,18 +188,14 @@ fn open(
     let mut table = TableFacts {
         crs,
         geometries,
-        has_all_rows: false,
-        is_boxed: false,
         schema: query.schema.clone(),
         has_types: true,
-        is_numbered: false,
         key,
-        text_columns: Vec::new(),
         other_columns: vec![query.geometry_column().to_owned()],
         unreadable_columns: query.unreadable.clone(),
-        guessed_columns: Vec::new(),
         widths: query.widths(),
         description,
+        ..TableFacts::default()
     };
     if opening.purpose == Purpose::Schema {
         return Ok(OpenedText::of_table(
