@@ -4,7 +4,7 @@
 //! [`action_after`] turns a kind into an action. Its `match` is exhaustive, so a new kind does not
 //! compile without an action.
 
-use std::{error::Error, fmt, time::Duration};
+use std::time::Duration;
 
 use crate::{
     Setting, limits,
@@ -77,7 +77,8 @@ impl FaultKind {
 }
 
 /// Error with its kind and a text for people. The text never contains a secret or a whole body.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
 pub struct Fault {
     /// Kind, which decides how the caller continues.
     pub kind: FaultKind,
@@ -188,14 +189,6 @@ impl Fault {
             .fold(line, |line, setting| setting.after(line))
     }
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.detail)
-    }
-}
-
-impl Error for Fault {}
 
 /// Returns the text of an error and of its sources. Often only the last source names the cause.
 pub fn with_sources(error: &dyn std::error::Error) -> String {

@@ -3,7 +3,7 @@
 //! The clients of the clouds have the status and the code of an answer only in the texts of their
 //! errors. [`ClientText`] is the one place that takes those apart. The web store names its cause.
 
-use std::{error::Error, fmt};
+use std::error::Error;
 
 use crate::{Fault, fault::with_sources};
 
@@ -77,22 +77,12 @@ impl StoreCause {
 }
 
 /// Fault of a store that still knows its cause. It becomes a [`Fault`] where it leaves the crate.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{fault}")]
 pub(crate) struct StoreFailure {
+    #[source]
     pub(crate) fault: Fault,
     pub(crate) cause: StoreCause,
-}
-
-impl fmt::Display for StoreFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.fault.fmt(f)
-    }
-}
-
-impl Error for StoreFailure {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        Some(&self.fault)
-    }
 }
 
 impl From<Fault> for StoreFailure {

@@ -30,7 +30,7 @@ mod problems;
 mod run;
 mod visit;
 
-use std::{fmt, ops::Range};
+use std::ops::Range;
 
 pub(crate) use coordinates::check_position;
 pub use crs::{BodyCrs, Epsg, check_crs, is_wgs84};
@@ -44,7 +44,8 @@ pub use options::{MemberRanges, ScanOptions, Validity};
 pub use visit::{GeoJsonType, GeometryType, Position, Visitor};
 
 /// Error for an invalid body, with its position.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{problem} (at byte {at})")]
 pub struct ScanError {
     /// Byte offset from the start of the body.
     pub at: usize,
@@ -73,14 +74,6 @@ impl ScanError {
         )
     }
 }
-
-impl fmt::Display for ScanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (at byte {})", self.problem, self.at)
-    }
-}
-
-impl std::error::Error for ScanError {}
 
 /// Returns the text of a scalar value, such as that of `id`: a string without quotes and escapes,
 /// or a number as written. Returns `None` for any other value.
