@@ -1,6 +1,6 @@
 //! Checks a body against its envelope and the areas. Performs no I/O.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{Envelope, Fault, FaultKind, chunk_table::ChunkTable};
 use geoclaim_geometry::{
@@ -90,24 +90,33 @@ fn locate(
         None => refine_places(body.bytes(), bbox, areas.all(), &scan),
     };
     let met = met.map_err(|error| no_good(&error))?;
+    Ok(change_of(body, crs, (extent, members), &met, areas))
+}
+
+/// Returns the change for a body that meets the areas at the positions `met`, or `None` if none of
+/// these is selected.
+fn change_of(
+    body: BodyBytes,
+    crs: BodyCrs,
+    (extent, members): (Extent, MemberRanges),
+    met: &BTreeSet<usize>,
+    areas: &Arc<AreaSet>,
+) -> Option<ChangeKind> {
     if met.is_empty() {
-        return Ok(Some(ChangeKind::Leave));
+        return Some(ChangeKind::Leave);
     }
-    let areas_digest = areas.digest_of(&met);
-    let met = areas.all().names(&met);
-    let is_wanted = areas.wants(&met);
-    Ok(is_wanted.then(|| {
-        ChangeKind::Upsert(Box::new(FeatureState {
-            areas: met,
-            areas_digest,
-            area_set: Arc::clone(areas),
-            clipped_to: None,
-            crs,
-            body,
-            extent,
-            members,
-        }))
-    }))
+    let state = FeatureState {
+        areas: areas.all().names(met),
+        areas_digest: areas.digest_of(met),
+        area_set: Arc::clone(areas),
+        clipped_to: None,
+        crs,
+        body,
+        extent,
+        members,
+    };
+    let is_wanted = areas.wants(&state.areas);
+    is_wanted.then(|| ChangeKind::Upsert(Box::new(state)))
 }
 
 /// Compares the chunks of a body that are near the areas with the areas. Returns the same as
@@ -122,31 +131,17 @@ pub(super) fn examine_partial(
 ) -> Result<Option<ChangeKind>, Fault> {
     let (met, members) =
         refine_reduced(body.text(), &table.bbox, areas.all()).map_err(|error| no_good(&error))?;
-    if met.is_empty() {
-        return Ok(Some(ChangeKind::Leave));
-    }
-    let areas_digest = areas.digest_of(&met);
-    let met = areas.all().names(&met);
-    let is_wanted = areas.wants(&met);
-    Ok(is_wanted.then(|| {
-        ChangeKind::Upsert(Box::new(FeatureState {
-            areas: met,
-            areas_digest,
-            area_set: Arc::clone(areas),
-            clipped_to: None,
-            crs: BodyCrs::IgnoredMember,
-            body: BodyBytes::Partial(Arc::new(body)),
-            extent: Extent {
-                kind: members.kind,
-                bbox: Some(table.bbox),
-                vertex_count: table.vertex_count,
-                suspect: false,
-                has_z: table.has_z,
-                cells: None,
-            },
-            members,
-        }))
-    }))
+    let extent = Extent {
+        kind: members.kind,
+        bbox: Some(table.bbox),
+        vertex_count: table.vertex_count,
+        suspect: false,
+        has_z: table.has_z,
+        cells: None,
+    };
+    let body = BodyBytes::Partial(Arc::new(body));
+    let crs = BodyCrs::IgnoredMember;
+    Ok(change_of(body, crs, (extent, members), &met, areas))
 }
 
 fn measured(body: &[u8], options: &MeasureOptions) -> Result<(Extent, MemberRanges), Fault> {

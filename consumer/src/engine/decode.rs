@@ -266,28 +266,11 @@ impl EngineContext {
                 Ok(RecordStep::End(Outcome::Stale))
             }
             (Content::Claim(claim), AreaMatch::Selected) => {
-                let crs = check_body::crs_of(&envelope)?;
-                Ok(RecordStep::Fetch(
-                    Box::new(MatchedEnvelope {
-                        envelope,
-                        crs,
-                        areas,
-                        near_areas: None,
-                    }),
-                    claim,
-                ))
+                Ok(RecordStep::Fetch(matched(envelope, areas)?, claim))
             }
             (Content::Inline(inline), AreaMatch::Selected) => {
-                let crs = check_body::crs_of(&envelope)?;
-                Ok(RecordStep::Examine(
-                    Box::new(MatchedEnvelope {
-                        envelope,
-                        crs,
-                        areas,
-                        near_areas: None,
-                    }),
-                    BodyBytes::Inline(inline.bytes),
-                ))
+                let body = BodyBytes::Inline(inline.bytes);
+                Ok(RecordStep::Examine(matched(envelope, areas)?, body))
             }
         }
     }
@@ -333,6 +316,15 @@ impl EngineContext {
             .admit(claim, self.sink.memory_for(claim.length, vertex_count))
             .await
     }
+}
+
+fn matched(envelope: Envelope, areas: Arc<AreaSet>) -> Result<Box<MatchedEnvelope>, Fault> {
+    Ok(Box::new(MatchedEnvelope {
+        crs: check_body::crs_of(&envelope)?,
+        envelope,
+        areas,
+        near_areas: None,
+    }))
 }
 
 /// Compares an envelope with the areas.
