@@ -132,23 +132,16 @@ impl SentEvents {
     /// Remembers that the broker has acknowledged the record of an event.
     pub(crate) fn mark_acknowledged(&self, event_id: &str) {
         let mut tables = self.tables();
-        let EventTables {
-            sent,
-            awaited,
-            progress,
-            ..
-        } = &mut *tables;
-        let Some(event) = sent
-            .get_mut(event_id)
-            .filter(|event| !event.is_acknowledged)
-        else {
+        let tables = &mut *tables;
+        let event = tables.sent.get_mut(event_id);
+        let Some(event) = event.filter(|event| !event.is_acknowledged) else {
             return;
         };
         event.is_acknowledged = true;
-        progress.acknowledged += 1;
+        tables.progress.acknowledged += 1;
         if event.is_expected() {
-            awaited.push(event_id.to_owned());
-            progress.awaited += 1;
+            tables.awaited.push(event_id.to_owned());
+            tables.progress.awaited += 1;
         }
     }
 

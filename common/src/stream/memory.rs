@@ -165,16 +165,11 @@ impl EnvelopeSource for MemorySource {
                 Arc::clone(&self.assignment),
                 self.settle.clone(),
             );
-            let OutgoingRecord {
-                key,
-                value,
-                headers,
-            } = record;
             let timestamp = Some(timestamp);
             return Some(SourceItem::Record(IncomingRecord {
-                key,
-                value,
-                headers,
+                key: record.key,
+                value: record.value,
+                headers: record.headers,
                 timestamp,
                 defect: None,
                 ticket,

@@ -75,13 +75,8 @@ impl Area {
         };
         geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collect)
             .ok()?;
-        let PolygonCollector {
-            polygons,
-            lines,
-            problem,
-            ..
-        } = collect;
-        (lines.is_empty() && problem.is_none() && !polygons.is_empty())
+        let polygons = collect.polygons;
+        (collect.lines.is_empty() && collect.problem.is_none() && !polygons.is_empty())
             .then_some(Self { id, polygons })
     }
 

@@ -28,25 +28,20 @@ use crate::{
 impl EngineContext {
     /// Accepts a record. From now on, it ends with an outcome or is counted as unfinished.
     pub(super) fn receive(&self, incoming: IncomingRecord) -> InFlightRecord {
-        let IncomingRecord {
-            key,
-            value,
-            headers,
-            timestamp,
-            defect,
-            ticket,
-        } = incoming;
+        let ticket = incoming.ticket;
+        let timestamp = incoming.timestamp;
+        let headers = incoming.headers;
         let span = trace::process(&self.topic, ticket.partition(), ticket.offset(), &headers);
         let record = OutgoingRecord {
-            key,
-            value,
+            key: incoming.key,
+            value: incoming.value,
             headers,
         };
         InFlightRecord {
             record,
             absence: None,
             timestamp,
-            defect,
+            defect: incoming.defect,
             received: Stopwatch::start(),
             ticket: RecordTicket::new(
                 ticket,

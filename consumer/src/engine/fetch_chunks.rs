@@ -8,7 +8,6 @@ use geoclaim_common::{
     chunk_table::ChunkTable,
     clock::Stopwatch,
     fault::pause,
-    fetch::ReducedBody,
     task,
     telemetry::{self, metrics},
 };
@@ -132,16 +131,12 @@ impl EngineContext {
         let Some(body) = body.await? else {
             return Ok(ChunkResult::NeedsWholeBody);
         };
-        let ReducedBody {
-            text,
-            table,
-            fetched_bytes,
-        } = body;
+        let fetched_bytes = body.fetched_bytes;
         let areas = Arc::clone(&wanted.areas);
         let reservation = Arc::clone(reservation);
         let examine = move || {
-            let body = PartialBody::new(text, claim, reservation);
-            check_body::examine_partial(body, &table, &areas)
+            let partial = PartialBody::new(body.text, claim, reservation);
+            check_body::examine_partial(partial, &body.table, &areas)
         };
         let examined = task::spawn_blocking(examine)
             .await

@@ -50,27 +50,19 @@ impl AreaPrefilter {
     /// # Errors
     /// Returns the error of the sink.
     pub(super) async fn open(consumer: &Consumer) -> Result<Self, Fault> {
-        let Consumer {
-            settings,
-            areas,
-            features,
-            sink,
-            counters,
-            ordering,
-            ..
-        } = consumer.clone();
+        let settings = &consumer.settings;
+        let features = Arc::clone(&consumer.features);
         features.remember_at_most(settings.remembered_discards);
-        learn(&features, &sink).await?;
-        let runtime = tokio::runtime::Handle::current();
+        learn(&features, &consumer.sink).await?;
         Ok(Self {
-            topic: settings.topic,
-            areas,
+            topic: settings.topic.clone(),
+            areas: consumer.areas(),
             features,
-            sink,
-            counters,
-            runtime,
+            sink: Arc::clone(&consumer.sink),
+            counters: consumer.counters(),
+            runtime: tokio::runtime::Handle::current(),
             keeper: SinkKeeper::of(consumer),
-            ordering,
+            ordering: consumer.ordering.clone(),
         })
     }
 
@@ -173,18 +165,13 @@ fn judge_envelope(
     identity: Identity<'_>,
     known: &mut FeatureLookup<'_>,
 ) -> Decision {
-    let Identity {
-        feature_id,
-        event_id,
-        version,
-    } = identity;
     match reach {
         AreaMatch::Unselected => Decision::Skip,
         AreaMatch::None
             if known.discards(
-                features(record.key, feature_id),
-                event_id,
-                version,
+                features(record.key, identity.feature_id),
+                identity.event_id,
+                identity.version,
                 &record.position,
             ) =>
         {
@@ -194,7 +181,7 @@ fn judge_envelope(
         AreaMatch::Selected => {
             // Before the change reaches the sink: a later envelope outside the areas must not be
             // skipped, because it removes the feature.
-            known.enter_by(features(record.key, feature_id), event_id);
+            known.enter_by(features(record.key, identity.feature_id), identity.event_id);
             Decision::Process
         }
     }
@@ -318,13 +305,10 @@ fn features<'a>(key: Option<&'a [u8]>, feature_id: &'a [u8]) -> impl Iterator<It
 ///
 /// The id includes the timestamp, because a recreated topic uses the same offsets again.
 pub fn tombstone_event_id(topic: &str, position: &LogPosition) -> String {
-    let LogPosition {
-        partition,
-        offset,
-        timestamp,
-    } = position;
     format!(
-        "tombstone:{topic}/{partition}/{offset}@{}",
-        timestamp.map_or(0, |time| time.as_millis())
+        "tombstone:{topic}/{}/{}@{}",
+        position.partition,
+        position.offset,
+        position.timestamp.map_or(0, |time| time.as_millis())
     )
 }

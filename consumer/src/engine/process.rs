@@ -35,19 +35,14 @@ fn compare(
 impl EngineContext {
     /// Executes the next step of a record, or returns the work that is left.
     pub(super) fn process(self: &Arc<Self>, parsed: ParsedRecord) -> Processing {
-        let ParsedRecord {
-            in_flight,
-            since,
-            position,
-            step,
-            ..
-        } = parsed;
+        let in_flight = parsed.in_flight;
+        let position = parsed.position;
         // Fencing: dropping the record leaves its offset unfinished for the new owner.
         if in_flight.ticket.is_fenced() {
             return Processing::Done(RecordResult::Ended);
         }
         let context = Arc::clone(self);
-        let fault = match step {
+        let fault = match parsed.step {
             RecordStep::End(outcome) => {
                 self.end(in_flight.ticket, outcome);
                 return Processing::Done(RecordResult::Ended);
@@ -71,7 +66,7 @@ impl EngineContext {
             RecordStep::Fetch(wanted, claim) => {
                 let request = BodyRequest {
                     in_flight,
-                    since,
+                    since: parsed.since,
                     position,
                     wanted: *wanted,
                     claim,

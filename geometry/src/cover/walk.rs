@@ -73,11 +73,9 @@ impl Roots {
 
     /// Returns level, column and row of each root, row by row from the south-west.
     pub(super) fn cells(self) -> impl Iterator<Item = (i8, i32, i32)> {
-        let Self {
-            level,
-            columns: [west, east],
-            rows: [south, north],
-        } = self;
+        let level = self.level;
+        let [west, east] = self.columns;
+        let [south, north] = self.rows;
         (south..=north).flat_map(move |row| (west..=east).map(move |column| (level, column, row)))
     }
 }

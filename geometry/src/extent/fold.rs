@@ -1,10 +1,6 @@
 //! Computes the bbox of a body from its positions.
 
-use super::{
-    LongEdges,
-    edges::{EdgeTracker, RingEnd},
-    longitudes::Longitudes,
-};
+use super::{LongEdges, edges::EdgeTracker, longitudes::Longitudes};
 use crate::{
     cover::Trace,
     geojson::{GeometryType, LineGroup, Position, Visitor, bounds_of_positions, less, more},
@@ -272,15 +268,11 @@ impl Visitor for ExtentVisitor {
             }
             return;
         }
-        let RingEnd {
-            closes_long,
-            goes_round,
-            may_be_cap,
-        } = line.edges.close();
-        if closes_long || may_be_cap {
+        let end = line.edges.close();
+        if end.closes_long || end.may_be_cap {
             self.take_long_edge();
         }
-        if goes_round || may_be_cap {
+        if end.goes_round || end.may_be_cap {
             self.take_polar_ring(&line);
         } else if let Some(trace) = &mut self.trace {
             trace.end_ring();

@@ -186,30 +186,23 @@ fn measure_with(
         ),
         None => None,
     };
-    let fold::Summary {
-        vertex_count,
-        suspect,
-        is_planar,
-        has_z,
-        trace,
-        ..
-    } = summary;
-    let cells = trace
-        .filter(|_| !suspect)
+    let cells = summary
+        .trace
+        .filter(|_| !summary.suspect)
         .zip(bbox)
         .and_then(|(trace, bbox)| Cells::of(*trace, &bbox, options.cover_bytes));
     let extent = Extent {
         kind: members.kind,
         bbox,
-        vertex_count,
-        suspect,
-        has_z,
+        vertex_count: summary.vertex_count,
+        suspect: summary.suspect,
+        has_z: summary.has_z,
         cells,
     };
     Ok(Measured {
         extent,
         members,
-        is_planar,
+        is_planar: summary.is_planar,
     })
 }
 

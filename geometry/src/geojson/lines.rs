@@ -64,11 +64,8 @@ impl<'a> LineGroup<'a> {
         &self,
         range: Range<usize>,
     ) -> impl Iterator<Item = &'a [[f64; 2]]> + use<'a> {
-        let Self {
-            positions,
-            line_ends,
-            ..
-        } = *self;
+        let positions = self.positions;
+        let line_ends = self.line_ends;
         let mut start = range.start;
         std::iter::from_fn(move || {
             let rest = (start < range.end).then(|| line_ends >> start)?;

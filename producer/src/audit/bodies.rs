@@ -24,10 +24,7 @@ use geoclaim_geometry::{
 use tokio::sync::mpsc;
 
 use super::{Audit, Finding};
-use crate::{
-    sizes::{SizeReport, Sizes},
-    sweep::ignored_values,
-};
+use crate::{sizes::Sizes, sweep::ignored_values};
 
 /// Maximum number of concurrent fetches.
 const CONCURRENCY: usize = 4;
@@ -413,22 +410,12 @@ impl TopicContents {
             });
         }
         if self.sizes.count() > 0 {
-            let (
-                SizeReport {
-                    count,
-                    p99,
-                    inline_limit,
-                    ..
-                },
-                limit,
-            ) = (self.sizes.report(), audit.settings.inline_limit_bytes);
+            let sizes = self.sizes.report();
             let detail = format!(
-                "{topic}: 99 % of {count} bodies have at most {p99} bytes; the suggested inline limit is {inline_limit}"
+                "{topic}: 99 % of {} bodies have at most {} bytes; the suggested inline limit is {}, the current one is {}",
+                sizes.count, sizes.p99, sizes.inline_limit, audit.settings.inline_limit_bytes
             );
-            findings.push(Finding::ok(
-                "inline limit",
-                format!("{detail}, the current one is {limit}"),
-            ));
+            findings.push(Finding::ok("inline limit", detail));
         }
         findings
     }

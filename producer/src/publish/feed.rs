@@ -143,11 +143,8 @@ impl FeedInput {
         publisher: &Publisher,
         closing: oneshot::Receiver<()>,
     ) -> BoxStream<'static, AdmittedEvent> {
-        let Self {
-            mut events,
-            deleted,
-            ..
-        } = self;
+        let mut events = self.events;
+        let deleted = self.deleted;
         let mut closing = closing.fuse();
         let queued = stream::poll_fn(move |context| {
             if let Poll::Ready(Err(_)) = closing.poll_unpin(context) {

@@ -139,17 +139,9 @@ impl PublishCounters {
     /// Counts the remaining events as failed. These were read but not finished when the run
     /// stopped. A gate has held back `skipped` others.
     pub(super) fn count_unfinished(&self, skipped: u64) {
-        let PublishReport {
-            read,
-            rejected,
-            failed,
-            published,
-            ..
-        } = self.report("", 0.0);
-        add(
-            &self.failed,
-            read.saturating_sub(rejected + failed + published + skipped),
-        );
+        let report = self.report("", 0.0);
+        let finished = report.rejected + report.failed + report.published + skipped;
+        add(&self.failed, report.read.saturating_sub(finished));
     }
 
     /// Returns a report of the counters so far.

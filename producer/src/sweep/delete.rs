@@ -76,20 +76,13 @@ async fn one(
     boundary: Duration,
     pace: &RateLimit,
 ) -> Result<(), Fault> {
-    let Sweep {
-        store,
-        deleter,
-        settings,
-        counters,
-        ..
-    } = sweep;
     let path = key::encoded(&body.digest, body.encoding);
     // Wait for both requests now, so that no delay separates the check from the delete.
     pace.wait().await;
     pace.wait().await;
     let now = clock.now().await?;
     let seen = Moment::now();
-    let Some(meta) = found(store.head(&path).await)? else {
+    let Some(meta) = found(sweep.store.head(&path).await)? else {
         return Ok(());
     };
     let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
@@ -97,18 +90,18 @@ async fn one(
     let is_same = modified.as_millis().abs_diff(body.modified.as_millis()) < 1_000;
     // A publisher has written the body again and may rely on it.
     if !is_same || meta.size != body.size || now.since(modified) <= boundary {
-        counters.spared();
+        sweep.counters.spared();
         return Ok(());
     }
-    let deadline = settings.timing.delete_deadline;
-    match within(deadline, seen, deleter.delete(&path)).await {
+    let deadline = sweep.settings.timing.delete_deadline;
+    match within(deadline, seen, sweep.deleter.delete(&path)).await {
         Some(Ok(()) | Err(Error::NotFound { .. })) => {
-            counters.deleted(body.size);
+            sweep.counters.deleted(body.size);
             patches.add_deleted_body(&body.digest)?;
         }
         Some(Err(error)) => return Err(fault_of(&error)),
         // Unknown result. The delete may still take effect, but not after the deadline.
-        None => counters.unanswered(),
+        None => sweep.counters.unanswered(),
     }
     Ok(())
 }

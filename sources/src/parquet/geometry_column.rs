@@ -121,13 +121,8 @@ impl GeometryColumn {
             )));
         }
         let covering = column.covering.map(|covering| {
-            let CoveringPaths {
-                xmin,
-                ymin,
-                xmax,
-                ymax,
-            } = covering.bbox;
-            [xmin, ymin, xmax, ymax].map(|path| path.join("."))
+            let bbox = covering.bbox;
+            [bbox.xmin, bbox.ymin, bbox.xmax, bbox.ymax].map(|path| path.join("."))
         });
         let system = system_of(
             column.crs.as_str().unwrap_or(&column.crs.to_string()),

@@ -271,13 +271,8 @@ fn differing(old: &SideWalk<'_>, new: &SideWalk<'_>) -> (Vec<String>, bool) {
 /// Returns the system of the rows of a diff. It is unknown if the sides keep different ones.
 fn system_of(old: Option<&ReadSide>, new: &ReadSide) -> ReferenceSystem {
     let of_rows = |side: &ReadSide| {
-        let ReleasedTable {
-            has_own_boxes,
-            schema,
-            ..
-        } = &side.table;
-        if *has_own_boxes {
-            schema.system.clone()
+        if side.table.has_own_boxes {
+            side.table.schema.system.clone()
         } else {
             ReferenceSystem::of_code(WGS_84)
         }

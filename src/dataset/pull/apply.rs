@@ -270,28 +270,21 @@ impl StagedChange {
 
     fn log(&self, differences: &TableDifferences) {
         let layer = &self.plan.layer;
-        let TableDifferences {
-            equal,
-            missing,
-            different,
-            extra,
-            ..
-        } = differences;
         if self.scope == RowScope::Check {
             tracing::info!(
                 layer,
-                equal,
-                missing,
-                different,
-                extra,
+                equal = differences.equal,
+                missing = differences.missing,
+                different = differences.different,
+                extra = differences.extra,
                 "compared the layer"
             );
         } else {
             tracing::info!(
                 layer,
-                added = missing,
-                changed = different,
-                deleted = extra,
+                added = differences.missing,
+                changed = differences.different,
+                deleted = differences.extra,
                 "applied the changes"
             );
         }

@@ -207,16 +207,11 @@ impl OpenPublish {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Published> {
         Box::pin(async move {
             let shutdown = shutdown.shared();
-            let Deletions {
-                connection,
-                store,
-                notices,
-                ..
-            } = &self.parts.deletions;
+            let deletions = &self.parts.deletions;
             let turn = match self.parts.takes_turn {
                 true => tokio::select! {
                     biased;
-                    turn = Turn::take(connection, store, notices) => turn?,
+                    turn = Turn::take(&deletions.connection, &deletions.store, &deletions.notices) => turn?,
                     () = shutdown.clone() => return Ok(self.status.interrupted()),
                 },
                 false => Turn::Free,

@@ -46,15 +46,9 @@ pub(super) async fn read(
 /// Prints the entries. If all records were read, also prints how often an event was published.
 pub(super) fn print(sought: &LedgerKey, report: &InspectOutput, is_complete: bool) {
     for entry in report.ledger.iter().flatten() {
-        let RecordedEvent {
-            consumer,
-            event_id,
-            outcome,
-            recorded_at,
-            ..
-        } = entry;
         output::line(&output::printable(&format!(
-            "ledger of {consumer}: {outcome} at {recorded_at}, event {event_id}"
+            "ledger of {}: {} at {}, event {}",
+            entry.consumer, entry.outcome, entry.recorded_at, entry.event_id
         )));
     }
     let is_unknown = is_complete && report.envelopes == 0;

@@ -429,14 +429,9 @@ impl TransactionalWriter {
 
 impl fmt::Debug for TransactionalWriter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            topic,
-            transactional_id,
-            ..
-        } = self;
         f.debug_struct("TransactionalWriter")
-            .field("topic", topic)
-            .field("transactional_id", transactional_id)
+            .field("topic", &self.topic)
+            .field("transactional_id", &self.transactional_id)
             .finish_non_exhaustive()
     }
 }

@@ -203,18 +203,10 @@ impl Letter {
 /// The record has the original key, value and headers. Two more headers contain the number of
 /// redrives and the original position.
 pub fn redriven(letter: &Letter) -> OutgoingRecord {
-    let StoredRecord {
-        key,
-        value,
-        headers,
-        ..
-    } = letter.record.clone();
+    let mut headers = letter.record.headers.clone();
     let is_ours =
         |(name, _): &Header| name.starts_with(HEADER_PREFIX) || name.starts_with(CONNECT_PREFIX);
-    let mut headers: Vec<Header> = headers
-        .into_iter()
-        .filter(|header| !is_ours(header))
-        .collect();
+    headers.retain(|header| !is_ours(header));
     let LogPosition {
         partition,
         offset,
@@ -230,8 +222,8 @@ pub fn redriven(letter: &Letter) -> OutgoingRecord {
         Some(format!("{partition} {offset}{time}").into()),
     ));
     OutgoingRecord {
-        key,
-        value,
+        key: letter.record.key.clone(),
+        value: letter.record.value.clone(),
         headers,
     }
 }

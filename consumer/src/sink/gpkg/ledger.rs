@@ -7,7 +7,7 @@
 use std::{sync::LazyLock, time::Duration};
 
 use geoclaim_common::{
-    Clock as _, Envelope, Timestamp,
+    Clock as _, Timestamp,
     clock::SystemClock,
     order::{FeatureHistory, event_hash},
     stream::LogPosition,
@@ -89,11 +89,8 @@ pub(super) fn has_applied(
     consumer: &str,
     event: &MatchedEnvelope,
 ) -> Result<bool> {
-    let Envelope {
-        event_id,
-        feature_id,
-        ..
-    } = &event.envelope;
+    let event_id = &event.envelope.event_id;
+    let feature_id = &event.envelope.feature_id;
     let known = look_up(connection, consumer, event_id, feature_id)?;
     Ok(!known.is_of_other && is_settled(event, known.last.as_ref(), known.is_recorded))
 }

@@ -51,20 +51,15 @@ pub(super) struct LedgerHeader<'a> {
 
 impl<'a> LedgerHeader<'a> {
     pub(super) fn of(change: &'a Change, consumer: &'a str) -> Self {
-        let LogPosition {
-            partition,
-            offset,
-            timestamp,
-        } = change.position;
         Self {
             consumer: consumer.into(),
             feature: change.feature_id.as_str().into(),
             event: change.event_id.as_str().into(),
             version: change.version,
             is_held: change.state().is_some(),
-            partition,
-            offset,
-            time: timestamp.map(Timestamp::as_millis),
+            partition: change.position.partition,
+            offset: change.position.offset,
+            time: change.position.timestamp.map(Timestamp::as_millis),
             clipped_to: clipped_to(change),
             near_areas: change.near_areas.map(|digest| digest.to_string()),
         }

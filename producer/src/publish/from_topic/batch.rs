@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use super::{TopicRun, earlier::EarlierRecords};
 use crate::{
-    publish::{Problem, ProblemKind, PublishSettings, prepare::record_of, report::add},
+    publish::{Problem, ProblemKind, prepare::record_of, report::add},
     put::PutReceipt,
 };
 
@@ -83,17 +83,12 @@ impl TopicRun {
         records: Vec<IncomingRecord>,
         earlier: &mut EarlierRecords,
     ) -> Result<(), Fault> {
-        let PublishSettings {
-            concurrency,
-            form,
-            in_flight_bytes,
-            ..
-        } = self.publisher.settings;
-        let id_rule = &self.publisher.settings.id_rule;
+        let settings = &self.publisher.settings;
+        let concurrency = settings.concurrency;
         let mut interpreted = Vec::with_capacity(records.len());
         for record in records {
             let meaning = earlier
-                .interpret(&record, &self.input.topic, id_rule)
+                .interpret(&record, &self.input.topic, &settings.id_rule)
                 .await?;
             interpreted.push((record, meaning));
         }
@@ -132,13 +127,13 @@ impl TopicRun {
                     .for_each(|it| patcher.finish(it));
             }
             let records = events.envelopes.iter();
-            let records = records.map(|envelope| record_of(envelope, form));
+            let records = records.map(|envelope| record_of(envelope, settings.form));
             pending.outgoing.extend(records);
             pending.stored.extend(events.stored);
             pending.problems.extend(events.problems);
             pending.tickets.push(ticket);
             let bytes = pending.stored.iter().map(|(body, _)| body.claim().length);
-            if bytes.sum::<u64>() >= in_flight_bytes {
+            if bytes.sum::<u64>() >= settings.in_flight_bytes {
                 self.commit(std::mem::take(&mut pending)).await?;
             }
         }
