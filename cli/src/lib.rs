@@ -50,6 +50,9 @@ use failure::{Failure, FailureCause};
 use output::logging::LogArgs;
 use settings_file::{home::expand_arguments, toml::SettingsFile, variables::VariableChanges};
 
+#[doc(hidden)]
+pub use args::Given;
+
 /// Terms that the help texts use.
 const TERMS: &str = "Terms:
   stream       topic to which changes are sent one by one

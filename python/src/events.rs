@@ -5,6 +5,7 @@ use geoclaim::{
     common::clock::SystemClock,
     producer::event_time::{read_time, read_time_as_version, read_version},
 };
+use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
 
 /// Options of `Connection.publish` that `push` does not have.
@@ -22,15 +23,9 @@ impl EventArguments {
         if self.patches {
             job = job.patches();
         }
-        job = self
-            .event_id
-            .into_iter()
-            .fold(job, PublishJob::event_id_property);
-        job = self
-            .version
-            .into_iter()
-            .fold(job, PublishJob::version_property);
-        self.time.into_iter().fold(job, PublishJob::time_property)
+        job = job.given(self.event_id, PublishJob::event_id_property);
+        job = job.given(self.version, PublishJob::version_property);
+        job.given(self.time, PublishJob::time_property)
     }
 }
 

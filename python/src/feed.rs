@@ -11,6 +11,7 @@ use std::{
 use geoclaim::{
     Connection, Fault, FaultKind, FeedSender, NewFeature, PublishJob, Spool, bytes::Bytes,
 };
+use geoclaim_cli::Given as _;
 use parking_lot::Mutex;
 use pyo3::{prelude::*, pybacked::PyBackedBytes};
 
@@ -63,7 +64,7 @@ impl PythonFeed {
     ) -> PyResult<(PythonJob, Self)> {
         let (mut job, sender) = connection.feed();
         job = job.order(order_of(&arguments.order).map_err(exception)?);
-        job = arguments.id.into_iter().fold(job, PublishJob::id_columns);
+        job = job.given(arguments.id, PublishJob::id_columns);
         if let Some(partitions) = arguments.partitions {
             job = job.create_topic(partitions);
         }

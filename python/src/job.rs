@@ -48,6 +48,11 @@ impl JobControl {
         *self.state.progress.lock() = Some(Box::new(progress));
     }
 
+    /// Describes the progress by the steps of a job.
+    pub(crate) fn show_steps(&self, progress: geoclaim::StateProgress) {
+        self.show(move || progress.to_string());
+    }
+
     /// Completes when Python has stopped or dropped the job.
     pub(crate) async fn stopped(&self) {
         let _ = self.stop.clone().wait_for(|is_stopped| *is_stopped).await;

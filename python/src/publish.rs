@@ -14,6 +14,7 @@ use geoclaim::{
     producer::source::{is_address, is_database},
     topics::blocking,
 };
+use geoclaim_cli::Given as _;
 use pyo3::{prelude::*, types::PyBytes};
 use tempfile::NamedTempFile;
 
@@ -217,13 +218,10 @@ pub(crate) fn start(
             .publish(sources)
             .settings(settings(spool))
             .order(order);
-        job = arguments.id.into_iter().fold(job, PublishJob::id_columns);
+        job = job.given(arguments.id, PublishJob::id_columns);
         job = events.apply_to(job);
-        job = limit.into_iter().fold(job, PublishJob::max_delete);
-        job = arguments
-            .partitions
-            .into_iter()
-            .fold(job, PublishJob::create_topic);
+        job = job.given(limit, PublishJob::max_delete);
+        job = job.given(arguments.partitions, PublishJob::create_topic);
         if arguments.delete_missing {
             job = job.delete_missing();
         }

@@ -6,6 +6,7 @@ use geoclaim::{
     Connection, DatasetAddress, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob,
     ReleaseChoice, ReleaseDate, Source, Spool,
 };
+use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
 use tempfile::NamedTempFile;
 
@@ -190,60 +191,40 @@ pub(crate) fn push(
                 None => job.deleted_ids(ids),
             };
         }
-        job = release.parent.into_iter().fold(job, PushJob::parent);
-        job = release
-            .expect_features
-            .into_iter()
-            .fold(job, PushJob::expect_features);
         job = release.ids.into_iter().fold(job, PushJob::id_columns);
-        job = release
-            .tables
-            .into_iter()
-            .fold(job, PushJob::tables)
-            .add_tables(release.add_tables);
-        job = release.describe.into_iter().fold(job, PushJob::describe);
-        job = release.title.into_iter().fold(job, PushJob::title);
-        job = release
-            .description
-            .into_iter()
-            .fold(job, PushJob::description);
-        job = release.licence.into_iter().fold(job, PushJob::licence);
-        job = release
-            .attribution
-            .into_iter()
-            .fold(job, PushJob::attribution);
-        job = release.pages.into_iter().fold(job, PushJob::pages);
-        job = date.into_iter().fold(job, PushJob::date);
-        job = download.into_iter().fold(job, PushJob::download);
-        job = keep_releases.into_iter().fold(job, PushJob::keep_releases);
-        job = max_delete.into_iter().fold(job, PushJob::max_delete);
-        job = max_change.into_iter().fold(job, PushJob::max_change);
+        job = job
+            .given(release.parent, PushJob::parent)
+            .given(release.expect_features, PushJob::expect_features)
+            .given(release.tables, PushJob::tables)
+            .add_tables(release.add_tables)
+            .given(release.describe, PushJob::describe)
+            .given(release.title, PushJob::title)
+            .given(release.description, PushJob::description)
+            .given(release.licence, PushJob::licence)
+            .given(release.attribution, PushJob::attribution)
+            .given(release.pages, PushJob::pages)
+            .given(date, PushJob::date)
+            .given(download, PushJob::download)
+            .given(keep_releases, PushJob::keep_releases)
+            .given(max_delete, PushJob::max_delete)
+            .given(max_change, PushJob::max_change);
         for (table, limit) in table_max_delete {
             job = job.table_max_delete(table, limit);
         }
         for (table, limit) in table_max_change {
             job = job.table_max_change(table, limit);
         }
-        job = arguments
-            .partitions
-            .into_iter()
-            .fold(job, PushJob::create_topic);
-        for (is_set, set) in [
-            (
-                release.allow_schema_change,
-                PushJob::allow_schema_change as fn(_) -> _,
-            ),
-            (release.all_columns, PushJob::all_columns),
-            (release.all_tables, PushJob::all_tables),
-            (release.no_bbox, PushJob::no_bbox),
-            (arguments.accept_row_security, PushJob::accept_row_security),
-            (arguments.resend, PushJob::resend),
-            (arguments.dry_run, PushJob::dry_run),
-        ] {
-            job = if is_set { set(job) } else { job };
-        }
-        let (progress, row) = (job.progress(), Arc::new(OnceLock::new()));
-        control.show(move || progress.to_string());
+        job = job
+            .given(arguments.partitions, PushJob::create_topic)
+            .when(release.allow_schema_change, PushJob::allow_schema_change)
+            .when(release.all_columns, PushJob::all_columns)
+            .when(release.all_tables, PushJob::all_tables)
+            .when(release.no_bbox, PushJob::no_bbox)
+            .when(arguments.accept_row_security, PushJob::accept_row_security)
+            .when(arguments.resend, PushJob::resend)
+            .when(arguments.dry_run, PushJob::dry_run);
+        control.show_steps(job.progress());
+        let row = Arc::new(OnceLock::new());
         let noted = Arc::clone(&row);
         let job = job.on_problem(move |it| {
             let is_row = it.kind != ProblemKind::Failed && it.place != Default::default();
@@ -294,22 +275,15 @@ pub(crate) fn of_diff(
 }
 
 impl PullArguments {
-    pub(crate) fn applied_to(self, mut job: PullJob) -> PyResult<PullJob> {
+    pub(crate) fn applied_to(self, job: PullJob) -> PyResult<PullJob> {
         let release = self.release.as_deref().map(choice_of).transpose()?;
-        job = if self.everything {
-            job.everything()
-        } else {
-            job
-        };
-        job = if self.replace { job.replace() } else { job };
-        job = if self.all_tables {
-            job.all_tables()
-        } else {
-            job
-        };
-        job = self.like_source.into_iter().fold(job, PullJob::like_source);
-        job = self.layer.into_iter().fold(job, PullJob::layer);
-        job = self.clip.into_iter().fold(job, PullJob::clip);
-        Ok(release.into_iter().fold(job, PullJob::release))
+        Ok(job
+            .when(self.everything, PullJob::everything)
+            .when(self.replace, PullJob::replace)
+            .when(self.all_tables, PullJob::all_tables)
+            .given(self.like_source, PullJob::like_source)
+            .given(self.layer, PullJob::layer)
+            .given(self.clip, PullJob::clip)
+            .given(release, PullJob::release))
     }
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use geoclaim::{
     AreaSet, BodyCache, Connection, ConsumeJob, Fault, PullJob, ReadJob, consumer::areas::AreaForms,
 };
+use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
 
 use crate::{error::exception, job::JobControl};
@@ -61,18 +62,14 @@ fn parsed<T: std::str::FromStr<Err = Fault>>(text: Option<&String>) -> PyResult<
 
 impl AreaArguments {
     pub(crate) fn of_pull(&self, mut job: PullJob) -> PyResult<PullJob> {
-        job = self.read()?.into_iter().fold(job, PullJob::areas);
-        job = parsed(self.filter.as_ref())?
-            .into_iter()
-            .fold(job, PullJob::filter);
-        job = parsed(self.to_crs.as_ref())?
-            .into_iter()
-            .fold(job, PullJob::to_crs);
+        job = job.given(self.read()?, PullJob::areas);
+        job = job.given(parsed(self.filter.as_ref())?, PullJob::filter);
+        job = job.given(parsed(self.to_crs.as_ref())?, PullJob::to_crs);
         for (table, filter) in &self.table_filters {
             job = job.table_filter(table, filter.parse().map_err(exception)?);
         }
-        job = self.tables.iter().fold(job, PullJob::tables);
-        Ok(self.columns.iter().fold(job, PullJob::columns))
+        job = job.given(self.tables.as_ref(), PullJob::tables);
+        Ok(job.given(self.columns.as_ref(), PullJob::columns))
     }
 
     pub(crate) fn read(&self) -> PyResult<Option<AreaSet>> {
@@ -97,20 +94,15 @@ impl AreaArguments {
     }
 
     pub(crate) fn of_read(&self, job: ReadJob, control: &JobControl) -> PyResult<ReadJob> {
-        let progress = job.progress();
-        control.show(move || progress.to_string());
-        let mut job = self.read()?.into_iter().fold(job, ReadJob::areas);
-        job = parsed(self.filter.as_ref())?
-            .into_iter()
-            .fold(job, ReadJob::filter);
-        job = parsed(self.to_crs.as_ref())?
-            .into_iter()
-            .fold(job, ReadJob::to_crs);
+        control.show_steps(job.progress());
+        let mut job = job.given(self.read()?, ReadJob::areas);
+        job = job.given(parsed(self.filter.as_ref())?, ReadJob::filter);
+        job = job.given(parsed(self.to_crs.as_ref())?, ReadJob::to_crs);
         for (table, filter) in &self.table_filters {
             job = job.table_filter(table, filter.parse().map_err(exception)?);
         }
-        job = self.tables.iter().fold(job, ReadJob::tables);
-        job = self.columns.iter().fold(job, ReadJob::columns);
+        job = job.given(self.tables.as_ref(), ReadJob::tables);
+        job = job.given(self.columns.as_ref(), ReadJob::columns);
         Ok(if self.clip { job.clip() } else { job })
     }
 
@@ -124,12 +116,10 @@ impl AreaArguments {
             return Err(exception(Fault::configuration(detail)));
         }
         let mut job = connection.consume(sink.sink.as_str());
-        job = self.read()?.into_iter().fold(job, ConsumeJob::areas);
-        job = parsed(self.filter.as_ref())?
-            .into_iter()
-            .fold(job, ConsumeJob::filter);
-        job = sink.group.into_iter().fold(job, ConsumeJob::group);
-        job = sink.layer.into_iter().fold(job, ConsumeJob::layer);
+        job = job.given(self.read()?, ConsumeJob::areas);
+        job = job.given(parsed(self.filter.as_ref())?, ConsumeJob::filter);
+        job = job.given(sink.group, ConsumeJob::group);
+        job = job.given(sink.layer, ConsumeJob::layer);
         job = sink.cache.applied_to(job)?;
         Ok(if self.clip { job.clip() } else { job })
     }

@@ -6,6 +6,7 @@ use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
     Fault, PatchCounts, PullJob, ReadJob, ReadReport, ReleaseChoice, RowOrder, Spool,
 };
+use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
 
 use crate::{
@@ -61,11 +62,9 @@ impl TopicArguments {
             }
             (None, None, Some(_)) => return Ok(None),
             (Some(directory), None, store) => {
-                let local = self
-                    .topic
-                    .iter()
-                    .fold(Connection::local(directory), Connection::topic);
-                return Ok(Some(store.iter().fold(local, Connection::store)));
+                let local =
+                    Connection::local(directory).given(self.topic.as_ref(), Connection::topic);
+                return Ok(Some(local.given(store.as_ref(), Connection::store)));
             }
             (None, Some(brokers), _) => brokers.clone(),
         };
@@ -134,9 +133,9 @@ impl PythonTopic {
 
     fn pull_job(&self, copy: &str) -> PullJob {
         let of_store = || {
-            self.topic
-                .iter()
-                .fold(PullJob::of_copy(copy).store(&self.store), PullJob::topic)
+            PullJob::of_copy(copy)
+                .store(&self.store)
+                .given(self.topic.as_ref(), PullJob::topic)
         };
         let job = self
             .connection
@@ -147,9 +146,7 @@ impl PythonTopic {
 
     fn release_job(&self, release: Option<&str>) -> PyResult<ReadJob> {
         let choice = release.map(release::choice_of).transpose()?;
-        Ok(choice
-            .into_iter()
-            .fold(self.read_job(), ReadJob::choose_release))
+        Ok(self.read_job().given(choice, ReadJob::choose_release))
     }
 
     fn read_job(&self) -> ReadJob {
@@ -228,7 +225,7 @@ impl PythonTopic {
                 choice => control.run(dataset.find_release(choice)).await?,
             };
             let job = dataset.rollback(number).settings(settings);
-            let job = message.into_iter().fold(job, geoclaim::PushJob::message);
+            let job = job.given(message, geoclaim::PushJob::message);
             outcome(&control.run(job).await?, None)
         })
     }
@@ -238,12 +235,13 @@ impl PythonTopic {
         let new = sides.new.as_deref().map(release::choice_of).transpose()?;
         let since = publish::parsed::<geoclaim::ReleaseCursor>("since", sides.since.as_deref())?;
         if let Some(copy) = &sides.copy {
-            let job = sides.layer.iter().fold(self.pull_job(copy), PullJob::layer);
-            let job = new.into_iter().fold(job, PullJob::release);
+            let job = self
+                .pull_job(copy)
+                .given(sides.layer.as_ref(), PullJob::layer);
+            let job = job.given(new, PullJob::release);
             return PythonJob::start(async move |control| {
                 let job = areas.of_pull(job)?;
-                let progress = job.progress();
-                control.show(move || progress.to_string());
+                control.show_steps(job.progress());
                 release::of_diff(control.run(job.diff()).await?, sides.all_changes)
             });
         }
@@ -264,19 +262,16 @@ impl PythonTopic {
         table: Option<String>,
         columns: Option<Vec<String>>,
     ) -> PyResult<PythonJob> {
-        let job = table
-            .into_iter()
-            .fold(self.read_job(), |job, it| job.tables([it]));
-        let job = columns.into_iter().fold(job, geoclaim::ReadJob::columns);
+        let job = self.read_job().given(table, |job, it| job.tables([it]));
+        let job = job.given(columns, geoclaim::ReadJob::columns);
         PythonJob::start(async move |control| {
-            let progress = job.progress();
-            control.show(move || progress.to_string());
+            control.show_steps(job.progress());
             outcome(&control.run(job.log(id)).await?, None)
         })
     }
 
     fn set_aside(&self, copy: &str, layer: Option<String>, purge: bool) -> PyResult<PythonJob> {
-        let job = layer.into_iter().fold(self.pull_job(copy), PullJob::layer);
+        let job = self.pull_job(copy).given(layer, PullJob::layer);
         PythonJob::start(async move |control| {
             let values = if purge {
                 control.run(job.purge_set_aside()).await?
@@ -314,8 +309,7 @@ impl PythonTopic {
             job = job.give_up_damaged();
         }
         PythonJob::start(async move |control| {
-            let progress = job.progress();
-            control.show(move || progress.to_string());
+            control.show_steps(job.progress());
             outcome(&control.run(job).await?, None)
         })
     }
@@ -324,8 +318,7 @@ impl PythonTopic {
         let job = self.pull_job(&arguments.copy);
         PythonJob::start(async move |control| {
             let job = arguments.applied_to(areas.of_pull(job)?)?;
-            let progress = job.progress();
-            control.show(move || progress.to_string());
+            control.show_steps(job.progress());
             outcome(&control.run(job).await?, None)
         })
     }
@@ -399,10 +392,9 @@ impl PythonTopic {
         repair: bool,
     ) -> PyResult<PythonJob> {
         let (connection, settings) = (self.connection(), self.settings());
-        let pull = sink
-            .layer
-            .iter()
-            .fold(self.pull_job(&sink.sink), PullJob::layer);
+        let pull = self
+            .pull_job(&sink.sink)
+            .given(sink.layer.as_ref(), PullJob::layer);
         PythonJob::start(async move |control| {
             // The verification of a consumer reports what is wrong with its sink.
             let pulled = pull.for_pulled_layers().await.unwrap_or_default();
@@ -424,8 +416,7 @@ impl PythonTopic {
                         .of_sink(&connection?, sink)?
                         .settings(settings)
                         .verify();
-                    let progress = job.progress();
-                    control.show(move || progress.to_string());
+                    control.show_steps(job.progress());
                     control.run(if repair { job.repair() } else { job }).await?
                 }
             };
@@ -459,7 +450,7 @@ impl PythonTopic {
             Some(_) if from_state => job.from_state(),
             Some(_) => job,
         };
-        let job = token.into_iter().fold(job, ConsumeJob::after);
+        let job = job.given(token, ConsumeJob::after);
         let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
         let job = PythonJob::start(async move |control| {
             // The end of the conversion tells the job that no commit follows.

@@ -26,7 +26,7 @@ use geoclaim::{
 pub(crate) use connection::{ConnectionArgs, KAFKA_PROPERTIES};
 
 /// Calls the methods of a builder only for options that the user has given.
-pub(crate) trait Given: Sized {
+pub trait Given: Sized {
     /// Calls `set` if the option has a value.
     fn given<T>(self, value: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
         match value {
