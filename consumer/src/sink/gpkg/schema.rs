@@ -263,26 +263,18 @@ fn migrate(transaction: LayerConnection<'_>) -> Result<()> {
     transaction.execute_batch(AREAS)?;
     transaction.execute_batch(bookmarks::TABLE)?;
     transaction.execute_batch(status::TABLE)?;
-    if !transaction.has_column("features", "clipped_to")? {
-        transaction.execute_batch(CLIPPED_TO)?;
-    }
-    if !transaction.has_column("geoclaim_features", "near_areas")? {
-        transaction.execute_batch(NEAR_AREAS)?;
-    }
-    if !transaction.has_column("geoclaim_features", "versioned")? {
-        transaction.execute_batch(VERSIONED)?;
-    }
-    if !transaction.has_column("geoclaim_features", "dataset")? {
-        transaction.execute_batch(DATASET)?;
-    }
-    if !transaction.has_column("geoclaim_features", "loaded_at")? {
-        transaction.execute_batch(LOADED_AT)?;
-    }
-    if !transaction.has_column("geoclaim_features", "earlier")? {
-        transaction.execute_batch(EARLIER)?;
-    }
-    if !transaction.has_column("geoclaim_features", "written_by")? {
-        transaction.execute_batch(WRITTEN_BY)?;
+    for (table, column, addition) in [
+        ("features", "clipped_to", CLIPPED_TO),
+        ("geoclaim_features", "near_areas", NEAR_AREAS),
+        ("geoclaim_features", "versioned", VERSIONED),
+        ("geoclaim_features", "dataset", DATASET),
+        ("geoclaim_features", "loaded_at", LOADED_AT),
+        ("geoclaim_features", "earlier", EARLIER),
+        ("geoclaim_features", "written_by", WRITTEN_BY),
+    ] {
+        if !transaction.has_column(table, column)? {
+            transaction.execute_batch(addition)?;
+        }
     }
     if !transaction.has_table("geoclaim_columns")? {
         table::migrate(transaction)?;
