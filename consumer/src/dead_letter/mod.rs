@@ -78,21 +78,19 @@ impl DeadLetters {
         origin: &Origin,
         failed: &FinalFault,
     ) -> Result<(), Fault> {
+        let place = format!("{}/{}/{}", origin.topic, origin.partition, origin.offset);
         let Some(sink) = &self.sink else {
             return Err(Fault::configuration(format!(
-                "cannot apply {}/{}/{}: {}; hint: set a topic for dead letters to skip such records",
-                origin.topic, origin.partition, origin.offset, failed.fault.detail
+                "cannot apply {place}: {}; hint: set a topic for dead letters to skip such records",
+                failed.fault.detail
             )));
         };
         let write = async |record, value| {
             let letter = letter(record, value, origin, failed, &self.consumer);
             sink.send(letter).await.acknowledged().await
         };
-        let mut written = write(
-            record.clone(),
-            missing.map_or(LetterValue::Whole, LetterValue::Missing),
-        )
-        .await;
+        let value = missing.map_or(LetterValue::Whole, LetterValue::Missing);
+        let mut written = write(record.clone(), value).await;
         if is_too_large(&written) {
             telemetry::dead_letter_shortened(&origin.topic, origin.partition, origin.offset);
             let missing = missing.or_else(|| {
@@ -102,40 +100,25 @@ impl DeadLetters {
                     .map(|value| (value.len() as u64, Digest::of(value)))
             });
             let value = missing.map_or(LetterValue::Whole, LetterValue::Missing);
-            written = write(
-                OutgoingRecord {
-                    value: None,
-                    ..record
-                },
-                value,
-            )
-            .await;
+            let without_value = OutgoingRecord {
+                value: None,
+                ..record
+            };
+            written = write(without_value, value).await;
             if is_too_large(&written) {
                 // A compacted topic rejects records without a key.
-                let key =
-                    Some(format!("{}/{}/{}", origin.topic, origin.partition, origin.offset).into());
-                written = write(
-                    OutgoingRecord {
-                        key,
-                        ..OutgoingRecord::default()
-                    },
-                    value,
-                )
-                .await;
+                let bare = OutgoingRecord {
+                    key: Some(place.clone().into()),
+                    ..OutgoingRecord::default()
+                };
+                written = write(bare, value).await;
             }
         }
         written.map_err(|error| {
-            let what = format!(
-                "cannot write the dead letter of {}/{}/{}",
-                origin.topic, origin.partition, origin.offset
-            );
-            Fault::new(
-                error.kind,
-                format!(
-                    "{what}: {}; the offset stays before the record, so that it is not lost",
-                    error.detail
-                ),
-            )
+            let what = format!("cannot write the dead letter of {place}: {error}");
+            let detail =
+                format!("{what}; the offset stays before the record, so that it is not lost");
+            Fault::new(error.kind, detail)
         })
     }
 }
