@@ -33,14 +33,7 @@ pub(super) fn of<R: io::Read>(
         limit: at.saturating_add(most),
     };
     let mut has_features = false;
-    loop {
-        let Some(name) = ahead.member()? else {
-            return Ok(if has_features && ahead.reached_limit()? {
-                InputFormat::Collection
-            } else {
-                InputFormat::Single
-            });
-        };
+    while let Some(name) = ahead.member()? {
         match &name[..] {
             b"\"type\"" => {
                 let value = ahead.string()?;
@@ -57,13 +50,13 @@ pub(super) fn of<R: io::Read>(
             _ => {}
         }
         if !ahead.skip_value()? {
-            return Ok(if has_features && ahead.reached_limit()? {
-                InputFormat::Collection
-            } else {
-                InputFormat::Single
-            });
+            break;
         }
     }
+    if has_features && ahead.reached_limit()? {
+        return Ok(InputFormat::Collection);
+    }
+    Ok(InputFormat::Single)
 }
 
 /// Result of [`member_ahead`].
