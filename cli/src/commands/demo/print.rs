@@ -65,29 +65,16 @@ pub(super) fn lead(publish: &PublishReport, consume: &ConsumeReport, found: &Sur
 /// Returns sentences that divide the published bytes into three parts.
 fn shares(publish: &PublishReport, consume: &ConsumeReport) -> [String; 3] {
     let (fetched, saved) = (consume.bytes_fetched, consume.bytes_not_fetched);
-    let features = |count, size| {
-        format!(
-            "{} ({})",
-            output::counted(count, "feature", "features"),
-            bytes(size)
-        )
+    let share = |name: &str, count, size| {
+        let features = output::counted(count, "feature", "features");
+        format!("{name}: {features} ({}).", bytes(size))
     };
+    let inline_bytes = publish.bytes_read.saturating_sub(fetched + saved);
+    let skipped = publish.stored.saturating_sub(consume.fetched);
     [
-        format!(
-            "In the messages: {}.",
-            features(
-                publish.inline,
-                publish.bytes_read.saturating_sub(fetched + saved)
-            )
-        ),
-        format!(
-            "Downloaded from the store: {}.",
-            features(consume.fetched, fetched)
-        ),
-        format!(
-            "Not downloaded: {}.",
-            features(publish.stored.saturating_sub(consume.fetched), saved)
-        ),
+        share("In the messages", publish.inline, inline_bytes),
+        share("Downloaded from the store", consume.fetched, fetched),
+        share("Not downloaded", skipped, saved),
     ]
 }
 

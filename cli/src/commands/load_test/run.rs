@@ -243,93 +243,58 @@ fn described(progress: LoadProgress) -> String {
 }
 
 fn print(output: &LoadTestOutput) {
-    let LoadTestOutput {
-        report,
-        small_p99_ms,
-        consumers,
-        publisher_cpu_seconds,
-        broker_bytes,
-        router,
-        regions,
-    } = output;
-    let mut rows = vec![
-        (
-            "sent",
-            format!("{} events in {:.1} s", report.sent, report.publish_seconds),
-        ),
-        (
-            "acknowledged",
-            format!(
-                "{}; {} failed, {} rejected as defective",
-                report.acknowledged, report.failed, report.rejected
-            ),
-        ),
-        (
-            "applied",
-            format!("{} of {} inside the areas", report.applied, report.expected),
-        ),
-        (
-            "latency",
-            format!(
-                "{} ms median, {} ms p99, {} ms p99.9, {} ms longest",
-                report.p50_ms, report.p99_ms, report.p999_ms, report.max_ms
-            ),
-        ),
-        ("small events", format!("{small_p99_ms} ms p99")),
-        (
-            "publish",
-            format!(
-                "{:.0} events/s, {:.1} MB/s",
-                report.publish_events_per_second, report.publish_megabytes_per_second
-            ),
-        ),
-        (
-            "consume",
-            format!(
-                "{:.0} events/s, {:.1} MB/s stored",
-                report.consume_events_per_second, report.consume_megabytes_per_second
-            ),
-        ),
-    ];
-    if let Some(consumers) = consumers {
-        rows.push((
-            "downloaded",
-            format!(
-                "{}; {} were not needed",
-                output::bytes(consumers.bytes_fetched),
-                output::bytes(consumers.bytes_not_fetched)
-            ),
-        ));
-        rows.push((
-            "CPU time",
-            format!(
-                "{publisher_cpu_seconds:.1} s generator and publisher, {:.1} s consumers",
-                consumers.consumer_cpu_seconds
-            ),
-        ));
+    let report = &output.report;
+    let row = |name: &str, value: String| output::line(&format!("{name:<13} {value}"));
+    let sent = format!("{} events in {:.1} s", report.sent, report.publish_seconds);
+    row("sent", sent);
+    let acknowledged = format!(
+        "{}; {} failed, {} rejected as defective",
+        report.acknowledged, report.failed, report.rejected
+    );
+    row("acknowledged", acknowledged);
+    let applied = format!("{} of {} inside the areas", report.applied, report.expected);
+    row("applied", applied);
+    let latency = format!(
+        "{} ms median, {} ms p99, {} ms p99.9, {} ms longest",
+        report.p50_ms, report.p99_ms, report.p999_ms, report.max_ms
+    );
+    row("latency", latency);
+    row("small events", format!("{} ms p99", output.small_p99_ms));
+    let publish = format!(
+        "{:.0} events/s, {:.1} MB/s",
+        report.publish_events_per_second, report.publish_megabytes_per_second
+    );
+    row("publish", publish);
+    let consume = format!(
+        "{:.0} events/s, {:.1} MB/s stored",
+        report.consume_events_per_second, report.consume_megabytes_per_second
+    );
+    row("consume", consume);
+    if let Some(consumers) = &output.consumers {
+        let fetched = output::bytes(consumers.bytes_fetched);
+        let saved = output::bytes(consumers.bytes_not_fetched);
+        row("downloaded", format!("{fetched}; {saved} were not needed"));
+        let time = format!(
+            "{:.1} s generator and publisher, {:.1} s consumers",
+            output.publisher_cpu_seconds, consumers.consumer_cpu_seconds
+        );
+        row("CPU time", time);
     }
-    if let Some(bytes) = broker_bytes {
-        rows.push(("broker", format!("{} read in all", output::bytes(*bytes))));
+    if let Some(bytes) = output.broker_bytes {
+        row("broker", format!("{} read in all", output::bytes(bytes)));
     }
-    if let Some(router) = router {
+    if let Some(router) = &output.router {
         let read = match router.broker_bytes {
             Some(bytes) => format!("{} from the broker, ", output::bytes(bytes)),
             None => String::new(),
         };
         let seconds = router.cpu_seconds;
-        rows.push(("router", format!("{read}{seconds:.1} s of CPU time")));
+        row("router", format!("{read}{seconds:.1} s of CPU time"));
     }
     if let (Some(doubled), Some(wrong)) = (report.doubled, report.wrong) {
-        rows.push((
-            "check",
-            format!(
-                "{} lost events, {doubled} doubled events, {wrong} wrong features",
-                report.lost
-            ),
-        ));
+        let lost = report.lost;
+        let check = format!("{lost} lost events, {doubled} doubled events, {wrong} wrong features");
+        row("check", check);
     }
-    for (name, value) in rows {
-        output::line(&format!("{name:<13} {value}"));
-    }
-    regions::print(regions);
+    regions::print(&output.regions);
 }

@@ -225,30 +225,21 @@ fn print_patches(report: &PatchReport) {
 }
 
 fn print_counts(report: &PublishReport, changes: Option<&str>) {
-    let PublishReport {
-        read,
-        rejected,
-        failed,
-        published,
-        inline,
-        stored,
-        bodies_written,
-        bytes_read,
-        ..
-    } = report;
+    let PublishReport { inline, stored, .. } = report;
     output::line(&format!(
-        "published {} of {read} features ({}) in {:.1} s",
-        output::strong(published),
-        output::bytes(*bytes_read),
+        "published {} of {} features ({}) in {:.1} s",
+        output::strong(report.published),
+        report.read,
+        output::bytes(report.bytes_read),
         report.seconds,
     ));
     changes.into_iter().for_each(output::line);
-    if *published > 0 {
+    if report.published > 0 {
         let saved = match report.bytes_saved {
             0 => String::new(),
             saved => format!(", {} saved by compression", output::bytes(saved)),
         };
-        let present = match stored.saturating_sub(*bodies_written) {
+        let present = match stored.saturating_sub(report.bodies_written) {
             0 => String::new(),
             present => format!("; {present} of them were there already"),
         };
@@ -286,13 +277,13 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
             important,
         ),
         (
-            *rejected,
+            report.rejected,
             ["rejected feature", "rejected features"],
             "",
             routine,
         ),
         (
-            *failed,
+            report.failed,
             FEATURES,
             " that could not be sent or stored",
             routine,
@@ -313,7 +304,7 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
     if report.interrupted {
         output::line("stopped before the end of the input");
     }
-    if report.interrupted || *failed > 0 {
+    if report.interrupted || report.failed > 0 {
         output::line(&format!("to continue, repeat with --run {}", report.run));
     }
 }
