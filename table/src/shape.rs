@@ -177,61 +177,53 @@ impl TableShape {
     /// Returns what its geometries lose on their way to a destination, where they have the shape `result`.
     pub fn losses(&self, result: &Self, destination: Destination, is_clipped: bool) -> Losses {
         let is_straight = destination == Destination::GeoJson;
-        let has_arcs = self
-            .extended_types
-            .iter()
-            .any(|it| WkbType::named(it).is_some_and(WkbType::is_curved));
-        let has_surfaces = self
-            .extended_types
-            .iter()
-            .any(|it| WkbType::named(it).is_some_and(WkbType::is_surface));
-        let all = [
-            (
-                is_straight && has_arcs,
-                "arcs are short straight edges, because the format has none",
-            ),
-            (
-                is_straight && has_surfaces,
-                "triangles and surfaces are polygons, because the format has no others",
-            ),
-            (
-                is_straight && !self.measures.is_none(),
-                "the measures (M) are left out, because the format has none",
-            ),
-            (
-                !is_straight && !self.extended_types.is_empty() && result.extended_types.is_empty(),
-                "arcs are short straight edges and surfaces are polygons, because a transformation would deform an arc",
-            ),
-            (
-                is_clipped
-                    && !(self.heights.is_none()
-                        && self.measures.is_none()
-                        && self.extended_types.is_empty()),
-                "a clipped feature has no measures (M) and no heights, and short straight edges instead of arcs",
-            ),
-            (
-                self.edges.is_some() && (is_straight || result.edges.is_none()),
-                "geodesic edges are short straight ones",
-            ),
-            (
-                destination == Destination::GeoPackage && result.edges.is_some(),
-                "geodesic edges count as straight, because only a geography of PostGIS has others; across the antimeridian, they run the other way round",
-            ),
-            (
-                self.system != result.system
-                    && !self.heights.is_none()
-                    && self.system.has_vertical(),
-                "the heights keep their values, but the new reference system does not name their datum",
-            ),
-            (
-                !is_straight && result.system.srid() == 0 && !result.system.is_local(),
-                "the reference system is undefined, because a database needs WKT; let the publisher install GDAL, which makes that",
-            ),
-        ];
+        let names = self.extended_types.iter();
+        let mut types = names.filter_map(|it| WkbType::named(it));
+        let has_arcs = types.clone().any(WkbType::is_curved);
+        let has_surfaces = types.any(WkbType::is_surface);
         let mut losses = Losses::default();
-        all.into_iter()
-            .filter(|it| it.0)
-            .for_each(|it| losses.add(GEOMETRY, it.1));
+        let mut lose = |loss| losses.add(GEOMETRY, loss);
+        if is_straight && has_arcs {
+            lose("arcs are short straight edges, because the format has none");
+        }
+        if is_straight && has_surfaces {
+            lose("triangles and surfaces are polygons, because the format has no others");
+        }
+        if is_straight && !self.measures.is_none() {
+            lose("the measures (M) are left out, because the format has none");
+        }
+        if !is_straight && !self.extended_types.is_empty() && result.extended_types.is_empty() {
+            lose(
+                "arcs are short straight edges and surfaces are polygons, because a transformation would deform an arc",
+            );
+        }
+        if is_clipped
+            && !(self.heights.is_none()
+                && self.measures.is_none()
+                && self.extended_types.is_empty())
+        {
+            lose(
+                "a clipped feature has no measures (M) and no heights, and short straight edges instead of arcs",
+            );
+        }
+        if self.edges.is_some() && (is_straight || result.edges.is_none()) {
+            lose("geodesic edges are short straight ones");
+        }
+        if destination == Destination::GeoPackage && result.edges.is_some() {
+            lose(
+                "geodesic edges count as straight, because only a geography of PostGIS has others; across the antimeridian, they run the other way round",
+            );
+        }
+        if self.system != result.system && !self.heights.is_none() && self.system.has_vertical() {
+            lose(
+                "the heights keep their values, but the new reference system does not name their datum",
+            );
+        }
+        if !is_straight && result.system.srid() == 0 && !result.system.is_local() {
+            lose(
+                "the reference system is undefined, because a database needs WKT; let the publisher install GDAL, which makes that",
+            );
+        }
         losses
     }
 

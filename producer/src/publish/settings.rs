@@ -103,30 +103,24 @@ impl PublishSettings {
     /// [`geoclaim_common::FaultKind::Configuration`] with the invalid setting and its allowed
     /// values.
     pub fn validate(&self, max_message_bytes: Option<usize>) -> Result<(), Fault> {
-        let unusable = [
-            (
-                self.run.is_empty(),
-                "the name of the run is empty; hint: choose one",
-                Setting::Run,
-            ),
-            (
-                self.concurrency == 0,
-                "the concurrency is 0; hint: raise it",
-                Setting::Concurrency,
-            ),
-            (
-                self.in_flight_bytes == 0,
-                "the memory budget is 0; hint: raise it",
-                Setting::InFlightBytes,
-            ),
-            (
-                self.body_bytes == 0,
-                "the maximum size of a body is 0; hint: raise it",
-                Setting::BodyBytes,
-            ),
-        ];
-        if let Some((_, why, setting)) = unusable.into_iter().find(|(is_wrong, ..)| *is_wrong) {
-            return Err(Fault::configuration(format!("cannot publish: {why}")).about(setting));
+        let cannot = |why: &str, setting| {
+            Err(Fault::configuration(format!("cannot publish: {why}")).about(setting))
+        };
+        if self.run.is_empty() {
+            let why = "the name of the run is empty; hint: choose one";
+            return cannot(why, Setting::Run);
+        }
+        if self.concurrency == 0 {
+            let why = "the concurrency is 0; hint: raise it";
+            return cannot(why, Setting::Concurrency);
+        }
+        if self.in_flight_bytes == 0 {
+            let why = "the memory budget is 0; hint: raise it";
+            return cannot(why, Setting::InFlightBytes);
+        }
+        if self.body_bytes == 0 {
+            let why = "the maximum size of a body is 0; hint: raise it";
+            return cannot(why, Setting::BodyBytes);
         }
         if self
             .zstd_level
