@@ -68,12 +68,8 @@ impl KafkaWriter {
         topic: &str,
         message_bytes: usize,
     ) -> Result<Self, Fault> {
-        Self::open_with(
-            settings,
-            topic,
-            message_bytes,
-            settings.producer(message_bytes),
-        )
+        let config = settings.producer(message_bytes);
+        Self::open_with(settings, topic, message_bytes, config)
     }
 
     /// Opens a writer like [`KafkaWriter::open`] that compresses records, so that records which
@@ -86,12 +82,8 @@ impl KafkaWriter {
         topic: &str,
         message_bytes: usize,
     ) -> Result<Self, Fault> {
-        Self::open_with(
-            settings,
-            topic,
-            message_bytes,
-            settings.compressing_producer(message_bytes),
-        )
+        let config = settings.compressing_producer(message_bytes);
+        Self::open_with(settings, topic, message_bytes, config)
     }
 
     fn open_with(

@@ -134,15 +134,10 @@ pub async fn topics(store: &Store) -> Result<BTreeSet<String>, Fault> {
     let names = objects.try_filter_map(|object| {
         // The consoles of some stores create an object for the folder itself.
         let is_folder = object.location == Path::from(TOPICS);
+        let key: &str = object.location.as_ref();
         let is_topic = !is_folder
-            && !object
-                .location
-                .as_ref()
-                .starts_with(&format!("{TOPICS}/{}/", RELEASE_BAR[1]))
-            && !object
-                .location
-                .as_ref()
-                .starts_with(&(OTHERS.join("/") + "/"));
+            && !key.starts_with(&format!("{TOPICS}/{}/", RELEASE_BAR[1]))
+            && !key.starts_with(&(OTHERS.join("/") + "/"));
         let name = object.location.filename().filter(|_| is_topic);
         std::future::ready(Ok(name.map(with_colon)))
     });

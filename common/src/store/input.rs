@@ -29,22 +29,18 @@ impl InputBucket {
                 let public = object_store::gcp::GoogleCloudStorageBuilder::from_env().with_url(url);
                 let public = public
                     .with_skip_signature(true)
-                    .with_retry(super::Retries::UpToThree.into());
-                return with_public(
-                    public.with_http_connector(super::http::NoRedirects).build(),
-                    url,
-                );
+                    .with_retry(super::Retries::UpToThree.into())
+                    .with_http_connector(super::http::NoRedirects);
+                return with_public(public.build(), url);
             }
             #[cfg(feature = "azure")]
             super::StoreLocation::Azure(_) => {
                 let public = object_store::azure::MicrosoftAzureBuilder::from_env().with_url(url);
                 let public = public
                     .with_skip_signature(true)
-                    .with_retry(super::Retries::UpToThree.into());
-                return with_public(
-                    public.with_http_connector(super::http::NoRedirects).build(),
-                    url,
-                );
+                    .with_retry(super::Retries::UpToThree.into())
+                    .with_http_connector(super::http::NoRedirects);
+                return with_public(public.build(), url);
             }
             _ => {}
         }

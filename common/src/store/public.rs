@@ -102,20 +102,16 @@ fn unsigned(location: &StoreLocation) -> Option<Store> {
             ]) =>
         {
             let builder = super::cloud::s3_builder(url, super::Retries::UpToThree).ok()?;
-            Some(super::cloud::prefixed(
-                builder.with_skip_signature(true).build().ok()?,
-                url,
-            ))
+            let store = builder.with_skip_signature(true).build().ok()?;
+            Some(super::cloud::prefixed(store, url))
         }
         #[cfg(feature = "gcp")]
         StoreLocation::Google(url)
             if lacks(&["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT"]) =>
         {
             let builder = super::cloud::google_builder(url, super::Retries::UpToThree).ok()?;
-            Some(super::cloud::prefixed(
-                builder.with_skip_signature(true).build().ok()?,
-                url,
-            ))
+            let store = builder.with_skip_signature(true).build().ok()?;
+            Some(super::cloud::prefixed(store, url))
         }
         #[cfg(feature = "azure")]
         StoreLocation::Azure(url)
@@ -127,10 +123,8 @@ fn unsigned(location: &StoreLocation) -> Option<Store> {
             ]) =>
         {
             let builder = super::cloud::azure_builder(url, super::Retries::UpToThree).ok()?;
-            Some(super::cloud::prefixed(
-                builder.with_skip_signature(true).build().ok()?,
-                url,
-            ))
+            let store = builder.with_skip_signature(true).build().ok()?;
+            Some(super::cloud::prefixed(store, url))
         }
         _ => None,
     }

@@ -311,14 +311,11 @@ async fn apply_part(
         if failures > FULL_DISK_RETRIES && !context.waits_for_room && fault.is_full_disk() {
             return Err(fault);
         }
-        match action_after(
-            fault.kind,
-            RetryState {
-                failures,
-                age: Duration::ZERO,
-            },
-            &settings.retry,
-        ) {
+        let state = RetryState {
+            failures,
+            age: Duration::ZERO,
+        };
+        match action_after(fault.kind, state, &settings.retry) {
             FaultAction::Retry(wait) => {
                 let feature_id = failed_feature(&part, calls, &fault);
                 telemetry::retried_for("apply", Some(&feature_id), &fault, failures);

@@ -306,14 +306,11 @@ impl Resolver {
             // If the timestamp lies in the future, the computed age is too low. The time since the
             // first attempt then counts instead.
             let age = self.clock.now().since(since).max(waiting.elapsed());
-            let step = action_after(
-                fault.kind,
-                RetryState {
-                    failures: *count,
-                    age,
-                },
-                &self.retry,
-            );
+            let state = RetryState {
+                failures: *count,
+                age,
+            };
+            let step = action_after(fault.kind, state, &self.retry);
             let count = *count;
             let attempts = failures.values().sum();
             let wait = match step {

@@ -205,13 +205,8 @@ pub(super) fn describe(
     }
     connection.execute("DELETE FROM gpkg_extensions WHERE table_name = {features_name} AND extension_name GLOB 'gpkg_geom_*'", [])?;
     for name in &shape.extended_types {
-        connection.execute(
-            TYPE,
-            params![
-                layout.geometry,
-                format!("gpkg_geom_{}", name.to_uppercase())
-            ],
-        )?;
+        let extension = format!("gpkg_geom_{}", name.to_uppercase());
+        connection.execute(TYPE, params![layout.geometry, extension])?;
     }
     if file.table_exists(None, "gpkg_data_columns")? {
         connection.execute("UPDATE gpkg_data_columns SET mime_type = NULL WHERE table_name = {features_name} AND mime_type = 'application/json'", [])?;

@@ -41,11 +41,8 @@ pub(super) fn drop_layer(
             return Err(needed(layer, &format!("your {}", added.join(", "))).into());
         }
         if let Some(referrer) = referrers::of(connection)?.first() {
-            return Err(needed(
-                layer,
-                &format!("the foreign key of the table {}", referrer.table),
-            )
-            .into());
+            let key = format!("the foreign key of the table {}", referrer.table);
+            return Err(needed(layer, &key).into());
         }
         set_aside = own::before_drop(connection, status, scope)?;
     }
@@ -56,12 +53,8 @@ pub(super) fn drop_layer(
         stamp: "",
         content: Some(&TableDescription::default()),
     };
-    described::write(
-        connection,
-        &layout,
-        nothing,
-        &mut DescriptionMerge::after(written),
-    )?;
+    let mut merge = DescriptionMerge::after(written);
+    described::write(connection, &layout, nothing, &mut merge)?;
     // A renamed layer can still have the triggers and the name of this index.
     if connection.has_table("features")? {
         schema::make_room(connection)?;

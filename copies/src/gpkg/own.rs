@@ -141,12 +141,8 @@ pub(super) fn before_change(
     }
     let layout = TableLayout::of(&status.shape, Dialect::Sqlite);
     let columns = create::columns(connection, &status.shape, &status.shape)?;
-    let layer = at_once(OwnLayer::of(
-        connection.file,
-        connection.tables,
-        &layout,
-        &columns,
-    ))?;
+    let LayerConnection { file, tables } = connection;
+    let layer = at_once(OwnLayer::of(file, tables, &layout, &columns))?;
     at_once(leave::before_change(
         &layer,
         change,
@@ -166,12 +162,8 @@ pub(super) fn before_drop(
         create::bookkeeping(connection)?;
         super::removal::note_rows_again(connection, &layout, &columns)?;
     }
-    let layer = at_once(OwnLayer::of(
-        connection.file,
-        connection.tables,
-        &layout,
-        &columns,
-    ))?;
+    let LayerConnection { file, tables } = connection;
+    let layer = at_once(OwnLayer::of(file, tables, &layout, &columns))?;
     at_once(leave::before_drop(&layer, scope))
 }
 
@@ -188,12 +180,8 @@ pub(super) fn after_change(
         .iter()
         .map(|it| LayerTables::of_gpkg(it, &[]));
     let departed = departed.collect::<Result<Vec<_>, _>>()?;
-    let layer = at_once(OwnLayer::of(
-        connection.file,
-        connection.tables,
-        &layout,
-        &columns,
-    ))?;
+    let LayerConnection { file, tables } = connection;
+    let layer = at_once(OwnLayer::of(file, tables, &layout, &columns))?;
     at_once(restore::after_change(
         layer,
         &change.lineage.now,

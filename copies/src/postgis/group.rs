@@ -244,15 +244,8 @@ async fn drop_layer(
         DescriptionMerge::after(status.described.clone()),
     );
     // A style without its table does no harm.
-    let _ = session
-        .attempt(described::write_styles(
-            session,
-            tables,
-            [layout; 2],
-            &nothing,
-            &mut merge,
-        ))
-        .await?;
+    let removal = described::write_styles(session, tables, [layout; 2], &nothing, &mut merge);
+    let _ = session.attempt(removal).await?;
     let dropped = format!(
         "{} DROP TABLE IF EXISTS {table}",
         tables.dropping_bookkeeping()

@@ -64,23 +64,15 @@ impl OwnDatabase for Session {
         values: &[&str],
         visit: &mut dyn FnMut(TextRow),
     ) -> Result<(), Fault> {
-        let mut rows = pin!(
-            self.0
-                .query_raw(sql, values.iter().copied())
-                .await
-                .map_err(failed)?
-        );
+        let rows = self.0.query_raw(sql, values.iter().copied()).await;
+        let mut rows = pin!(rows.map_err(failed)?);
         while let Some(row) = rows.try_next().await.map_err(failed)? {
             let text = |at: usize| {
                 row.try_get::<_, Option<String>>(at)
                     .map(Option::unwrap_or_default)
             };
-            visit(
-                (0..row.len())
-                    .map(text)
-                    .collect::<Result<_, _>>()
-                    .map_err(failed)?,
-            );
+            let texts: Result<TextRow, _> = (0..row.len()).map(text).collect();
+            visit(texts.map_err(failed)?);
         }
         Ok(())
     }
@@ -209,12 +201,8 @@ pub(crate) async fn set_aside(
             database: &session,
             table: row[0].clone(),
         };
-        cells.extend(
-            session
-                .unless_dropped(shelf.answer(&row[1], request))
-                .await?
-                .unwrap_or_default(),
-        );
+        let answer = shelf.answer(&row[1], request);
+        cells.extend(session.unless_dropped(answer).await?.unwrap_or_default());
     }
     session.commit().await.map(|()| cells)
 }

@@ -45,13 +45,10 @@ pub(super) async fn permissions(store: &Store) -> Vec<Finding> {
 fn finding(check: &'static str, done: object_store::Result<()>) -> Finding {
     match done.map_err(Fault::from) {
         Ok(()) => Finding::ok(check, "allowed"),
-        Err(fault) => Finding::of(
-            check,
-            &Fault::new(
-                fault.kind,
-                format!("the request failed: {}", fault.one_line()),
-            ),
-        ),
+        Err(fault) => {
+            let detail = format!("the request failed: {}", fault.one_line());
+            Finding::of(check, &Fault::new(fault.kind, detail))
+        }
     }
 }
 

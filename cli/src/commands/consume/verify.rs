@@ -119,11 +119,8 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
                 job.verify().await
             }
         };
-        is_wrong |= !report(
-            ProgressLine::of_state(progress, verified).await?,
-            &consume,
-            repair,
-        )?;
+        let verified = ProgressLine::of_state(progress, verified).await?;
+        is_wrong |= !report(verified, &consume, repair)?;
     }
     if pulled.is_empty() {
         if consume.areas.value().is_none() {
@@ -139,11 +136,8 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
         let connection = consume.connection.connect()?;
         let job = super::job(&consume, &connection)?.verify();
         let job = job.when(repair, VerifyJob::repair);
-        is_wrong = !report(
-            ProgressLine::of_state(job.progress(), job).await?,
-            &consume,
-            repair,
-        )?;
+        let verified = ProgressLine::of_state(job.progress(), job).await?;
+        is_wrong = !report(verified, &consume, repair)?;
     }
     Ok(status(is_wrong))
 }

@@ -316,23 +316,15 @@ async fn apply(
             ),
             _ => format!("{quoted}::{sql_type}"),
         };
-        change_type(
-            &transaction,
-            tables,
-            name,
-            &format!("{sql_type} USING {value}"),
-        )
-        .await
-        .map_err(|blocked| blocked.error)?;
+        let using = format!("{sql_type} USING {value}");
+        change_type(&transaction, tables, name, &using)
+            .await
+            .map_err(|blocked| blocked.error)?;
     }
+    let list = "INSERT INTO {geoclaim_columns} VALUES ($1, $2, $3)
+             ON CONFLICT (property) DO UPDATE SET type = excluded.type";
     transaction
-        .execute(
-            &*tables.sql(
-                "INSERT INTO {geoclaim_columns} VALUES ($1, $2, $3)
-             ON CONFLICT (property) DO UPDATE SET type = excluded.type",
-            ),
-            &[&change.property, name, &kind.name()],
-        )
+        .execute(&*tables.sql(list), &[&change.property, name, &kind.name()])
         .await?;
     transaction.commit().await.map(|()| true)
 }
