@@ -57,10 +57,8 @@ impl Drop for PythonChanges {
 }
 
 fn content(batch: &ChangeBatch, spool: &Spool) -> Result<BatchContent, Fault> {
-    let (mut table, features) = (
-        TableBuilder::in_spool(RowOrder::Id, spool).with_changes(),
-        batch.features(),
-    );
+    let mut table = TableBuilder::in_spool(RowOrder::Id, spool).with_changes();
+    let features = batch.features();
     features
         .iter()
         .try_for_each(|feature| table.push(feature))?;

@@ -124,10 +124,8 @@ impl IdTable {
     }
 
     fn grow(&mut self, shard: usize) -> io::Result<()> {
-        let (old, buckets) = (
-            self.slots(shard)?,
-            (3 * self.shards[shard].buckets).div_ceil(2),
-        );
+        let old = self.slots(shard)?;
+        let buckets = (3 * self.shards[shard].buckets).div_ceil(2);
         let mut new = vec![0; buckets * BUCKET_BYTES];
         for slot in old.chunks(SLOT_BYTES).filter(|it| value_of(it).is_some()) {
             let read = |at, bucket: &mut [u8]| copy(&new, at, bucket);

@@ -19,10 +19,8 @@ const MAIN: usize = 4;
 
 /// Lets the help of the program list its commands in groups.
 pub(crate) fn grouped(program: Command) -> Command {
-    let (commands, bold) = (
-        lists(&program, &GROUPS).join("\n"),
-        *program.get_styles().get_header(),
-    );
+    let commands = lists(&program, &GROUPS).join("\n");
+    let bold = *program.get_styles().get_header();
     program.help_template(format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{commands}\n{bold}Options:{bold:#}\n{{options}}{{after-help}}"
     ))

@@ -271,14 +271,12 @@ fn print(pulled: &Pulled, args: &PullArgs) -> Result<(), Failure> {
         seconds,
         ..
     } = pulled;
-    let (layer, bytes) = (
-        output::printable(if pulled.layer == "*" {
-            &pulled.topic
-        } else {
-            &pulled.layer
-        }),
-        output::bytes(pulled.bytes_downloaded),
-    );
+    let layer = output::printable(if pulled.layer == "*" {
+        &pulled.topic
+    } else {
+        &pulled.layer
+    });
+    let bytes = output::bytes(pulled.bytes_downloaded);
     let news = Vec::from_iter(pulled.tables.iter().filter_map(news_of));
     output::line(&match pulled.release_before == Some(*release)
         && added + changed + deleted == 0

@@ -57,10 +57,8 @@ impl PublicFirst {
             Err(error) => error,
         };
         // Azure answers a stranger as if the file were missing, so at first any error can be a refusal.
-        let (kind, has_worked) = (
-            fault_of(&refusal).kind,
-            self.has_public_worked.load(Relaxed),
-        );
+        let kind = fault_of(&refusal).kind;
+        let has_worked = self.has_public_worked.load(Relaxed);
         if has_worked && kind != FaultKind::Configuration {
             return Err(refusal);
         }

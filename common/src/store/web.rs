@@ -250,10 +250,8 @@ impl ObjectStore for WebStore {
         let e_tag = header_of(&answer, header::ETAG).map(str::to_owned);
         let encoding = encoding_of(&answer);
         let part = header_of(&answer, header::CONTENT_RANGE).and_then(content_range);
-        let (is_part, length) = (
-            answer.status() == StatusCode::PARTIAL_CONTENT,
-            answer.content_length(),
-        );
+        let is_part = answer.status() == StatusCode::PARTIAL_CONTENT;
+        let length = answer.content_length();
         let traffic = Arc::clone(&self.traffic);
         let url = self.url_of(path);
         let pieces = answer

@@ -60,10 +60,8 @@ impl StateRow {
         if areas.reach_of_cover(&cover) != AreaMatch::Selected {
             return None;
         }
-        let (crs, body) = (
-            check_body::crs_of(&envelope).ok()?,
-            BodyBytes::Inline(inline.bytes.clone()),
-        );
+        let crs = check_body::crs_of(&envelope).ok()?;
+        let body = BodyBytes::Inline(inline.bytes.clone());
         let kind = check_body::examine(&envelope, crs, body, areas).ok()??;
         let matched = MatchedEnvelope {
             envelope,

@@ -200,10 +200,8 @@ fn write_columns(
       WHERE table_name = {features_name} AND column_name = ?1";
     // Two columns cannot have one alias.
     const ALIAS: &str = "UPDATE OR IGNORE gpkg_data_columns SET name = ?2 WHERE table_name = {features_name} AND column_name = ?1";
-    let (file, all) = (
-        connection.file,
-        merge.with_earlier("description-of", wanted),
-    );
+    let file = connection.file;
+    let all = merge.with_earlier("description-of", wanted);
     if all.is_empty() {
         return Ok(());
     }

@@ -19,10 +19,8 @@ pub(super) fn remove_listed(
     if change.departure_count == 0 {
         return Ok(0);
     }
-    let (table, notes) = (
-        connection.features(),
-        connection.tables.table("geoclaim_rows"),
-    );
+    let table = connection.features();
+    let notes = connection.tables.table("geoclaim_rows");
     let mut delete = connection.file.prepare(&format!(
         "DELETE FROM {table} WHERE _rowid_ = (SELECT CAST(key AS INTEGER) FROM {notes} WHERE id = ?1)"
     ))?;
@@ -55,10 +53,8 @@ pub(super) fn note_rows_again(
     if !columns.has(&column.name) {
         return Ok(());
     }
-    let (table, notes) = (
-        connection.features(),
-        connection.tables.table("geoclaim_rows"),
-    );
+    let table = connection.features();
+    let notes = connection.tables.table("geoclaim_rows");
     let name = quoted(&column.name);
     let (id, is_right) = match column.kind {
         // As a double, a long id has lost digits that only the bookkeeping has.

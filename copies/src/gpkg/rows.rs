@@ -384,10 +384,8 @@ fn count_others(
     differences: &mut TableDifferences,
 ) -> Result<(), RowFailure> {
     let (file, table) = (connection.file, connection.features());
-    let (key, notes) = (
-        connection.tables.key(),
-        connection.tables.table("geoclaim_rows"),
-    );
+    let key = connection.tables.key();
+    let notes = connection.tables.table("geoclaim_rows");
     let is_other = format!("layer.{key} NOT IN (SELECT key FROM temp.geoclaim_seen)");
     let others = format!(
         "SELECT CAST(coalesce(min(notes.id), layer.{key}) AS TEXT) FROM {table} AS layer

@@ -239,10 +239,8 @@ async fn drop_layer(
     let set_aside = own::before_drop(session, tables, status, scope)
         .await
         .map_err(|fault| in_layer(layer, fault))?;
-    let (nothing, mut merge) = (
-        TableDescription::default(),
-        DescriptionMerge::after(status.described.clone()),
-    );
+    let nothing = TableDescription::default();
+    let mut merge = DescriptionMerge::after(status.described.clone());
     // A style without its table does no harm.
     let removal = described::write_styles(session, tables, [layout; 2], &nothing, &mut merge);
     let _ = session.attempt(removal).await?;

@@ -261,11 +261,9 @@ fn select_bodies(
     chosen: &mpsc::Sender<SelectedBody>,
 ) -> Result<TopicContents, Fault> {
     let partitions = topic_facts(kafka, topic)?.map_or(0, |facts| facts.partitions);
-    let (mut found, mut oldest, mut chance) = (
-        TopicContents::default(),
-        BTreeMap::<i32, usize>::new(),
-        ReservoirSample::default(),
-    );
+    let mut found = TopicContents::default();
+    let mut oldest = BTreeMap::<i32, usize>::new();
+    let mut chance = ReservoirSample::default();
     // Sending fails only if the audit was dropped.
     let give = |next: SelectedBody| match chosen.blocking_send(next) {
         Ok(()) => ControlFlow::Continue(()),

@@ -140,10 +140,8 @@ impl Publisher {
 
 /// Runs work on a thread that may block, in the caller's context of `tracing`.
 pub(super) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (dispatch, span) = (
-        tracing::dispatcher::get_default(Clone::clone),
-        Span::current(),
-    );
+    let dispatch = tracing::dispatcher::get_default(Clone::clone);
+    let span = Span::current();
     let work = move || tracing::dispatcher::with_default(&dispatch, || span.in_scope(work));
     match task::spawn_blocking(work).await {
         Ok(done) => done,

@@ -38,10 +38,8 @@ impl CrsRule {
         let name = recognised.as_deref().unwrap_or(name);
         match (self.is_declared, reproject::code(name)) {
             (true, Ok(named)) if named.map_or(BodyCrs::Wgs84, BodyCrs::Epsg) != self.declared => {
-                let (short, declared) = (
-                    String::from_iter(name.chars().take(80)),
-                    name_of(self.declared),
-                );
+                let short = String::from_iter(name.chars().take(80));
+                let declared = name_of(self.declared);
                 Err(Setting::IgnoreCrs.after(format!(
                     "crs {short:?} is not {declared}, the declared reference system; hint: declare none, or also ignore the one in the file"
                 )))

@@ -299,16 +299,14 @@ pub(super) fn single(path: &Path, options: &FileOptions) -> Result<Source, Strin
         }
         Remedy::Gdal => {
             let layers = layers::of(&file, format.name)?;
-            let (layer, options) = (
-                chosen(
-                    layers,
-                    |it| it.name(),
-                    layers::FileLayer::rank,
-                    &file,
-                    options,
-                )?,
-                options.clone(),
-            );
+            let layer = chosen(
+                layers,
+                |it| it.name(),
+                layers::FileLayer::rank,
+                &file,
+                options,
+            )?;
+            let options = options.clone();
             Ok(Source::of_layer(name, move |opening| {
                 layer.open(&options, opening, None)
             }))

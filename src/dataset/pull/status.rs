@@ -118,13 +118,12 @@ impl PullJob {
     }
 
     async fn latest(&self, note: &CopyNote) -> Result<u64, Fault> {
-        let (url, topic) = (
-            self.store
-                .as_ref()
-                .filter(|it| without_token(it) == note.store)
-                .unwrap_or(&note.store),
-            &note.topic,
-        );
+        let url = self
+            .store
+            .as_ref()
+            .filter(|it| without_token(it) == note.store)
+            .unwrap_or(&note.store);
+        let topic = &note.topic;
         let files = ReleaseFiles::of(&open_source(url, self.memory.clone())?.0, topic);
         let pointer = files.pointer().await;
         let pointer = pointer.and_then(|it| it.ok_or_else(|| no_dataset(url, Some(topic))));

@@ -100,10 +100,8 @@ impl ReadJob {
                     .as_ref()
                     .map(|it| it.name.clone())
                     .filter(|it| !it.is_empty());
-                let (place, layer) = (
-                    TablePlace::GeoPackage(draft.clone()),
-                    report.table.clone().unwrap_or_else(|| stem.clone()),
-                );
+                let place = TablePlace::GeoPackage(draft.clone());
+                let layer = report.table.clone().unwrap_or_else(|| stem.clone());
                 let write = move |worker: &Worker| {
                     add_layer(&place, &layer, (&table, released, &stamp), worker)?;
                     Ok(table.losses_in(Destination::GeoPackage)?.sentences())

@@ -69,10 +69,8 @@ impl ReleaseFiles {
         let Some(pointer) = self.pointer().await? else {
             return Ok(None);
         };
-        let (release, next) = (
-            self.release(&pointer.sha256).await?,
-            next.unwrap_or_else(|| span.ends()),
-        );
+        let release = self.release(&pointer.sha256).await?;
+        let next = next.unwrap_or_else(|| span.ends());
         let is_there = release.first_table().has_tally(announced.tally)
             && announced.is_at(span)
             && next == announced.offsets;

@@ -28,10 +28,8 @@ pub(super) fn token_of(topic_id: &str, batch: &[Change]) -> String {
 pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(), Fault> {
     let parse = || {
         let mut parts = token.splitn(4, ':');
-        let (partition, offset) = (
-            parts.next()?.parse::<i32>().ok()?,
-            parts.next()?.parse::<i64>().ok()?,
-        );
+        let partition = parts.next()?.parse::<i32>().ok()?;
+        let offset = parts.next()?.parse::<i64>().ok()?;
         let event = u64::from_str_radix(parts.next()?, 16).ok()?;
         Some((partition, offset, event.cast_signed(), parts.next()?))
     };

@@ -200,10 +200,8 @@ pub(super) fn next(facts: &Facts) -> NextStep {
 
 /// Decides how a copy gets a position from which the records lead on.
 fn begin_copy(facts: &Facts, copy: CopyFacts) -> NextStep {
-    let (has_missed, is_beyond) = (
-        facts.missed != Missed::Nothing,
-        copy.place == CopyPlace::Beyond,
-    );
+    let has_missed = facts.missed != Missed::Nothing;
+    let is_beyond = copy.place == CopyPlace::Beyond;
     let lacks_log = has_missed || copy.place == CopyPlace::Nowhere { needs_load: true };
     let needs_load = match facts.reading {
         Reading::Onwards => lacks_log || is_beyond,

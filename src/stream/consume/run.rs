@@ -209,10 +209,8 @@ impl SinkJob {
 
     /// Reads all facts anew, for the latest areas. A running consumer outlives an outage meanwhile.
     async fn restart(&mut self, control: &RunControl, losses: &mut u32) -> Result<Step, Fault> {
-        let (is_lost, has_new_areas) = (
-            self.has_lost_bookmarks(),
-            control.has_other_areas(&self.parts),
-        );
+        let is_lost = self.has_lost_bookmarks();
+        let has_new_areas = control.has_other_areas(&self.parts);
         self.parts.context.selection.areas = control.selection.areas.now();
         let (mut start, step) = tokio::select! {
             biased;

@@ -155,10 +155,8 @@ impl CopyContext {
             (LoadKind::Repair, _) => Depth::Bodies,
             _ => Depth::Rows,
         };
-        let (jumps, reads_values) = (
-            depth.position().is_none(),
-            !matches!(depth, Depth::Events(_)),
-        );
+        let jumps = depth.position().is_none();
+        let reads_values = !matches!(depth, Depth::Events(_));
         let has_omitted = region.scope.omits_histories;
         let mut checked = region.scope.checked.clone();
         checked.judged = depth.position().cloned().unwrap_or(state.span.ends());

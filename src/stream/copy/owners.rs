@@ -91,10 +91,8 @@ pub(crate) async fn names_of_copies(
     connection: &Connection,
     topic_id: &str,
 ) -> Result<Vec<String>, Fault> {
-    let (topic, known) = (
-        SoughtTopic::of(connection, topic_id),
-        KnownOwner::all(sink).await?,
-    );
+    let topic = SoughtTopic::of(connection, topic_id);
+    let known = KnownOwner::all(sink).await?;
     let dataset = Some(topic.dataset(&known, ""));
     let same = known
         .into_iter()

@@ -97,10 +97,8 @@ pub(super) fn wkt_as_geojson(text: &str) -> Result<String, AreaError> {
 fn one_geometry(text: &str) -> Result<String, String> {
     let (srid, wkt) = text.split_once(';').unzip();
     let geometry = Geometry::try_from_wkt_str(wkt.unwrap_or(text));
-    let (mut waiting, mut polygons) = (
-        vec![geometry.map_err(|error| error.to_string())?],
-        Vec::new(),
-    );
+    let mut waiting = vec![geometry.map_err(|error| error.to_string())?];
+    let mut polygons = Vec::new();
     while let Some(geometry) = waiting.pop() {
         match geometry {
             Geometry::Polygon(polygon) => polygons.push(polygon),

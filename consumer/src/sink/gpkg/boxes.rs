@@ -20,11 +20,9 @@ pub(super) fn each_box(
     mut visit: impl FnMut(i64, Edges) -> Result<()>,
 ) -> Result<()> {
     let LayerConnection { file, tables } = connection;
-    let (features, key, geom) = (
-        connection.features(),
-        tables.key(),
-        tables.quoted_geometry(),
-    );
+    let features = connection.features();
+    let key = tables.key();
+    let geom = tables.quoted_geometry();
     // Of a large geometry, only the header is read: it can have hundreds of megabytes.
     let select = format!(
         "SELECT {key}, CASE WHEN length({geom}) < 8192 THEN {geom} END FROM {features}

@@ -121,10 +121,8 @@ pub(super) fn last_change(
 
 /// Returns the history in a row that begins with `event_id`, `version`, `versioned` and `earlier`.
 pub(super) fn history_in(row: &Row<'_>) -> FeatureHistory {
-    let (event, earlier) = (
-        text_in(row, 0),
-        row.get_ref(3).ok().and_then(|it| it.as_blob().ok()),
-    );
+    let event = text_in(row, 0);
+    let earlier = row.get_ref(3).ok().and_then(|it| it.as_blob().ok());
     history_of(event, or_default(row, 1), or_default(row, 2), earlier)
 }
 

@@ -143,10 +143,8 @@ pub(super) async fn remove(
         ("notes", IS_UNUSED),
         ("areas", IS_UNUSED),
     ] {
-        let (table, condition) = (
-            tables.table(&format!("geoclaim_{kind}")),
-            tables.sql(condition),
-        );
+        let table = tables.table(&format!("geoclaim_{kind}"));
+        let condition = tables.sql(condition);
         run(
             &format!("DELETE FROM {table} WHERE consumer = $1 {condition}"),
             1,

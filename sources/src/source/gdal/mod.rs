@@ -252,10 +252,8 @@ impl GdalLayer {
             );
             geoclaim_common::Setting::SpoolDirectory.after(problem)
         })?;
-        let (file, mut command) = (
-            folder.path().join("layer.gpkg"),
-            program::command("ogr2ogr"),
-        );
+        let file = folder.path().join("layer.gpkg");
+        let mut command = program::command("ogr2ogr");
         command.args(["-f", "GPKG", "-nln", "layer", "-preserve_fid"]);
         command.args(["-forceNullable", "-unsetDefault", "-unsetFieldWidth"]);
         for option in [
