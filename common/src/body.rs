@@ -213,14 +213,12 @@ impl Verifier {
     pub fn update(&mut self, piece: &[u8]) -> Result<(), Fault> {
         self.seen += piece.len() as u64;
         if self.seen > self.claim.length {
-            return Err(Fault::new(
-                FaultKind::Lengthened,
-                format!(
-                    "cannot verify {}: it is longer than the declared {} bytes",
-                    self.claim.key(),
-                    self.claim.length
-                ),
-            ));
+            let detail = format!(
+                "cannot verify {}: it is longer than the declared {} bytes",
+                self.claim.key(),
+                self.claim.length
+            );
+            return Err(Fault::new(FaultKind::Lengthened, detail));
         }
         self.digester.update(piece);
         Ok(())

@@ -288,10 +288,8 @@ impl ReleaseSweep {
         let deleter = self.connection.open_store(store::open_without_retries)?;
         for (at, key) in unused.keys().enumerate() {
             if at % 100 == 99 && has_topics(store).await? {
-                return Err(Fault::new(
-                    FaultKind::Fenced,
-                    "cannot continue the sweep: a topic has begun to use the store; hint: sweep with its brokers",
-                ));
+                let detail = "cannot continue the sweep: a topic has begun to use the store; hint: sweep with its brokers";
+                return Err(Fault::new(FaultKind::Fenced, detail));
             }
             store::found(deleter.delete(key).await)?;
         }

@@ -221,10 +221,8 @@ impl Write for Target {
 }
 
 fn undecodable(claim: &ClaimCheck, error: &io::Error) -> Fault {
-    Fault::new(
-        FaultKind::Corrupt,
-        format!("cannot decode {}: {error}", claim.key()),
-    )
+    let detail = format!("cannot decode {}: {error}", claim.key());
+    Fault::new(FaultKind::Corrupt, detail)
 }
 
 fn unavailable(error: &io::Error) -> Fault {

@@ -219,10 +219,8 @@ pub fn bytes_to_fetch(
 }
 
 fn invalid(why: &str) -> Fault {
-    Fault::new(
-        FaultKind::Mismatch,
-        format!("cannot use the chunk table of the body: {why}"),
-    )
+    let detail = format!("cannot use the chunk table of the body: {why}");
+    Fault::new(FaultKind::Mismatch, detail)
 }
 
 /// Frames that a reader needs.

@@ -223,13 +223,11 @@ fn check_length(result: &GetResult, claim: ClaimCheck) -> Result<(), Fault> {
         std::cmp::Ordering::Less => FaultKind::Truncated,
         std::cmp::Ordering::Greater => FaultKind::Lengthened,
     };
-    Err(Fault::new(
-        kind,
-        format!(
-            "cannot fetch {}: it has {found} bytes, but {declared} were declared",
-            claim.key()
-        ),
-    ))
+    let detail = format!(
+        "cannot fetch {}: it has {found} bytes, but {declared} were declared",
+        claim.key()
+    );
+    Err(Fault::new(kind, detail))
 }
 
 async fn off_thread(

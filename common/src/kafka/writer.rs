@@ -331,12 +331,10 @@ impl ProducerTask {
         }
         self.rebuilds += 1;
         if self.rebuilds > REBUILDS {
-            return Err(Fault::new(
-                FaultKind::Unavailable,
-                format!(
-                    "cannot write records: the Kafka producer failed {REBUILDS} times in a row: {cause}"
-                ),
-            ));
+            let detail = format!(
+                "cannot write records: the Kafka producer failed {REBUILDS} times in a row: {cause}"
+            );
+            return Err(Fault::new(FaultKind::Unavailable, detail));
         }
         self.rebuilt.fetch_add(1, Ordering::Relaxed);
         telemetry::producer_rebuilt(cause, self.in_flight.len());

@@ -65,13 +65,11 @@ impl Lease {
 
     /// Returns the fault for a lease that is lost.
     pub fn lost(&self) -> Fault {
-        Fault::new(
-            FaultKind::Fenced,
-            format!(
-                "cannot continue job {}: its lease with fencing token {} is lost",
-                self.job, self.fencing_token
-            ),
-        )
+        let detail = format!(
+            "cannot continue job {}: its lease with fencing token {} is lost",
+            self.job, self.fencing_token
+        );
+        Fault::new(FaultKind::Fenced, detail)
     }
 }
 

@@ -28,10 +28,8 @@ pub(super) fn refused(error: Error, config: &Config) -> Fault {
         (None, kind) => kind,
     };
     let advice = advice.unwrap_or(general);
-    Fault::new(
-        kind,
-        format!("cannot connect to PostgreSQL: {cause}; {advice}"),
-    )
+    let detail = format!("cannot connect to PostgreSQL: {cause}; {advice}");
+    Fault::new(kind, detail)
 }
 
 /// Names the servers in the fault of a connection attempt that has reached none of them.

@@ -55,10 +55,8 @@ impl PublishedRetention {
         let invalid = |problem: String| {
             let advice =
                 "run a sweep with valid times to rewrite it, or delete it if you run no sweeps";
-            Fault::new(
-                FaultKind::Configuration,
-                format!("cannot use {BOUNDARY} in the store: {problem}; hint: {advice}"),
-            )
+            let detail = format!("cannot use {BOUNDARY} in the store: {problem}; hint: {advice}");
+            Fault::new(FaultKind::Configuration, detail)
         };
         let found: Self =
             serde_json::from_slice(&text).map_err(|error| invalid(error.to_string()))?;

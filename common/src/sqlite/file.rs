@@ -108,10 +108,8 @@ impl SqliteFile {
         let work = move || {
             let mut connection = file.connection.lock();
             let closed = || {
-                Fault::new(
-                    FaultKind::Fenced,
-                    format!("cannot use {}: the file is closed", file.path.display()),
-                )
+                let detail = format!("cannot use {}: the file is closed", file.path.display());
+                Fault::new(FaultKind::Fenced, detail)
             };
             let connection = connection.as_mut().ok_or_else(closed)?;
             if file_number(&file.path) != file.number {

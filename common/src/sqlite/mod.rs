@@ -325,10 +325,8 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
         _ => FaultKind::Configuration,
     };
     let advice = advice_for(error);
-    Fault::new(
-        kind,
-        format!("cannot use {}: {error}{advice}", path.display()),
-    )
+    let detail = format!("cannot use {}: {error}{advice}", path.display());
+    Fault::new(kind, detail)
 }
 
 fn advice_for(error: &rusqlite::Error) -> &'static str {

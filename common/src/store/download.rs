@@ -50,10 +50,8 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
 }
 
 fn missing(place: &str) -> Fault {
-    Fault::new(
-        FaultKind::Missing,
-        format!("cannot download {place}: it does not exist"),
-    )
+    let detail = format!("cannot download {place}: it does not exist");
+    Fault::new(FaultKind::Missing, detail)
 }
 
 #[cfg(feature = "cloud")]

@@ -116,10 +116,8 @@ pub(super) async fn collect(found: GetResult, path: &Path, max_bytes: u64) -> Re
             pace.add(&piece);
             bytes.extend_from_slice(&piece);
             if bytes.len() as u64 > max_bytes {
-                return Err(Fault::new(
-                    FaultKind::TooLarge,
-                    format!("cannot read {path}: it has more than {max_bytes} bytes"),
-                ));
+                let detail = format!("cannot read {path}: it has more than {max_bytes} bytes");
+                return Err(Fault::new(FaultKind::TooLarge, detail));
             }
         }
         Ok(bytes.into())

@@ -126,10 +126,8 @@ impl S3 {
         while let Some(piece) = answer.chunk().await.map_err(unavailable)? {
             text.extend_from_slice(&piece);
             if text.len() > ANSWER_BYTES {
-                return Err(Fault::new(
-                    FaultKind::TooLarge,
-                    "cannot read the response of the bucket: it is too long",
-                ));
+                let detail = "cannot read the response of the bucket: it is too long";
+                return Err(Fault::new(FaultKind::TooLarge, detail));
             }
         }
         Ok((
@@ -243,10 +241,8 @@ fn refused(what: &str, status: u16, text: &str) -> Fault {
     } else {
         FaultKind::Configuration
     };
-    Fault::new(
-        kind,
-        format!("cannot {what}: HTTP status {status}: {detail}"),
-    )
+    let detail = format!("cannot {what}: HTTP status {status}: {detail}");
+    Fault::new(kind, detail)
 }
 
 /// Returns the earliest time at which any rule deletes objects of a folder, or moves them to one of

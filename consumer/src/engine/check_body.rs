@@ -189,10 +189,9 @@ fn check_extent(
         return check_cells(envelope, body, options).map(|()| extent);
     }
     let actual = extent.bbox.map(|bbox| bbox.to_string()).unwrap_or_default();
-    Err(Fault::new(
-        FaultKind::Mismatch,
-        format!("the envelope's bbox {declared} does not contain the body's bbox {actual}"),
-    ))
+    let detail =
+        format!("the envelope's bbox {declared} does not contain the body's bbox {actual}");
+    Err(Fault::new(FaultKind::Mismatch, detail))
 }
 
 /// Checks that the cells of the envelope, if any, contain the whole body.
@@ -207,8 +206,6 @@ fn check_cells(envelope: &Envelope, body: &[u8], options: &MeasureOptions) -> Re
     {
         return Ok(());
     }
-    Err(Fault::new(
-        FaultKind::Mismatch,
-        "the cells of the envelope's cover do not contain the whole body",
-    ))
+    let detail = "the cells of the envelope's cover do not contain the whole body";
+    Err(Fault::new(FaultKind::Mismatch, detail))
 }

@@ -186,10 +186,8 @@ fn check(envelope: &Envelope, table: &ChunkTable) -> Result<(), Fault> {
     if is_count && is_held && meets_each_chunk(envelope, table) {
         return Ok(());
     }
-    Err(Fault::new(
-        FaultKind::Mismatch,
-        "the chunk table contradicts the envelope",
-    ))
+    let detail = "the chunk table contradicts the envelope";
+    Err(Fault::new(FaultKind::Mismatch, detail))
 }
 
 /// Returns whether the cover of an envelope meets the box of each chunk. Otherwise, it leaves out a

@@ -63,14 +63,11 @@ impl BodyBudgets {
         least_bytes: u64,
     ) -> Result<BodyReservation, Fault> {
         if claim.length > self.max_bytes {
-            return Err(Fault::new(
-                FaultKind::TooLarge,
-                format!(
-                    "cannot fetch a body of {} bytes: the maximum is {} bytes; hint: raise it",
-                    claim.length, self.max_bytes
-                ),
-            )
-            .about(Setting::BodyBytes));
+            let detail = format!(
+                "cannot fetch a body of {} bytes: the maximum is {} bytes; hint: raise it",
+                claim.length, self.max_bytes
+            );
+            return Err(Fault::new(FaultKind::TooLarge, detail).about(Setting::BodyBytes));
         }
         let most = self.memory.all_bytes();
         if applying > most + most.min(limits::MEMORY_SLACK_BYTES) / 2 {

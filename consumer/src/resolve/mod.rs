@@ -329,13 +329,11 @@ impl Resolver {
                 FaultAction::RetryNow => Duration::ZERO,
                 // The store refuses this body only, so the settings are right: do not stop.
                 FaultAction::Stop if refuses_only(&self.store, &claim.key(), &fault).await => {
-                    let fault = Fault::new(
-                        FaultKind::Missing,
-                        format!(
-                            "cannot fetch the body: the store refuses it: {}",
-                            fault.detail
-                        ),
+                    let detail = format!(
+                        "cannot fetch the body: the store refuses it: {}",
+                        fault.detail
                     );
+                    let fault = Fault::new(FaultKind::Missing, detail);
                     return Err(FetchFailure::Never(FinalFault { fault, attempts }));
                 }
                 FaultAction::DeadLetter

@@ -11,8 +11,7 @@ pub(super) struct Binding {
 
 /// Returns the error for a write whose token is not the stored one.
 pub(super) fn fenced() -> Fault {
-    Fault::new(
-        FaultKind::Fenced,
-        "cannot write to the sink: another consumer has begun to load it, or it was restored",
-    )
+    let detail =
+        "cannot write to the sink: another consumer has begun to load it, or it was restored";
+    Fault::new(FaultKind::Fenced, detail)
 }

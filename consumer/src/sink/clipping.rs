@@ -120,12 +120,10 @@ impl ClippingSink {
         if needed <= most {
             return Ok(());
         }
-        Err(Fault::new(
-            FaultKind::Rejected,
-            format!(
-                "{why}; cannot store the whole feature either: the sink needs {needed} bytes of memory, and may use {most}"
-            ),
-        ))
+        let detail = format!(
+            "{why}; cannot store the whole feature either: the sink needs {needed} bytes of memory, and may use {most}"
+        );
+        Err(Fault::new(FaultKind::Rejected, detail))
     }
 
     /// Clips a state on another thread, as [`clip_state`] does.

@@ -105,10 +105,8 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
             effects
                 .and_then(|effects| state.out.flush().map(|()| effects))
                 .map_err(|error| {
-                    Fault::new(
-                        FaultKind::Configuration,
-                        format!("cannot write features to the output: {error}"),
-                    )
+                    let detail = format!("cannot write features to the output: {error}");
+                    Fault::new(FaultKind::Configuration, detail)
                 })
         };
         blocking(write).await

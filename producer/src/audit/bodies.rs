@@ -205,10 +205,8 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
             _ => fault,
         });
     }
-    Err(Fault::new(
-        FaultKind::Mismatch,
-        "the chunk table does not describe the body; publish the feature again",
-    ))
+    let detail = "the chunk table does not describe the body; publish the feature again";
+    Err(Fault::new(FaultKind::Mismatch, detail))
 }
 
 impl VerifiedBodies {
@@ -393,18 +391,14 @@ impl TopicContents {
             let ahead = newest.since(now);
             let check = "clock of the records";
             findings.push(if ahead <= audit.settings.clock_tolerance {
-                Finding::ok(
-                    check,
-                    format!("{topic}: no record is newer than the store's time"),
-                )
+                let detail = format!("{topic}: no record is newer than the store's time");
+                Finding::ok(check, detail)
             } else {
-                Finding::wrong(
-                    check,
-                    format!(
-                        "{topic}: a record is {:.0} s newer than the store's time; check the producers' clocks",
-                        ahead.as_secs_f64()
-                    ),
-                )
+                let detail = format!(
+                    "{topic}: a record is {:.0} s newer than the store's time; check the producers' clocks",
+                    ahead.as_secs_f64()
+                );
+                Finding::wrong(check, detail)
             });
         }
         if self.sizes.count() > 0 {

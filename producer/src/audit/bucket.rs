@@ -81,11 +81,9 @@ pub(super) async fn clock(clock: &StoreClock, tolerance: Duration) -> Finding {
     if off <= tolerance {
         return Finding::ok(check, detail);
     }
-    Finding::wrong(
-        check,
-        format!(
-            "{detail}, more than {} s; synchronize both with a time server",
-            tolerance.as_secs()
-        ),
-    )
+    let detail = format!(
+        "{detail}, more than {} s; synchronize both with a time server",
+        tolerance.as_secs()
+    );
+    Finding::wrong(check, detail)
 }

@@ -62,10 +62,8 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         Err(fault) => return vec![Finding::of("topic", fault)],
     };
     let silent = |check, what: &str| {
-        Finding::unknown(
-            check,
-            format!("the broker does not report {what} of {name}"),
-        )
+        let detail = format!("the broker does not report {what} of {name}");
+        Finding::unknown(check, detail)
     };
     let cleanup = match facts.cleanup {
         Some(Cleanup::Delete) => {
@@ -74,10 +72,8 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         Some(_) => {
             let harm =
                 "compaction drops earlier envelopes of a key, and never deletes the last one";
-            Finding::wrong(
-                "cleanup.policy",
-                format!("{name} is compacted: {harm}; set cleanup.policy=delete"),
-            )
+            let detail = format!("{name} is compacted: {harm}; set cleanup.policy=delete");
+            Finding::wrong("cleanup.policy", detail)
         }
         None => silent("cleanup.policy", "cleanup.policy"),
     };
@@ -90,10 +86,8 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
                 true => "until a snapshot has them and the sweep deletes them".to_owned(),
                 false => format!("for {}", days(*kept)),
             };
-            Finding::ok(
-                "retention",
-                format!("{name} keeps records {kept}; {earliest}"),
-            )
+            let detail = format!("{name} keeps records {kept}; {earliest}");
+            Finding::ok("retention", detail)
         }
         Err(fault) => Finding::of("retention", fault),
     };
@@ -104,23 +98,19 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         ),
         Some(TimestampType::Create) => {
             let better = "prefer LogAppendTime, which does not depend on producers' clocks";
-            Finding::ok(
-                "message.timestamp.type",
-                format!("{name}: producers set the time of records; {better}"),
-            )
+            let detail = format!("{name}: producers set the time of records; {better}");
+            Finding::ok("message.timestamp.type", detail)
         }
         None => silent("message.timestamp.type", "message.timestamp.type"),
     };
     let sizes = match facts.max_message_bytes {
         Some(most) if settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES > most => {
-            Finding::wrong(
-                "max.message.bytes",
-                format!(
-                    "{name} accepts records of {most} bytes, but the inline limit of {} needs {}; raise max.message.bytes or lower the inline limit",
-                    settings.inline_limit_bytes,
-                    settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES
-                ),
-            )
+            let detail = format!(
+                "{name} accepts records of {most} bytes, but the inline limit of {} needs {}; raise max.message.bytes or lower the inline limit",
+                settings.inline_limit_bytes,
+                settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES
+            );
+            Finding::wrong("max.message.bytes", detail)
         }
         Some(most) => Finding::ok(
             "max.message.bytes",
@@ -149,16 +139,12 @@ fn replicas(
 ) -> Finding {
     let wanted = (*brokers).min(3);
     if *replicas >= wanted {
-        return Finding::ok(
-            "replication",
-            format!("{name}: {replicas} replicas on {brokers} brokers"),
-        );
+        let detail = format!("{name}: {replicas} replicas on {brokers} brokers");
+        return Finding::ok("replication", detail);
     }
     let what = format!("{name} has {replicas} replicas on {brokers} brokers");
-    Finding::wrong(
-        "replication",
-        format!("{what}; use {wanted} or more, or a broken disk can lose envelopes"),
-    )
+    let detail = format!("{what}; use {wanted} or more, or a broken disk can lose envelopes");
+    Finding::wrong("replication", detail)
 }
 
 fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
@@ -185,13 +171,11 @@ fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
         ),
         Some(least) if least < wanted => {
             let harm = "an acknowledged envelope may be on only one disk";
-            Finding::wrong(
-                check,
-                format!(
-                    "{name}: {least} of {} replicas: {harm}; set it to {wanted}",
-                    facts.replicas
-                ),
-            )
+            let detail = format!(
+                "{name}: {least} of {} replicas: {harm}; set it to {wanted}",
+                facts.replicas
+            );
+            Finding::wrong(check, detail)
         }
         Some(least) => Finding::ok(
             check,
@@ -223,10 +207,9 @@ pub(super) fn dead_letters(topics: &[Topic], letters: &str) -> Option<Finding> {
         ) {
             (Some(topic), Some(kept)) if kept < topic => {
                 let harm = "a dead letter can expire before its envelope; lengthen retention.ms";
-                Finding::wrong(
-                    check,
-                    format!("{letters} keeps records for a shorter time than {name}: {harm}"),
-                )
+                let detail =
+                    format!("{letters} keeps records for a shorter time than {name}: {harm}");
+                Finding::wrong(check, detail)
             }
             (Some(_), Some(_)) => Finding::ok(
                 check,

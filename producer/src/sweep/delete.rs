@@ -58,13 +58,11 @@ pub(super) async fn delete(
     }
     let count = failures.load(Relaxed);
     first.map_or(Ok(()), |fault: Fault| {
-        Err(Fault::new(
-            fault.kind,
-            format!(
-                "cannot delete {count} bodies: {}; the next run tries again",
-                fault.detail
-            ),
-        ))
+        let detail = format!(
+            "cannot delete {count} bodies: {}; the next run tries again",
+            fault.detail
+        );
+        Err(Fault::new(fault.kind, detail))
     })
 }
 

@@ -110,10 +110,9 @@ impl Sweep {
             LeaseResult::Held | LeaseResult::Committed => {
                 let seconds = self.settings.lease.as_secs();
                 let what = "cannot sweep: another sweep of this store is running";
-                return Err(Fault::new(
-                    FaultKind::Fenced,
-                    format!("{what}; hint: if it was killed, its lease expires after {seconds} s"),
-                ));
+                let detail =
+                    format!("{what}; hint: if it was killed, its lease expires after {seconds} s");
+                return Err(Fault::new(FaultKind::Fenced, detail));
             }
         };
         let done = while_renewed(&leases, &lease, self.sweep(shutdown)).await;

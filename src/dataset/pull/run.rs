@@ -136,12 +136,10 @@ impl PullJob {
         let held = self.held().await?;
         if held.is_empty() && scope == RowScope::Check {
             let layer = self.layer.as_deref().unwrap_or_default();
-            return Err(Fault::new(
-                FaultKind::Missing,
-                format!(
-                    "cannot verify the layer {layer:?}: the copy lacks it; hint: pull it first"
-                ),
-            ));
+            let detail = format!(
+                "cannot verify the layer {layer:?}: the copy lacks it; hint: pull it first"
+            );
+            return Err(Fault::new(FaultKind::Missing, detail));
         }
         let mut note = self.wanted(leading(&held).cloned()).await?;
         let url = self.store.clone().unwrap_or_else(|| note.store.clone());

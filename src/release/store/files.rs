@@ -265,10 +265,8 @@ impl ReleaseFiles {
             if is_reserved? {
                 return Ok(None);
             }
-            return Err(Fault::new(
-                FaultKind::Fenced,
-                "cannot write release 1: a sweep has just removed the empty dataset; hint: push again",
-            ));
+            let detail = "cannot write release 1: a sweep has just removed the empty dataset; hint: push again";
+            return Err(Fault::new(FaultKind::Fenced, detail));
         };
         if let Some(text) = unoffered {
             self.offer(&release, text.to_vec()).await?;

@@ -399,17 +399,13 @@ fn not_published(report: &PublishReport, first: &Problem) -> Fault {
     };
     // A source that cannot be opened has no place.
     if first.place == Default::default() {
-        return Fault::new(
-            kind,
-            format!("cannot publish {}: {}", first.source, first.problem),
-        );
+        let detail = format!("cannot publish {}: {}", first.source, first.problem);
+        return Fault::new(kind, detail);
     }
     let count = report.rejected + report.failed;
     let read = report.read;
-    Fault::new(
-        kind,
-        format!("cannot publish {count} of {read} features: {first}"),
-    )
+    let detail = format!("cannot publish {count} of {read} features: {first}");
+    Fault::new(kind, detail)
 }
 
 impl fmt::Debug for OpenPublish {

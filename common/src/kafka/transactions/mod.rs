@@ -412,15 +412,13 @@ impl TransactionalWriter {
                     this process stalled for longer than the \
                     transaction timeout (restart it)";
                 let id = &self.transactional_id;
-                Fault::new(
-                    FaultKind::Fenced,
-                    format!(
-                        "cannot {what}: transactional id {id:?} is fenced ({}); {advice}",
-                        fault.detail
-                    ),
-                )
-                .about(Setting::TransactionalId)
-                .about(Setting::SourceTransactionalId)
+                let detail = format!(
+                    "cannot {what}: transactional id {id:?} is fenced ({}); {advice}",
+                    fault.detail
+                );
+                Fault::new(FaultKind::Fenced, detail)
+                    .about(Setting::TransactionalId)
+                    .about(Setting::SourceTransactionalId)
             }
             _ => Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)),
         }

@@ -357,8 +357,6 @@ impl IntoSource for FileTopic {
 
 /// Returns the fault for a thread of the topic that has ended.
 fn ended(topic: &str) -> Fault {
-    Fault::new(
-        FaultKind::Unavailable,
-        format!("cannot write to topic {topic}: its file was closed"),
-    )
+    let detail = format!("cannot write to topic {topic}: its file was closed");
+    Fault::new(FaultKind::Unavailable, detail)
 }
