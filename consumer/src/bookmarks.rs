@@ -98,21 +98,17 @@ impl Bookmarks {
 
     /// Makes the bookmarks fit a replay, which starts where its source says and moves none of them.
     #[must_use]
-    pub fn of_replay(self) -> Self {
-        Self {
-            is_replay: true,
-            ..self
-        }
+    pub fn of_replay(mut self) -> Self {
+        self.is_replay = true;
+        self
     }
 
     /// Makes the consumer skip redriven records, because a comparison with the state of the topic
     /// applies their features. Their positions cannot be compared with those of other partitions.
     #[must_use]
-    pub fn without_redrives(self) -> Self {
-        Self {
-            redriven: Some(AtomicBool::new(false)),
-            ..self
-        }
+    pub fn without_redrives(mut self) -> Self {
+        self.redriven = Some(AtomicBool::new(false));
+        self
     }
 
     /// Returns whether a redriven record was skipped since the last call.

@@ -58,11 +58,9 @@ impl DeadLetters {
 
     /// Sets the consumer name that is written to each dead letter.
     #[must_use]
-    pub fn of_consumer(self, name: impl Into<Arc<str>>) -> Self {
-        Self {
-            consumer: name.into(),
-            ..self
-        }
+    pub fn of_consumer(mut self, name: impl Into<Arc<str>>) -> Self {
+        self.consumer = name.into();
+        self
     }
 
     /// Writes a dead letter and waits until it is durable. Only then may the offset advance.

@@ -63,11 +63,9 @@ impl Features {
 
     /// Says that the sink may hold any other feature, too. It then gets every event.
     #[must_use]
-    pub fn partial(self) -> Self {
-        Self {
-            is_partial: true,
-            ..self
-        }
+    pub fn partial(mut self) -> Self {
+        self.is_partial = true;
+        self
     }
 
     /// Returns a function that tells whether the sink may hold a feature.

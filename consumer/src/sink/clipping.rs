@@ -49,21 +49,17 @@ impl ClippingSink {
     /// Sets the maximum length of a body that is clipped, in bytes, because clipping needs memory.
     /// Default: 268,435,456 (256 MiB). A longer body is stored whole.
     #[must_use]
-    pub fn clipping_up_to(self, max_clipped_bytes: u64) -> Self {
-        Self {
-            max_clipped_bytes,
-            ..self
-        }
+    pub fn clipping_up_to(mut self, max_clipped_bytes: u64) -> Self {
+        self.max_clipped_bytes = max_clipped_bytes;
+        self
     }
 
     /// Sets whether a feature within an area stays in its reference system. Default: it gets WGS 84.
     #[doc(hidden)]
     #[must_use]
-    pub fn keeping_systems(self, keeps_systems: bool) -> Self {
-        Self {
-            keeps_systems,
-            ..self
-        }
+    pub fn keeping_systems(mut self, keeps_systems: bool) -> Self {
+        self.keeps_systems = keeps_systems;
+        self
     }
 
     /// Clips the features of a batch, several at the same time. Those that cannot be clipped stay

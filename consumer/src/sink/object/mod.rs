@@ -146,21 +146,17 @@ impl ObjectSink {
 
     /// Claims a lease before each job, so that concurrent workers run the job only once. Default:
     /// no leases.
-    pub fn with_leases(self, leases: Arc<dyn Leases>) -> Self {
-        Self {
-            leases: Some(leases),
-            ..self
-        }
+    pub fn with_leases(mut self, leases: Arc<dyn Leases>) -> Self {
+        self.leases = Some(leases);
+        self
     }
 
     /// Sets the maximum length of a body that is clipped, in bytes, because clipping needs memory.
     /// Default: 268,435,456 (256 MiB). Longer bodies are refused, unless they can be copied
     /// unchanged because they lie entirely within the area.
-    pub fn clipping_up_to(self, max_clipped_bytes: u64) -> Self {
-        Self {
-            max_clipped_bytes,
-            ..self
-        }
+    pub fn clipping_up_to(mut self, max_clipped_bytes: u64) -> Self {
+        self.max_clipped_bytes = max_clipped_bytes;
+        self
     }
 
     /// Returns the jobs of a change, each with its state and area. Empty if the feature leaves or

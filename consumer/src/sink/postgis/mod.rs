@@ -206,20 +206,16 @@ impl PostgisSink {
 
     /// Adds statements to the transaction of each batch.
     #[must_use]
-    pub fn with_statements(self, statements: Arc<dyn PostgisHook>) -> Self {
-        Self {
-            statements: Some(statements),
-            ..self
-        }
+    pub fn with_statements(mut self, statements: Arc<dyn PostgisHook>) -> Self {
+        self.statements = Some(statements);
+        self
     }
 
     /// Sets the directory for temporary files of large geometries. Default: that of [`Spool`].
     #[must_use]
-    pub fn spool(self, spool: Spool) -> Self {
-        Self {
-            spool: wkb::spool(spool),
-            ..self
-        }
+    pub fn spool(mut self, spool: Spool) -> Self {
+        self.spool = wkb::spool(spool);
+        self
     }
 
     fn settings<'a>(&'a self, refused: Option<&'a str>) -> BatchSettings<'a> {
