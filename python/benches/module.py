@@ -61,7 +61,7 @@ def main(count: int, runs: int, folder: Path) -> None:
         lambda: subprocess.run([*command, next(topics)], check=True, capture_output=True),
     )
     print(f"publish(gdf) of {count} features: {by_module:.2f} s; the command: {by_command:.2f} s")
-    print(f"  {by_module / by_command:.2f} times the command's time (target: at most 1.5)")
+    print(f"  {by_module / by_command:.2f} times the command's time")
 
     found: list[int] = []
     topic = geoclaim.connect(local=folder / "0")
@@ -73,8 +73,8 @@ def main(count: int, runs: int, folder: Path) -> None:
     )
     assert len(set(found)) == 1, found
     print(f"read of {found[0]} features: {read:.3f} s; read_file: {read_file:.2f} s; read_parquet: {read_parquet:.3f} s")
-    print(f"  {read_file / read:.1f} times as fast as read_file (target: at least 20)")
-    print(f"  {read_parquet / read:.2f} times as fast as read_parquet on a sorted file")
+    print(f"  {read / read_file:.3f} times the time of read_file")
+    print(f"  {read / read_parquet:.3f} times the time of read_parquet on a sorted file")
 
 
 if __name__ == "__main__":

@@ -61,7 +61,7 @@ def measure(title: str, web: WebServer, aoi: tuple[float, ...] | None = None) ->
     assert rows == features, (rows, features)
     size = max(len(pickle.dumps(partition)) for partition in partitions)
     print(f"  {title}: {len(partitions)} partitions of up to {most:,} rows, pickles of up to {size} bytes")
-    print(f"    {downloaded / exported:.2f} times the {exported / 1e6:.0f} MB of an export, with the plan (target: at most 1.3)")
+    print(f"    {downloaded / exported:.2f} times the {exported / 1e6:.0f} MB of an export, with the plan")
     print(f"    a worker that reads them all: {memory >> 10} MiB", flush=True)
     return memory >> 10
 
@@ -96,7 +96,7 @@ def main(counts: list[int]) -> None:
     for count in counts:
         with tempfile.TemporaryDirectory() as name:
             peaks.append(run(count, Path(name)))
-    print(f"a worker's memory for {counts[-1]:,} rows: {peaks[-1] / peaks[0]:.2f} times that for {counts[0]:,} (target: about 1)")
+    print(f"a worker's memory for {counts[-1]:,} rows: {peaks[-1] / peaks[0]:.2f} times that for {counts[0]:,}")
 
 
 if __name__ == "__main__":

@@ -51,18 +51,13 @@ public class BakdataBench {
         double written = (System.nanoTime() - start) / 1e9;
 
         int count = 0;
+        start = System.nanoTime();
         try (KafkaConsumer<String, byte[]> consumer = new KafkaConsumer<>(settings)) {
             consumer.subscribe(List.of(args[1]));
-            start = 0;
             while (count < files.size()) {
                 var records = consumer.poll(Duration.ofMillis(100));
-                // The time to join the group does not count.
-                start = start == 0 ? System.nanoTime() : start;
                 for (var record : records) {
                     count += record.value().length > 0 ? 1 : 0;
-                }
-                if (count == 0) {
-                    start = 0;
                 }
             }
         }

@@ -22,14 +22,12 @@ assert producer.close() == 0
 written = time.monotonic() - start
 
 kafka = {"bootstrap.servers": brokers, "group.id": "kaf-s3", "auto.offset.reset": "earliest"}
+start = time.monotonic()
 consumer = S3Consumer({"kafka": kafka, "s3": s3})
 consumer.subscribe([topic])
 count = 0
 while count < len(files):
-    before = time.monotonic()
     if consumer.poll(0.1) is not None:
-        # The time to join the group does not count.
-        start = before if count == 0 else start
         count += 1
-print(f"{written:.3f} {time.monotonic() - start:.3f}")
 consumer.close()
+print(f"{written:.3f} {time.monotonic() - start:.3f}")

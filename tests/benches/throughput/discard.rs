@@ -86,12 +86,12 @@ pub(crate) fn print() {
     );
     let million_wall = of(&of_million, |run| run.0);
     add(
-        "discarded envelopes, 10,000 areas, × rate of a bare consumer",
-        bare_wall / ours_wall,
+        "discarded envelopes, 10,000 areas, × the time of a bare consumer",
+        ours_wall / bare_wall,
     );
     add(
-        "discarded envelopes, a million areas, × rate of a bare consumer",
-        bare_wall / million_wall,
+        "discarded envelopes, a million areas, × the time of a bare consumer",
+        million_wall / bare_wall,
     );
     let nanoseconds = |seconds: f64| seconds * 1e9;
     println!(

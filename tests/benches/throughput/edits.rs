@@ -75,10 +75,7 @@ pub(crate) fn print() {
     }
     let [with, without] = seconds.map(median);
     println!("publish one edit: {with:.2} s with patches, {without:.2} s without");
-    add(
-        "`publish --patches`, × its time without (target: 1.5)",
-        with / without,
-    );
+    add("`publish --patches`, × its time without", with / without);
 }
 
 struct EditBenchmark<'a> {

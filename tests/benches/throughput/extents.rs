@@ -90,25 +90,25 @@ fn one(name: &str, body: Bytes) {
     }
     let [raw, extent, covered, one_core, two_cores, two_with_cover] = seconds.map(median);
     add(
-        format!("scan of {name}, times as fast as geojson + geo"),
-        geo / by_us,
+        format!("scan of {name}, × the time of geojson + geo"),
+        by_us / geo,
     );
     if name == CANADA {
-        let cover_on_two = raw / two_with_cover;
+        let cover_on_two = two_with_cover / raw;
         add(
-            "bounding box and SHA-256, one core, × raw SHA-256",
-            raw / one_core,
+            "bounding box and SHA-256, one core, × the time of raw SHA-256",
+            one_core / raw,
         );
         add(
-            "bounding box and SHA-256, two cores, × raw SHA-256",
-            raw / two_cores,
+            "bounding box and SHA-256, two cores, × the time of raw SHA-256",
+            two_cores / raw,
         );
         add(
-            "bounding box, cover and SHA-256, one core, × raw SHA-256",
-            raw / (covered + raw),
+            "bounding box, cover and SHA-256, one core, × the time of raw SHA-256",
+            (covered + raw) / raw,
         );
         add(
-            "bounding box, cover and SHA-256, two cores, × raw SHA-256",
+            "bounding box, cover and SHA-256, two cores, × the time of raw SHA-256",
             cover_on_two,
         );
     }

@@ -46,7 +46,7 @@ pub(crate) fn print() {
             })
         };
         row(
-            &format!("local, {mebibytes} MiB, × raw SHA-256"),
+            &format!("local, {mebibytes} MiB, × the time of raw SHA-256"),
             &bodies,
             limit,
             || fetched(&runtime, &local, &bodies),
@@ -64,7 +64,7 @@ pub(crate) fn print() {
         let limit =
             || runtime.block_on(async { for_each(&bodies, |body| bare(&remote, body)).await });
         row(
-            &format!("SeaweedFS, {mebibytes} MiB, × bare get"),
+            &format!("SeaweedFS, {mebibytes} MiB, × the time of a bare get"),
             &bodies,
             limit,
             || fetched(&runtime, &remote, &bodies),
@@ -144,7 +144,7 @@ fn row(name: &str, bodies: &[Body], limit: impl Fn(), ours: impl Fn()) {
     }
     let limit = median(limits);
     let ours = median(all);
-    add(format!("fetch and verify: {name}"), limit / ours);
+    add(format!("fetch and verify: {name}"), ours / limit);
     let megabytes = bodies.iter().map(|body| body.bytes().len()).sum::<usize>() as f64 / 1e6;
     println!(
         "{name:<26} {:>10.0} {:>10.0} {:>10.2}",

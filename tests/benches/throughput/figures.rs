@@ -2,14 +2,32 @@
 
 use std::{fs, sync::Mutex};
 
-use geoclaim_tests::components::workspace;
+use geoclaim_tests::{components::workspace, timing::median};
 use serde::Serialize;
 
 /// A measured ratio or size.
 #[derive(Clone, Debug, Serialize)]
 struct Figure {
     name: String,
+    /// Median of the samples.
     value: f64,
+    /// Values of the rounds, in ascending order.
+    samples: Vec<f64>,
+}
+
+impl Figure {
+    fn row(&self) -> String {
+        let range = match self.samples[..] {
+            [least, .., most] => format!(
+                "{} to {} in {} rounds",
+                number(least),
+                number(most),
+                self.samples.len()
+            ),
+            _ => String::new(),
+        };
+        format!("| {} | {} | {range} |\n", self.name, number(self.value))
+    }
 }
 
 static FIGURES: Mutex<Vec<Figure>> = Mutex::new(Vec::new());
@@ -17,19 +35,36 @@ static FIGURES: Mutex<Vec<Figure>> = Mutex::new(Vec::new());
 /// Figures of the benchmarks that have ended.
 static SAVED: Mutex<Vec<Figure>> = Mutex::new(Vec::new());
 
-/// Versions of peers.
+/// Versions of peers, and sizes of inputs.
 static NOTES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 pub(crate) fn add(name: impl Into<String>, value: f64) {
-    let name = name.into();
-    println!("{name}: {}", number(value));
-    FIGURES.lock().unwrap().push(Figure { name, value });
+    add_rounds(name, vec![value]);
 }
 
-/// Adds the version of a peer to the description of the run.
-pub(crate) fn note(version: &str) {
+/// Adds a figure with its value in each round.
+pub(crate) fn add_rounds(name: impl Into<String>, mut samples: Vec<f64>) {
+    samples.sort_by(f64::total_cmp);
+    let name = name.into();
+    let value = median(samples.clone());
+    println!("{name}: {}", number(value));
+    FIGURES.lock().unwrap().push(Figure {
+        name,
+        value,
+        samples,
+    });
+}
+
+/// Divides the value of each round by that of the other tool in the same round.
+pub(crate) fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
+    assert_eq!(ours.len(), theirs.len());
+    ours.iter().zip(theirs).map(|(a, b)| a / b).collect()
+}
+
+/// Adds the version of a peer, or the size of the input, to the description of the run.
+pub(crate) fn note(text: &str) {
     let mut notes = NOTES.lock().unwrap();
-    notes.push(format!(", {version}"));
+    notes.push(format!(", {text}"));
     notes.dedup();
 }
 
@@ -98,15 +133,19 @@ pub(crate) fn finish(name: &str) {
     let figures = std::mem::take(&mut *FIGURES.lock().unwrap());
     let is_empty = figures.is_empty();
     let machine = Machine::this();
-    let row = |figure: &Figure| format!("| {} | {} |\n", figure.name, number(figure.value));
+    let sha = if machine.has_sha_instructions {
+        ""
+    } else {
+        " and no SHA instructions"
+    };
     let table = format!(
-        "`tests/bench {}` on {} cores of an {} with {} GiB{}:\n\n| Figure | Measured |\n| --- | --- |\n{}",
+        "`tests/bench {}` on {} cores of an {} with {} GiB{sha}{}:\n\n| Figure | Measured | Range |\n| --- | --- | --- |\n{}",
         name,
         machine.cores,
         machine.processor,
         machine.memory_gib,
         std::mem::take(&mut *NOTES.lock().unwrap()).concat(),
-        String::from_iter(figures.iter().map(row)),
+        String::from_iter(figures.iter().map(Figure::row)),
     );
     println!("\n{table}");
     if !is_saved() || is_empty {
@@ -119,6 +158,7 @@ pub(crate) fn finish(name: &str) {
         figures: all.clone(),
     };
     let json = serde_json::to_string_pretty(&report).unwrap();
+    fs::create_dir_all(workspace().join("target")).unwrap();
     fs::write(workspace().join("target/benchmarks.json"), json).unwrap();
     let page = workspace().join("docs/reference/benchmarks.md");
     let text = fs::read_to_string(&page).unwrap();

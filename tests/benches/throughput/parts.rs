@@ -91,8 +91,8 @@ pub(crate) fn print() {
         let part = median(part);
         if country == "RUS" {
             add(
-                "part of Russia from a distant store, times as fast as the whole feature",
-                whole / part,
+                "part of Russia from a distant store, × the time of the whole feature",
+                part / whole,
             );
         }
         println!(

@@ -1,35 +1,21 @@
 //! Time to write and read 1,000 bodies of 1 MiB, compared with other libraries for the claim-check
 //! pattern on the same Kafka and SeaweedFS.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{fs, path::Path, process::Command};
 
-use geoclaim_common::{
-    encoding::LEVEL,
-    kafka::{KafkaSettings, KafkaTopic},
-    store::Store,
-};
-use geoclaim_consumer::{Consumer, areas::AreaSet, sink::lines::LineSink};
-use geoclaim_producer::{EventOrder, PublishSettings, Publisher, Source};
 use geoclaim_tests::{
-    components::{Kafka, SeaweedFs, cache, install_crypto, workspace},
-    timing::{median, timed},
+    binary,
+    components::{Kafka, SeaweedFs, cache, workspace},
+    timing::timed,
 };
-use object_store::{aws::AmazonS3Builder, prefix::PrefixStore};
-use tokio::runtime::Runtime;
 
-use crate::figures::add;
+use crate::{
+    figures::{add_rounds, ratios},
+    settings,
+};
 
 const BODIES: usize = 1_000;
-const RUNS: usize = 5;
+const PARTITIONS: usize = 6;
 pub(crate) const BUCKET: &str = "peers";
 
 /// Names of the other libraries, in the order of [`commands`].
@@ -59,78 +45,43 @@ pub(crate) fn print() {
     let (Ok(kafka), Ok(jars), Ok(java), Ok(python)) = components else {
         return println!("peers: a component is unavailable: {components:?}");
     };
+    let program = settings::program("examples/bodies");
     let folder = tempfile::tempdir().unwrap();
     write_bodies(folder.path());
     let mut results: [Vec<Seconds>; 3] = Default::default();
-    let mut writes_by_feature = Vec::new();
-    for run in 0..RUNS {
+    for run in 0..settings::round_count() {
         // A store for each run, because all runs together need too much disk space.
         let store = match SeaweedFs::start_with_identities(IDENTITY) {
             Ok(store) => store,
             Err(reason) => return println!("peers: SeaweedFS is unavailable: {reason}"),
         };
         store.create_bucket(BUCKET).unwrap();
-        // A prefix of its own, so that each publisher uploads all bodies.
-        let apart: Store = Arc::new(PrefixStore::new(client(&store), "by-feature"));
-        let topic = new_topic(kafka, &format!("peer-by-feature-{run}"));
-        writes_by_feature.push(write(&topic, apart, folder.path(), EventOrder::Feature));
-        let ours = ours(kafka, client(&store), folder.path(), run);
+        let ours = ours(&program, kafka, &store, folder.path(), run);
+        println!("geoclaim: {ours:.2?}");
         results[0].push(ours);
         let [mut bakdata, mut kaf_s3] = commands(&java, &jars, &python);
         for (place, command) in [(1, &mut bakdata), (2, &mut kaf_s3)] {
             let topic = format!("peer-{place}-{run}");
-            kafka.create_topic(&topic, 1, &[]).unwrap();
+            kafka.create_topic(&topic, PARTITIONS, &[]).unwrap();
             command.args([kafka.bootstrap(), &topic, &store.endpoint(), BUCKET]);
             command.arg(folder.path()).envs(store.env());
-            results[place].push(theirs(command));
+            let seconds = theirs(command);
+            println!("{}: {seconds:.2?}", PEERS[place - 1]);
+            results[place].push(seconds);
         }
     }
-    println!(
-        "{BODIES} bodies of 1 MiB, Kafka and SeaweedFS, medians of {RUNS} alternating runs, in seconds"
-    );
-    println!(
-        "{:<28} {:>8} {:>8} {:>14}",
-        "", "write", "read", "read 1 of 50"
-    );
-    let medians = results.map(|runs| {
-        let of = |pick: fn(&Seconds) -> f64| median(runs.iter().map(pick).collect());
-        Seconds {
-            write: of(|run| run.write),
-            read: of(|run| run.read),
-            read_region: of(|run| run.read_region),
-        }
-    });
-    let names = ["geoclaim", PEERS[0], PEERS[1]];
-    for (
-        name,
-        Seconds {
-            write,
-            read,
-            read_region,
-        },
-    ) in names.into_iter().zip(medians)
-    {
-        println!("{name:<28} {write:>8.2} {read:>8.2} {read_region:>14.2}");
-    }
-    let [ours, others @ ..] = medians;
-    for (name, theirs) in names.into_iter().skip(1).zip(others) {
-        add(
-            format!("write 1,000 bodies of 1 MiB, times as fast as {name}"),
-            theirs.write / ours.write,
-        );
-        add(
-            format!("the same in the order by feature, times as fast as {name}"),
-            theirs.write / median(writes_by_feature.clone()),
-        );
-        add(
-            format!("read all of them, times as fast as {name}"),
-            theirs.read / ours.read,
-        );
-        let region = theirs.read_region / ours.read_region;
-        add(
-            format!("read one in fifty, times as fast as {name}"),
-            region,
-        );
+    for (name, of_peer) in PEERS.into_iter().zip(&results[1..]) {
+        let compare = |task: &str, pick: fn(&Seconds) -> f64| {
+            let ours: Vec<f64> = results[0].iter().map(pick).collect();
+            let theirs: Vec<f64> = of_peer.iter().map(pick).collect();
+            add_rounds(
+                format!("{task}, × the time of {name}"),
+                ratios(&ours, &theirs),
+            );
+        };
+        compare("write 1,000 bodies of 1 MiB", |run| run.write);
+        compare("read all of them", |run| run.read);
+        compare("read one in fifty", |run| run.read_region);
     }
 }
 
@@ -145,19 +96,6 @@ pub(crate) fn commands(java: &Path, jars: &Path, python: &Path) -> [Command; 2] 
     let mut kaf_s3 = Command::new(python);
     kaf_s3.arg(programs.join("kaf_s3_bench.py"));
     [bakdata, kaf_s3]
-}
-
-/// Returns a client that signs its requests.
-fn client(store: &SeaweedFs) -> Store {
-    install_crypto();
-    let builder = AmazonS3Builder::new()
-        .with_bucket_name(BUCKET)
-        .with_endpoint(store.endpoint())
-        .with_allow_http(true)
-        .with_region("us-east-1")
-        .with_access_key_id("geoclaim")
-        .with_secret_access_key("geoclaim-tests");
-    Arc::new(builder.build().unwrap())
 }
 
 /// Writes the bodies as files. Body n lies at longitude 100 + n modulo 50.
@@ -183,6 +121,7 @@ fn write_bodies(folder: &Path) {
 
 /// Runs a program that prints the seconds for writing and reading. It always reads all bodies.
 pub(crate) fn theirs(command: &mut Command) -> Seconds {
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
     let output = command.output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
@@ -198,71 +137,27 @@ pub(crate) fn theirs(command: &mut Command) -> Seconds {
     }
 }
 
-fn new_topic(kafka: &Kafka, name: &str) -> KafkaTopic {
-    kafka.create_topic(name, 1, &[]).unwrap();
-    KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), name)
-}
-
-/// Publishes all bodies, and returns the seconds.
-fn write(topic: &KafkaTopic, store: Store, folder: &Path, order: EventOrder) -> f64 {
-    let runtime = Runtime::new().unwrap();
-    let mut files: Vec<_> = fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    files.sort();
-    let publish = async move {
-        let settings = PublishSettings {
-            zstd_level: Some(LEVEL),
-            ..PublishSettings::default()
-        };
-        let publisher = Publisher::builder(store, topic.writer().await.unwrap()).settings(settings);
-        let publisher = publisher.order(order).build().unwrap();
-        publisher
-            .run(files.into_iter().map(Source::file))
-            .await
-            .unwrap()
+/// Times whole processes of `tests/examples/bodies.rs`.
+fn ours(program: &Path, kafka: &Kafka, store: &SeaweedFs, folder: &Path, run: usize) -> Seconds {
+    let mut env = store.env();
+    env.push(("GEOCLAIM_BROKERS".into(), kafka.bootstrap().into()));
+    env.push(("GEOCLAIM_TOPIC".into(), format!("peer-0-{run}")));
+    env.push(("GEOCLAIM_STORE".into(), format!("s3://{BUCKET}/geoclaim")));
+    let time = |line: &str, bodies: usize| {
+        let args = Vec::from_iter(line.split(' '));
+        let start = || binary::start_program(program, &args, &env, Some(folder));
+        let (finished, seconds) = timed(|| start().wait());
+        assert_eq!(finished.code(), 0, "{line}: {}", finished.stderr);
+        assert_eq!(finished.stdout.trim(), bodies.to_string(), "{line}");
+        seconds
     };
-    let (report, seconds) = timed(|| runtime.block_on(publish));
-    assert_eq!(report.bodies_written, BODIES as u64);
-    seconds
-}
-
-fn ours(kafka: &Kafka, store: Store, folder: &Path, run: usize) -> Seconds {
-    let topic = new_topic(kafka, &format!("peer-0-{run}"));
-    let write = write(&topic, Arc::clone(&store), folder, EventOrder::Input);
-    let runtime = Runtime::new().unwrap();
-    let read = |areas: AreaSet, group: &str| {
-        let consumer = Consumer::builder(Arc::clone(&store), LineSink::new(std::io::sink()));
-        let consumer = consumer.areas(areas).build().unwrap();
-        let counters = consumer.counters();
-        let source = topic.clone().group(group).until_end();
-        let first = AtomicU64::new(0);
-        runtime.block_on(async {
-            let (report, seconds) = {
-                let started = std::time::Instant::now();
-                // The time to join the group does not count.
-                let watching = async {
-                    while counters.received.load(Ordering::Relaxed) == 0 {
-                        tokio::time::sleep(Duration::from_micros(200)).await;
-                    }
-                    first.store(started.elapsed().as_micros() as u64, Ordering::Relaxed);
-                };
-                let (report, ()) = tokio::join!(consumer.run(source), watching);
-                (report.unwrap(), started.elapsed().as_secs_f64())
-            };
-            (report, seconds - first.load(Ordering::Relaxed) as f64 / 1e6)
-        })
-    };
-    let (all, read_all) = read(AreaSet::world(), "all");
-    let (region, read_region) = read("107.1,0,107.9,20".parse().unwrap(), "region");
-    assert_eq!(
-        (all.applied, region.applied),
-        (BODIES as u64, (BODIES / REGIONS) as u64)
-    );
+    time(&format!("create {PARTITIONS}"), 0);
     Seconds {
-        write,
-        read: read_all,
-        read_region,
+        write: time("write .", BODIES),
+        read: time(&format!("read all-{run} -180,-90,180,90"), BODIES),
+        read_region: time(
+            &format!("read region-{run} 107.1,0,107.9,20"),
+            BODIES / REGIONS,
+        ),
     }
 }

@@ -94,19 +94,16 @@ pub(crate) fn print() {
         (stored + saved) as f64 / stored as f64
     );
     add(
-        "publish 168 MB to a local directory and a broker, × raw SHA-256",
-        raw / ours,
+        "publish 168 MB to a local directory and a broker, × the time of raw SHA-256",
+        ours / raw,
     );
     add(
-        "publish, times as fast as geojson + geo + serde_json",
-        plain / ours,
+        "publish, × the time of geojson + geo + serde_json",
+        ours / plain,
     );
     if let Some(seconds) = python.into_iter().collect::<Option<_>>().map(median) {
         println!("{:<26} {seconds:>8.2}", "json + shapely in Python");
-        add(
-            "publish, times as fast as Python with shapely",
-            seconds / ours,
-        );
+        add("publish, × the time of Python with shapely", ours / seconds);
     }
 }
 

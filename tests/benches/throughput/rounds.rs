@@ -1,6 +1,12 @@
 //! Runs geoclaim and GDAL in rounds, and keeps their times and other values.
 
-use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 use geoclaim_tests::{
     binary::{self, FinishedRun},
@@ -8,10 +14,14 @@ use geoclaim_tests::{
     timing::{median, timed},
 };
 
-use crate::figures::note;
+use crate::{
+    figures::{add_rounds, note, ratios},
+    settings,
+};
 
 pub(crate) struct Rounds<'a> {
     pub(crate) folder: &'a Path,
+    pub(crate) program: PathBuf,
     /// Seconds or bytes of each round, by name.
     values: BTreeMap<&'static str, Vec<f64>>,
 }
@@ -19,10 +29,9 @@ pub(crate) struct Rounds<'a> {
 impl<'a> Rounds<'a> {
     /// All programs run in the folder.
     pub(crate) fn new(folder: &'a Path) -> Self {
-        // Its first call asks Cargo for the program, which must not count as the time of a step.
-        binary::path();
         let rounds = Self {
             folder,
+            program: settings::program("geoclaim"),
             values: BTreeMap::new(),
         };
         let version = rounds.gdal("ogr2ogr", &["--version"]).0;
@@ -38,6 +47,18 @@ impl<'a> Rounds<'a> {
             .sum()
     }
 
+    /// Returns the sum of the values with these names, for each round.
+    pub(crate) fn sums(&self, names: &[&str]) -> Vec<f64> {
+        let sum =
+            |round: usize| -> f64 { names.iter().map(|name| self.values[*name][round]).sum() };
+        (0..self.values[names[0]].len()).map(sum).collect()
+    }
+
+    /// Adds the ratio of two sums as a figure.
+    pub(crate) fn compare(&self, figure: &str, ours: &[&str], theirs: &[&str]) {
+        add_rounds(figure, ratios(&self.sums(ours), &self.sums(theirs)));
+    }
+
     pub(crate) fn keep(&mut self, name: &'static str, value: f64) {
         println!("{name}: {value:.2}");
         self.values.entry(name).or_default().push(value);
@@ -46,8 +67,10 @@ impl<'a> Rounds<'a> {
     /// Runs geoclaim, and keeps the time that a user would wait.
     pub(crate) fn time(&mut self, name: &'static str, line: &str) -> FinishedRun {
         let args = Vec::from_iter(line.split(' ').chain(["--report", "json"]));
-        let run =
-            || binary::start(&args, &[], Some(self.folder)).wait_for(Duration::from_secs(3_600));
+        let run = || {
+            binary::start_program(&self.program, &args, &[], Some(self.folder))
+                .wait_for(Duration::from_secs(3_600))
+        };
         let (run, seconds) = timed(run);
         assert_eq!(run.code(), 0, "{line}: {}", run.stderr);
         self.keep(name, seconds);

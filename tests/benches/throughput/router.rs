@@ -67,7 +67,7 @@ pub(crate) fn print() {
     );
     add("the same with its start", whole / plain);
     add(
-        "its peak memory with ten times the events for the same features, × that before",
+        "its peak memory with ten times the events for the same features, × that with one event each",
         later.peak_bytes as f64 / first.peak_bytes as f64,
     );
 }

@@ -69,12 +69,12 @@ pub(crate) fn print() {
     println!("live map: milliseconds from click to details: {clicks:?}");
     let alone = median(alone);
     add(
-        "consumer under full load while a client receives the live map, × its rate without",
-        median(served) / alone,
+        "consumer under full load while a client receives the live map, × its time without",
+        alone / median(served),
     );
     add(
         "the same with a browser that shows the map on the same machine",
-        median(shown) / alone,
+        alone / median(shown),
     );
     let slowest = clicks.last().copied().unwrap_or(f64::INFINITY);
     add(

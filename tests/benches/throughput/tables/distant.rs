@@ -9,8 +9,7 @@ use geoclaim_tests::{
     timing::timed,
 };
 
-use super::round_count;
-use crate::{figures::add, rounds::Rounds};
+use crate::{figures::add, rounds::Rounds, settings::round_count};
 
 const BUCKET: &str = "distant";
 const DELAY: Duration = Duration::from_millis(50);

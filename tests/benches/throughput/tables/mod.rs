@@ -1,10 +1,10 @@
-//! A table of a million buildings from each format to a copy, beside the fastest peer. With `--save`, draws
-//! `docs/images/buildings.svg`.
+//! A table of buildings from a file to a copy, beside the fastest peer. `tables` has the main tasks with GeoParquet, and
+//! `all-tables` adds other formats, shapes and commands.
 //!
-//! Each round runs all steps of all programs. The figures compare the medians of the rounds.
+//! Each round runs all steps of all programs.
 
+pub(crate) mod baseline;
 mod changes;
-mod chart;
 pub(crate) mod distant;
 pub(crate) mod scale;
 pub(crate) mod stream;
@@ -16,40 +16,30 @@ use geoclaim_tests::components::{Postgres, cache, datasets, workspace};
 
 use crate::{
     buildings::input::{self, REGION},
-    figures::{add, is_saved},
+    figures::note,
     rounds::{Rounds, size_of},
+    settings::{round_count, rows},
 };
 
-const FEATURES: u64 = 1_000_000;
 const WIDE_FEATURES: u64 = 250_000;
 const NUMBERS_FEATURES: u64 = 30_000;
 const LARGE_FEATURES: u64 = 1_000;
 
-/// Returns the number of rounds, which `GEOCLAIM_BENCH_ROUNDS` can set.
-fn round_count() -> usize {
-    std::env::var("GEOCLAIM_BENCH_ROUNDS").map_or(3, |text| text.parse().unwrap())
-}
+/// A task with the steps of geoclaim, and the name and the step of its peer.
+type TableTask = (
+    &'static str,
+    &'static [&'static str],
+    &'static str,
+    &'static str,
+);
 
-/// Each task with the steps of geoclaim, and the name and the step of its peer.
-const TASKS: [(&str, &[&str], &str, &str); 15] = [
+const MAIN_TASKS: [TableTask; 7] = [
     ("`push` of GeoParquet", &["push"], "ogr2ogr", "load"),
-    (
-        "`push` of a GeoPackage",
-        &["push of a GeoPackage"],
-        "ogr2ogr",
-        "load of a GeoPackage",
-    ),
     (
         "first `pull` into a GeoPackage",
         &["pull"],
         "ogr2ogr",
         "load",
-    ),
-    (
-        "first `pull` into PostGIS",
-        &["pull into PostGIS"],
-        "ogr2ogr",
-        "load into PostGIS",
     ),
     (
         "an update of 1 % of the rows, `push` and `pull`",
@@ -69,6 +59,27 @@ const TASKS: [(&str, &[&str], &str, &str); 15] = [
         &["region"],
         "ogr2ogr",
         "load of a region",
+    ),
+    (
+        "`export` as GeoParquet",
+        &["export"],
+        "ogr2ogr",
+        "conversion",
+    ),
+];
+
+const FURTHER_TASKS: [TableTask; 8] = [
+    (
+        "`push` of a GeoPackage",
+        &["push of a GeoPackage"],
+        "ogr2ogr",
+        "load of a GeoPackage",
+    ),
+    (
+        "first `pull` into PostGIS",
+        &["pull into PostGIS"],
+        "ogr2ogr",
+        "load into PostGIS",
     ),
     (
         "GeoJSON lines, `push` and `pull`",
@@ -101,12 +112,6 @@ const TASKS: [(&str, &[&str], &str, &str); 15] = [
         "load of polygons",
     ),
     (
-        "`export` as GeoParquet",
-        &["export"],
-        "ogr2ogr",
-        "conversion",
-    ),
-    (
         "250 countries, `push` and `pull`",
         &["push of countries", "pull of countries"],
         "ogr2ogr",
@@ -114,17 +119,32 @@ const TASKS: [(&str, &[&str], &str, &str); 15] = [
     ),
 ];
 
+/// Names of the files of buildings, each with the percentage of its rows that differ from the first.
+const VERSIONS: [(&str, u32); 3] = [("first", 0), ("night", 1), ("all", 100)];
+
 pub(crate) fn print() {
-    let (postgres, countries) = match (Postgres::shared(), datasets::countries()) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bench = Rounds::new(folder.path());
+    bench.write_buildings(&VERSIONS);
+    for _ in 0..round_count() {
+        let results = folder.path().join("out");
+        fs::create_dir(&results).unwrap();
+        bench.of_geoparquet();
+        bench.later_releases();
+        fs::remove_dir_all(results).unwrap();
+    }
+    bench.report_tasks(&MAIN_TASKS);
+}
+
+pub(crate) fn print_all() {
+    let (postgres, countries) = match (Postgres::start(), datasets::countries()) {
         (Ok(postgres), Ok(countries)) => (postgres, countries),
-        (Err(why), _) | (_, Err(why)) => return println!("tables: skipped: {why}"),
+        (Err(why), _) | (_, Err(why)) => return println!("all-tables: skipped: {why}"),
     };
     let folder = tempfile::tempdir().unwrap();
     let mut bench = Rounds::new(folder.path());
+    bench.write_buildings(&VERSIONS);
     for (file, count, changed) in [
-        ("first", FEATURES, "0"),
-        ("night", FEATURES, "1"),
-        ("all", FEATURES, "100"),
         ("wide", WIDE_FEATURES, "0 wide"),
         ("wide-night", WIDE_FEATURES, "1 wide"),
         ("numbers", NUMBERS_FEATURES, "0 numbers"),
@@ -132,13 +152,14 @@ pub(crate) fn print() {
     ] {
         bench.python(&format!("inputs.py {file}.parquet {count} {changed}"));
     }
-    input::write(&folder.path().join("first.geojsonl"), FEATURES, 0);
+    input::write(&folder.path().join("first.geojsonl"), rows(), 0);
     bench.python("updates.py all.parquet");
     for _ in 0..round_count() {
         let results = folder.path().join("out");
         fs::create_dir(&results).unwrap();
         bench.of_geoparquet();
-        bench.with_postgis(postgres);
+        bench.of_geopackage();
+        bench.with_postgis(&postgres);
         bench.later_releases();
         bench.diff_and_move();
         bench.along_a_border();
@@ -165,6 +186,14 @@ impl Rounds<'_> {
             .unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn write_buildings(&self, versions: &[(&str, u32)]) {
+        let count = rows();
+        note(&format!("`GEOCLAIM_BENCH_ROWS={count}`"));
+        for (file, changed) in versions {
+            self.python(&format!("inputs.py {file}.parquet {count} {changed}"));
+        }
     }
 
     fn ogr2ogr(&mut self, name: &'static str, line: &str) {
@@ -195,7 +224,7 @@ impl Rounds<'_> {
     }
 
     fn of_geoparquet(&mut self) {
-        let all = ("added", FEATURES);
+        let all = ("added", rows());
         self.ogr2ogr("load", "out/ogr.gpkg first.parquet");
         self.release(["push", "pull"], "first.parquet", "table", all);
         self.keep("store", size_of(&self.folder.join("out/table")));
@@ -205,17 +234,9 @@ impl Rounds<'_> {
             "size of ogr2ogr",
             size_of(&self.folder.join("out/ogr.gpkg")),
         );
-        self.counted(
-            "verify",
-            "verify --sink out/table.gpkg",
-            ("equal", FEATURES),
-        );
-        self.ogr2ogr("load of a GeoPackage", "out/again.gpkg out/ogr.gpkg");
-        let push = "push out/ogr.gpkg --store out/other --topic other";
-        self.counted("push of a GeoPackage", push, all);
         self.ogr2ogr("conversion", "out/ogr.parquet out/ogr.gpkg");
         let export = "export out/table.parquet --store out/table --topic table";
-        self.counted("export", export, ("features", FEATURES));
+        self.counted("export", export, ("features", rows()));
         let edges = REGION.trim_start_matches("--aoi=").replace(',', " ");
         self.ogr2ogr(
             "load of a region",
@@ -227,8 +248,15 @@ impl Rounds<'_> {
         );
     }
 
+    fn of_geopackage(&mut self) {
+        self.counted("verify", "verify --sink out/table.gpkg", ("equal", rows()));
+        self.ogr2ogr("load of a GeoPackage", "out/again.gpkg out/ogr.gpkg");
+        let push = "push out/ogr.gpkg --store out/other --topic other";
+        self.counted("push of a GeoPackage", push, ("added", rows()));
+    }
+
     fn later_releases(&mut self) {
-        let night = ("changed", FEATURES / 100);
+        let night = ("changed", rows() / 100);
         self.release(
             ["night's push", "night's pull"],
             "night.parquet",
@@ -239,7 +267,7 @@ impl Rounds<'_> {
         let (count, seconds) = printed.trim().split_once(' ').unwrap();
         assert_eq!(count.parse(), Ok(night.1));
         self.keep("join", seconds.parse().unwrap());
-        let others = ("changed", FEATURES - night.1);
+        let others = ("changed", rows() - night.1);
         self.release(
             ["push of all", "pull of all"],
             "all.parquet",
@@ -254,7 +282,7 @@ impl Rounds<'_> {
             ["push of lines", "pull of lines"],
             "first.geojsonl",
             "lines",
-            ("added", FEATURES),
+            ("added", rows()),
         );
         self.ogr2ogr("wide load", "out/ogr-wide.gpkg wide.parquet");
         self.release(
@@ -320,19 +348,21 @@ impl Rounds<'_> {
         let theirs = self.load_into_postgis(postgres);
         let ours = self.in_new_database(postgres, |bench, url| {
             let pull = format!("pull {url} --store out/table --topic table");
-            bench.counted("pull into PostGIS", &pull, ("added", FEATURES));
+            bench.counted("pull into PostGIS", &pull, ("added", rows()));
         });
         self.keep("database", ours);
         self.keep("database of ogr2ogr", theirs);
     }
 
-    fn report_tables(&self) {
-        let mut drawn = Vec::new();
-        for (task, steps, peer, step) in TASKS {
-            let (ours, theirs) = (self.median(steps), self.median(&[step]));
-            add(format!("{task}, × the time of {peer}"), ours / theirs);
-            drawn.push((task.replace('`', ""), ours, peer, theirs));
+    fn report_tasks(&self, tasks: &[TableTask]) {
+        for &(task, steps, peer, step) in tasks {
+            self.compare(&format!("{task}, × the time of {peer}"), steps, &[step]);
         }
+    }
+
+    fn report_tables(&self) {
+        self.report_tasks(&MAIN_TASKS);
+        self.report_tasks(&FURTHER_TASKS);
         for (figure, ours, base) in [
             ("`verify`, × the time of a first `pull`", "verify", "pull"),
             (
@@ -351,18 +381,12 @@ impl Rounds<'_> {
                 "input",
             ),
         ] {
-            add(figure, self.median(&[ours]) / self.median(&[base]));
+            self.compare(figure, &[ours], &[base]);
         }
-        add(
+        self.compare(
             "a release in which everything has changed, × the time of a first one",
-            self.median(&["push of all", "pull of all"]) / self.median(&["push", "pull"]),
+            &["push of all", "pull of all"],
+            &["push", "pull"],
         );
-        if is_saved() {
-            fs::write(
-                workspace().join("docs/images/buildings.svg"),
-                chart::draw(&drawn),
-            )
-            .unwrap();
-        }
     }
 }

@@ -1,7 +1,6 @@
 //! The `diff` of a night, a release that moves all geometries, and clipping to a long border.
 
-use super::FEATURES;
-use crate::{figures::add, rounds::Rounds};
+use crate::{rounds::Rounds, settings::rows};
 
 impl Rounds<'_> {
     /// Compares the first two releases of the table, and moves the buildings of its last one.
@@ -9,13 +8,13 @@ impl Rounds<'_> {
         self.counted(
             "diff",
             "diff 1 2 --output out/diff.parquet --store out/table --topic table",
-            ("changed", FEATURES / 100),
+            ("changed", rows() / 100),
         );
         self.release(
             ["push of moved", "pull of moved"],
             "moved.parquet",
             "table",
-            ("changed", FEATURES),
+            ("changed", rows()),
         );
     }
 
@@ -44,7 +43,7 @@ impl Rounds<'_> {
                 "whole fields",
             ),
         ] {
-            add(figure, self.median(&[ours]) / self.median(&[base]));
+            self.compare(figure, &[ours], &[base]);
         }
     }
 }

@@ -112,12 +112,12 @@ fn compare(runtime: &Runtime, kafka: &Kafka, features: &Features) {
          whole consumer {copy:.0}, bare copy {bare_copy:.0}"
     );
     add(
-        format!("Kafka sink, {name}, × the rate of a bare transactional producer"),
-        write / bare_transactions,
+        format!("Kafka sink, {name}, × the time of a bare transactional producer"),
+        bare_transactions / write,
     );
     add(
-        format!("whole consumer with Kafka sink, {name}, × the rate of a bare copy of the topic"),
-        copy / bare_copy,
+        format!("whole consumer with Kafka sink, {name}, × the time of a bare copy of the topic"),
+        bare_copy / copy,
     );
 }
 
