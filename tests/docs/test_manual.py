@@ -33,8 +33,8 @@ def measured(label):
 
 def test_the_speeds_of_the_readme_are_those_of_the_benchmarks_with_two_digits():
     tasks = ["write 1,000 bodies of 1 MiB", "read all of them", "read one in fifty"]
-    speeds = [measured(f"{it}, times as fast as large-message-serde") for it in tasks]
-    speeds.append(1 / measured("GeoParquet through Kafka into PostGIS"))
+    speeds = [measured(f"{it}, \N{MULTIPLICATION SIGN} the time of large-message-serde") for it in tasks]
+    speeds.append(measured("GeoParquet through Kafka into PostGIS"))
     quoted = re.findall(r"\| ([\d.]+)[^|\n]*\|$", page("README.md"), re.MULTILINE)
     assert [float(it) for it in quoted] == [float(f"{it:.2g}") for it in speeds]
 
