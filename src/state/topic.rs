@@ -197,57 +197,63 @@ impl CurrentState {
         }
     }
 
+    /// Returns the state of this snapshot and these offsets of the log, if it is complete.
+    async fn continuing(&self, manifest: Manifest, span: &LogSpan) -> Result<Option<Self>, Fault> {
+        let mut state = self.clone().without_snapshot();
+        // The comparison fetches a whole batch of each partition.
+        state.is_tied = self.is_tied.filter(|_| manifest == self.manifest);
+        state.manifest = manifest;
+        state.span = span.clone();
+        if state.is_complete() {
+            state = state.tied().await?;
+        }
+        Ok(state.is_complete().then_some(state))
+    }
+
     /// Returns the state before these offsets; `None` if snapshots and log no longer have it.
     pub(crate) async fn before(&self, next: &BTreeMap<i32, i64>) -> Result<Option<Self>, Fault> {
+        self.search_before(next, &mut Vec::new()).await
+    }
+
+    /// Does the same, and adds the manifests that do not fit to `passed`, the newest first.
+    async fn search_before(
+        &self,
+        next: &BTreeMap<i32, i64>,
+        passed: &mut Vec<Manifest>,
+    ) -> Result<Option<Self>, Fault> {
         let mut earlier = self.clone().without_snapshot();
         for (id, range) in &mut earlier.span.offsets {
             range.end = next.get(id).map_or(0, |next| range.end.min(*next));
         }
-        let mut has_oldest_forgotten = !self.manifest.forgotten.is_empty();
         for number in self.list.numbers.iter().rev() {
             let manifest = match self.snapshots.manifest(*number).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => continue,
                 manifest => manifest?,
             };
-            has_oldest_forgotten = !manifest.forgotten.is_empty();
-            let state = Self {
-                // The comparison fetches a whole batch of each partition.
-                is_tied: self.is_tied.filter(|_| manifest == self.manifest),
-                manifest,
-                ..earlier.clone()
-            };
-            if state.is_complete() {
-                let state = state.tied().await?;
-                if state.is_complete() {
-                    return Ok(Some(state));
-                }
+            if let Some(state) = self.continuing(manifest.clone(), &earlier.span).await? {
+                return Ok(Some(state));
             }
+            passed.push(manifest);
         }
         // After a recreation, the log alone lacks the features from before it.
         let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
         // Nor does it tell when deletions were forgotten, once a sweep has deleted those snapshots.
-        Ok((is_whole && !has_oldest_forgotten).then_some(earlier))
+        let oldest = passed.last().unwrap_or(&self.manifest);
+        Ok((is_whole && oldest.forgotten.is_empty()).then_some(earlier))
     }
 
     /// Returns the state before these offsets, or else that with the oldest snapshot that the log
     /// continues. A reader that restarts on its way then never goes back to an older snapshot, which
     /// could judge the records that it has passed differently.
     pub(crate) async fn nearest(&self, next: &BTreeMap<i32, i64>) -> Result<Self, Fault> {
-        if let Some(state) = self.before(next).await? {
+        let mut later = Vec::new();
+        if let Some(state) = self.search_before(next, &mut later).await? {
             return Ok(state);
         }
-        let numbers = self.list.numbers.iter();
-        for number in numbers.filter(|it| **it < self.manifest.number) {
-            let mut state = self.clone().without_snapshot();
-            state.manifest = match self.snapshots.manifest(*number).await {
-                Err(fault) if fault.kind == FaultKind::Corrupt => continue,
-                manifest => manifest?,
-            };
-            if state.is_complete() && state.manifest.epoch == self.manifest.epoch {
-                let state = state.tied().await?;
-                if state.is_complete() {
-                    return Ok(state);
-                }
+        later.retain(|it| it.number < self.manifest.number && it.epoch == self.manifest.epoch);
+        for manifest in later.into_iter().rev() {
+            if let Some(state) = self.continuing(manifest, &self.span).await? {
+                return Ok(state);
             }
         }
         Ok(self.clone())
