@@ -65,24 +65,10 @@ pub(super) fn write(
     let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
     uploads.finish()?;
     let complete = declares_complete || reader.is_complete();
-    // For some seconds, a writer uses a recreated topic with the partitions of the old one. To a
-    // reader, that is the same as added partitions.
-    let is_repair = !reader.is_complete() || number != state.manifest.number + 1;
-    let is_mixed = is_repair && has_misplaced;
-    let is_listed = state.list.numbers.contains(&state.manifest.number);
-    let follows_last = reader.is_complete() && is_listed && !is_mixed;
-    let is_continued = follows_last && state.has_same_partitions();
-    let epoch = if complete && !is_continued {
-        // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
-        number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1
-    } else {
-        state.manifest.epoch
-    };
-    let epoch_before_partitions = if follows_last {
-        state.epoch_before_partitions()
-    } else {
-        is_mixed.then_some(epoch)
-    };
+    // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
+    let unused = complete.then(|| number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1);
+    let (epoch, epoch_before_partitions) =
+        next_epochs(state, reader.is_complete(), has_misplaced, unused);
     let (place, topic) = (state.connection.place(), state.connection.topic_name());
     let manifest = Manifest {
         number,
@@ -102,6 +88,32 @@ pub(super) fn write(
     };
     let is_first = worker.wait(state.snapshots.commit(&manifest))?;
     Ok(is_first.then_some(manifest))
+}
+
+/// Returns the epoch of the next snapshot, and its epoch before added partitions.
+///
+/// `has_all` says that the state is complete and was read whole, and `has_misplaced` that the tail has
+/// a record outside the partition of its key. Only a complete snapshot has an `unused` epoch to begin.
+fn next_epochs(
+    state: &CurrentState,
+    has_all: bool,
+    has_misplaced: bool,
+    unused: Option<u64>,
+) -> (u64, Option<u64>) {
+    let numbers = &state.list.numbers;
+    let is_repair = !has_all || numbers.last().unwrap_or(&0) != &state.manifest.number;
+    let new = unused.unwrap_or(state.manifest.epoch);
+    if is_repair && has_misplaced {
+        // For some seconds, a writer uses a recreated topic with the partitions of the old one. To
+        // a reader, that is the same as added partitions.
+        (new, Some(new))
+    } else if !has_all || !numbers.contains(&state.manifest.number) {
+        (new, None)
+    } else if state.has_same_partitions() {
+        (state.manifest.epoch, state.epoch_before_partitions())
+    } else {
+        (new, state.epoch_before_partitions())
+    }
 }
 
 /// Writes the index. Also returns the verdicts by [`place_of`]: the last change if its row is there, and
@@ -206,5 +218,51 @@ impl EnvelopeParts<'_, '_> {
             Some(entry) => self.parts.push(FeatureRow { entry, ..row }),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(all(test, feature = "kafka"))]
+mod tests {
+    use super::*;
+    use crate::state::ListedLog;
+
+    const OLD: u64 = 3;
+    const NEW: u64 = 5;
+
+    fn state() -> CurrentState {
+        let mut state = ListedLog::new(2).now;
+        state.manifest.number = 1;
+        state.manifest.epoch = OLD;
+        state.list.numbers = vec![1];
+        state
+    }
+
+    #[test]
+    fn another_partitioner_alone_begins_no_epoch() {
+        assert_eq!(next_epochs(&state(), true, false, Some(NEW)), (OLD, None));
+        assert_eq!(next_epochs(&state(), true, true, Some(NEW)), (OLD, None));
+    }
+
+    #[test]
+    fn added_partitions_begin_an_epoch_that_knows_the_one_before() {
+        let mut state = state();
+        state.span.offsets.insert(2, 0..0);
+        let epochs = next_epochs(&state, true, false, Some(NEW));
+        assert_eq!(epochs, (NEW, Some(OLD)));
+    }
+
+    #[test]
+    fn a_gap_begins_an_epoch_once_the_state_is_complete_again() {
+        assert_eq!(next_epochs(&state(), false, false, None), (OLD, None));
+        assert_eq!(next_epochs(&state(), false, false, Some(NEW)), (NEW, None));
+    }
+
+    #[test]
+    fn misplaced_records_of_a_repair_count_as_added_partitions() {
+        let mut state = state();
+        let mixed = (NEW, Some(NEW));
+        assert_eq!(next_epochs(&state, false, true, Some(NEW)), mixed);
+        state.list.numbers.push(2);
+        assert_eq!(next_epochs(&state, true, true, Some(NEW)), mixed);
     }
 }
