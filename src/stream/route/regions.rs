@@ -188,7 +188,12 @@ impl RouteSource {
         let mut known = topic.last_state.lock().clone();
         let list = known.snapshots.list().await;
         if !list.is_ok_and(|it| it.numbers == known.list.numbers) {
-            return self.state_of(&topic.name).await;
+            let newer = self.state_of(&topic.name).await?;
+            // After a refused listing, no snapshot would ever be due again.
+            if newer.is_kept() {
+                topic.last_state.lock().clone_from(&newer);
+            }
+            return Ok(newer);
         }
         known.span = self.span_without_settings(&topic.name).await?;
         Ok(known)
