@@ -4,8 +4,14 @@
 kept_servers=$PWD/target/test-servers
 own_servers=
 
-# A broker loads its libraries for compression from its folder.
-if [ "$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print ($4 >= 16 * 2 ^ 20) }')" = 1 ] && ! grep -qs ' /dev/shm .*noexec' /proc/mounts; then
+# The files of a whole run need room in /dev/shm, and memory behind it. A broker loads its libraries for compression from its folder.
+has_memory_folder() {
+  local kib=$((16 * 2 ** 20))
+  grep -qs ' /dev/shm ' /proc/mounts && ! grep -q ' /dev/shm .*noexec' /proc/mounts &&
+    [ "$(df -Pk /dev/shm | awk 'NR == 2 { print $4 }')" -ge "$kib" ] &&
+    [ "$(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo)" -ge $((kib * 3 / 4)) ]
+}
+if has_memory_folder; then
   export TEST_MEMORY_FOLDER=/dev/shm
 fi
 
