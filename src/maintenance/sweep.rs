@@ -9,6 +9,7 @@ use std::{
 use geoclaim_common::{
     Fault, Setting,
     clock::Stopwatch,
+    message::{FURTHER_CAUSE, without_advice},
     retention::{LogRetention, states},
     store::{self, StoreClock},
 };
@@ -309,7 +310,10 @@ impl OpenSweep {
         crate::topics::blocking(move || trim_beside_damage(&logs)).await?;
         let mut report = report?;
         let refusals = report.refused.take().into_iter().chain(context.spared());
-        report.refused = refusals.reduce(|all, next| format!("{all}; {next}"));
+        report.refused = refusals.reduce(|all, next| {
+            let (causes, hints) = all.split_at(without_advice(&all).len());
+            format!("{causes}{FURTHER_CAUSE}{next}{hints}")
+        });
         Ok(report)
     }
 

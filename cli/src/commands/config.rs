@@ -29,7 +29,7 @@ pub(crate) fn run(args: &ConfigArgs) -> Result<ExitCode, Failure> {
     };
     let Some(file) = found else {
         return Err(Failure::misuse(
-            "cannot find geoclaim.toml in this directory; name a file: geoclaim config check FILE",
+            "cannot find geoclaim.toml in this directory; hint: name a file: geoclaim config check FILE",
         ));
     };
     let mut mistakes = file.mistakes(&program());

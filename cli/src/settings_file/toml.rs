@@ -365,7 +365,7 @@ fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
             .map(|error| error.problem),
         (Some("sink"), Some(sink)) => {
             let checked = SinkUrl::from(sink).check();
-            checked.err().map(|fault| Failure::from(fault).message)
+            checked.err().map(|fault| fault.message().to_owned())
         }
         _ => None,
     };

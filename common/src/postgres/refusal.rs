@@ -66,7 +66,7 @@ fn advice(error: &Error) -> Option<&'static str> {
         return match database_error.code() {
             code if *code == SqlState::INVALID_PASSWORD => Some(SET_PASSWORD),
             code if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION && is_plain => {
-                Some("the server demands TLS: add ?sslmode=require to the URL")
+                Some("the server demands TLS; hint: add ?sslmode=require to the URL")
             }
             _ => None,
         };
@@ -83,7 +83,7 @@ fn advice(error: &Error) -> Option<&'static str> {
     }
     if text.contains("unsupported authentication") || text.contains("unsupported SASL") {
         return Some(
-            "GSSAPI, SSPI and OAuth are not supported: let pg_hba.conf take a password or a certificate",
+            "GSSAPI, SSPI and OAuth are not supported; hint: let pg_hba.conf take a password or a certificate",
         );
     }
     match tls_error(error)? {

@@ -21,6 +21,7 @@ use tracing::{Span, field::Empty, info_span};
 
 use crate::{
     Envelope,
+    message::unmarked,
     stream::{Header, OutgoingRecord},
 };
 
@@ -93,7 +94,7 @@ pub fn identify(event: &Span, envelope: &Envelope) {
 /// Marks a span as failed.
 pub fn fail(span: &Span, problem: &str) {
     span.record("otel.status_code", "ERROR");
-    span.record("otel.status_description", problem);
+    span.record("otel.status_description", unmarked(problem));
 }
 
 /// Adds the trace context of `span` to the headers of a record. Leaves the record as it is if it

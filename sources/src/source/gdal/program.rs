@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use geoclaim_common::platform::GDAL_ADVICE;
+use geoclaim_common::{message::escape_marks, platform::GDAL_ADVICE};
 
 use super::installation::{self, VARIABLE};
 
@@ -70,7 +70,7 @@ impl GdalRun {
     /// Returns the cause if the program has failed.
     pub(super) fn check(&self) -> Result<(), String> {
         let ending = || self.messages.lines().next().filter(|_| !self.has_ended);
-        match self.errors().next().or_else(ending) {
+        match self.errors().next().or_else(ending).map(escape_marks) {
             Some(cause) => Err(format!(
                 "GDAL fails: {cause}; hint: check that the file is whole"
             )),
