@@ -58,6 +58,28 @@ def test_the_row_numbers_of_geopandas_are_no_ids(program, wells):
     assert names(program) == "aBCD"
 
 
+def test_nor_is_the_column_that_a_shapefile_without_attributes_gets(program, wells):
+    wells[4:].geometry.to_file("bare.shp")
+    for name in ["bare.shp", text("gone.csv", "FID,why\n0,dry\n1,dry\n")]:
+        push(program, f"--deleted={name}", code=1).says("numbered anew")
+    assert not push(program, "--deleted", text("real.csv", "FID\n1\n2\n")).said
+    assert names(program) == "CDEF"
+
+
+def test_the_key_does_not_stand_in_for_a_mistyped_name(program, wells):
+    gone = text("gone.csv", "fid,orig\n1,5\n2,6\n")
+    push(program, "--deleted", gone, "--id-columns=orgi", code=1).says('no column "orgi"')
+    assert not push(program, "--deleted", gone, "--id-columns=orig").said
+    # This name is for the upserts.
+    wells[:1].assign(name="a", well=1).to_file("upserts.gpkg")
+    assert not push(program, "upserts.gpkg", "--deleted", text("real.csv", "fid,why\n3,dry\n"), "--id-columns=well").said
+    assert names(program) == "aBD"
+
+
+def test_nor_does_a_column_id(program, roads):
+    push(program, "--deleted", text("log.csv", "id,road\n31,33\n"), "--id-columns=raod", code=1).says('no column "raod"')
+
+
 def test_a_remembered_fid_does_not_vouch_for_a_later_file(program, wells):
     program.push("wells.gpkg", "--id-property=fid", "--allow-schema-change", *STORE)
     wells[4:].to_file("some.gpkg")

@@ -72,16 +72,16 @@ impl IdOrigin {
         };
         let is_key = is(&key) || is("feature_id") || is("_feature_id");
         let is_automatic = SourceKey::is_surrogate(name) && !is("id");
+        let is_from_0 = self.first.as_deref() == Some("0");
+        // GDAL gives a Shapefile without attributes a column FID that counts from 0.
+        let is_own_column = !is_key || (is_automatic && is_from_0 && !table.has(name));
         let (noun, can_be_own) = match self.place {
             IdPlace::Items => return Ok(None),
-            IdPlace::OnlyColumn => ("column", !is_key && is_automatic),
-            IdPlace::Columns => ("column", !is_key),
+            IdPlace::OnlyColumn => ("column", is_own_column && is_automatic),
+            IdPlace::Columns => ("column", is_own_column),
             IdPlace::RowKey => ("key", !table.has(name) || is_automatic),
             // geopandas writes the index of a frame as "0", "1" and so on.
-            IdPlace::Members(are_texts) => {
-                let is_index = are_texts && self.first.as_deref() == Some("0");
-                ("member", !is_key || is_index)
-            }
+            IdPlace::Members(are_texts) => ("member", !is_key || (are_texts && is_from_0)),
         };
         let origin = format!(
             "the ids of {} come from its {noun} \"{name:.80}\"",

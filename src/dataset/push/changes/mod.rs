@@ -219,6 +219,11 @@ impl PushJob {
         }
         check_changeable(old, &input)?;
         let (rule, given) = keys::rules_of_changes(old, &input)?;
+        // Upserts would show a mistyped name. A table with key columns ignores one for all tables.
+        let is_named_for_lists = match &given {
+            Some(given) if *given == rule => input.sources.is_empty(),
+            _ => input.id_rule.is_some(),
+        };
         input.id_rule = Some(rule.clone());
         input.general_id_rule = None;
         let read = self.read(input, &draft.rules, before, notices, worker);
@@ -237,6 +242,9 @@ impl PushJob {
         let released = (&before.files, old);
         let named = given.as_ref().map_or(&[][..], |rule| rule.columns());
         let (deleted, lists) = deletions::sorted_ids(deleted, &columns, named, released, worker)?;
+        if is_named_for_lists && !named.is_empty() && named != columns.key {
+            keys::check_named(&lists, &named.join(","))?;
+        }
         keys::check_origins(&lists, (&old.name, &columns), given.as_ref(), notices)?;
         let mut have_known_ids = [false; 1 << u8::BITS];
         let on_deletion = |list: u8| have_known_ids[usize::from(list)] = true;
