@@ -144,7 +144,7 @@ impl fmt::Display for InputNote {
             NoteKind::RowNumbers => Setting::IdRule.after(format!("{first} has no column \"id\" with a different value in each row, so its features are identified by their position, and a new row changes all after it; take the id from a property")),
             NoteKind::Choice | NoteKind::UnknownColumn | NoteKind::SkippedRows | NoteKind::ChangedDates | NoteKind::RenamedColumn => first,
             NoteKind::CodesAsNumbers => Setting::TextColumns.after(format!("{first}; if these are codes, name the column as one of text")),
-            NoteKind::OtherMembers => Setting::Columns.after(format!("{features} with members beside the properties, such as {detail}; each reader of the store or the topic can get them, but tables and exports leave them out; move them into \"properties\" to keep them, or give a push the list of its columns to withhold them")),
+            NoteKind::OtherMembers => Setting::Columns.after(format!("{features} with members beside the properties, such as {detail}; each reader of the store or the topic can get them, but tables and exports leave them out; move them into \"properties\" to keep them, or give a push the list of its columns to withhold them, and then erase the older releases")),
             NoteKind::SharedFolder => Setting::DropColumns.after(format!("the folder {detail} gives all features a property; if the next delivery has another value there, each feature changes, so then leave that property out")),
             NoteKind::NumbersAsText => Setting::DecimalMark.after(format!("{first}, and stays text; if these are numbers, name their decimal mark")),
             NoteKind::MissingValueMarks => format!("{first}; leave a cell empty if its value is missing"),

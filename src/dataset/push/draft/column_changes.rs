@@ -34,7 +34,7 @@ pub(super) fn advice_to_release(table: &str, mut rules: InputRules, columns: &[S
         options += &format!(" --drop-columns {}", option_value(table, &rules.dropped));
     }
     let names = listed(columns);
-    format!("to release {names}, push with this choice of columns:\n  {options}")
+    format!("to release {names}, push once with this choice of columns:\n  {options}")
 }
 
 /// Returns the columns of a table that another one lacks.
