@@ -88,7 +88,10 @@ impl Flow {
         records: Vec<OutgoingRecord>,
         pause: Duration,
     ) -> Self {
-        let sink = KafkaWriter::open(settings, topic, 1 << 20).unwrap();
+        // On a busy machine, the restart of a broker can outlast the default.
+        let mut settings = settings.clone();
+        settings.properties.set("message.timeout.ms", "600000");
+        let sink = KafkaWriter::open(&settings, topic, 1 << 20).unwrap();
         let sent = Arc::new(AtomicUsize::new(0));
         let is_done = Arc::new(AtomicBool::new(false));
         let counter = Arc::clone(&sent);
