@@ -10,6 +10,8 @@ use geoclaim_geometry::geojson::ScanOptions;
 use geoclaim_table::{HeadBuilder, RowHead, Rows, arrow_array::builder::StringBuilder};
 
 use super::lazy::{LazyBatch, LazyBatches};
+#[cfg(feature = "parquet")]
+use crate::release::{GeometryClaim, fetch_body};
 use crate::{
     base::worker::Worker,
     parts::{
@@ -19,9 +21,8 @@ use crate::{
         sorted::{RowCursor, RowSorter},
     },
     release::{
-        ChangeSet, GeometryClaim, ReleaseFiles, ReleaseTally, ReleasedTable, digest_of_number,
-        feature_head, fetch_body, scan_feature, store::claims::damaged_feature, typed, untyped,
-        widened,
+        ChangeSet, ReleaseFiles, ReleaseTally, ReleasedTable, digest_of_number, feature_head,
+        scan_feature, store::claims::damaged_feature, typed, untyped, widened,
     },
 };
 
