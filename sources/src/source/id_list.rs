@@ -11,8 +11,8 @@ use geoclaim_common::{Fault, FaultKind, Spool, envelope::check_id, limits, value
 use geoclaim_geometry::geojson::BodyCrs;
 
 use super::{
-    EarlierData, IdColumns, IdOrigin, IdPlace, IdSpelling, InputRole, InputRun, Source,
-    csv::reader, id_values::is_word,
+    EarlierData, FileIds, IdColumns, IdPlace, IdSpelling, InputRole, InputRun, Source, csv::reader,
+    id_values::is_word,
 };
 use crate::{
     identity::IdRule,
@@ -40,7 +40,7 @@ struct IdReader<'a> {
     table: &'a IdColumns,
     /// The columns that the job names for the ids.
     named: &'a [String],
-    origin: IdOrigin,
+    origin: FileIds,
     /// Receives each id. Returns `false` if it wants no more.
     take: &'a mut dyn FnMut(String) -> bool,
 }
@@ -220,7 +220,7 @@ impl Source {
         named: &[String],
         spool: &Spool,
         mut visit: impl FnMut(String) -> Result<(), Fault>,
-    ) -> Result<IdOrigin, Fault> {
+    ) -> Result<FileIds, Fault> {
         self.refusal().cloned().map_or(Ok(()), Err)?;
         let key = if named.is_empty() {
             &table.key[..]
@@ -243,7 +243,7 @@ impl Source {
         let mut list = IdReader {
             table,
             named,
-            origin: IdOrigin::default(),
+            origin: FileIds::default(),
             take: &mut |id| {
                 visited = visit(id);
                 visited.is_ok()
@@ -285,7 +285,7 @@ mod tests {
         let mut list = IdReader {
             table: &columns,
             named: &[],
-            origin: IdOrigin::default(),
+            origin: FileIds::default(),
             take: &mut |id| {
                 all.push(id);
                 true

@@ -9,12 +9,12 @@ mod csv;
 mod database;
 mod decode;
 mod decompress;
+mod file_ids;
 mod files;
 mod gdal;
 mod gpkg;
 mod id_copies;
 mod id_list;
-mod id_origin;
 mod id_values;
 mod layer_ids;
 mod layers;
@@ -51,9 +51,9 @@ pub use bodies::SourceBodies;
 #[doc(hidden)]
 pub use database::is_database;
 #[doc(hidden)]
-pub use id_copies::IdCopies;
+pub use file_ids::{FileIds, IdPlace};
 #[doc(hidden)]
-pub use id_origin::{IdOrigin, IdPlace};
+pub use id_copies::IdCopies;
 #[doc(hidden)]
 pub use id_values::{IdColumns, IdSpelling};
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use geoclaim_common::{Fault, values::Cell};
-use geoclaim_producer::source::{IdColumns, IdOrigin};
+use geoclaim_producer::source::{FileIds, IdColumns};
 use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
 use serde_json::Value;
 
@@ -64,7 +64,7 @@ pub(super) fn sorted_ids(
     named: &[String],
     table: (&ReleaseFiles, &ReleasedTable),
     worker: &Worker,
-) -> Result<(SortedBatches, Vec<IdOrigin>), Fault> {
+) -> Result<(SortedBatches, Vec<FileIds>), Fault> {
     worker.begin("deleted ids read");
     let mut sorter = RowSort::of_heads(by_id, worker.spool());
     let mut heads = HeadBuilder::default();
@@ -94,7 +94,7 @@ pub(super) fn sorted_ids(
         origins.push(match list {
             DeletedIds::File(source) => source.each_id(columns, named, worker.spool(), visit)?,
             DeletedIds::Listed(_, items) => {
-                let mut origin = IdOrigin::default();
+                let mut origin = FileIds::default();
                 origin.file += "the list";
                 for item in &items {
                     let id = listed_id(item, columns)?;
@@ -123,7 +123,7 @@ pub(super) fn count_distinct(ids: &SortedBatches) -> Result<u64, Fault> {
 }
 
 /// Returns the warning for the first list that has ids, but none that the table has.
-pub(super) fn unknown_list(lists: &[IdOrigin], have_known_ids: &[bool]) -> Option<String> {
+pub(super) fn unknown_list(lists: &[FileIds], have_known_ids: &[bool]) -> Option<String> {
     let mut unknown = lists.iter().zip(have_known_ids).filter(|it| !*it.1);
     let (file, id) = unknown.find_map(|(it, _)| Some((&it.file, it.first.as_ref()?)))?;
     Some(format!(

@@ -11,7 +11,7 @@ use geoclaim_common::{
 use geoclaim_producer::{
     IdRule,
     publish::table::SourceFacts,
-    source::{IdColumns, IdOrigin, IdPlace, IdSpelling},
+    source::{FileIds, IdColumns, IdPlace, IdSpelling},
 };
 use geoclaim_table::{RowHead, TableKey, Unfit};
 
@@ -98,11 +98,11 @@ pub(super) fn rules_of_changes(
 }
 
 /// Returns where a source of upserts has its ids. Reads its rows as long as the ids count them.
-fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<IdOrigin, Fault> {
-    let mut origin = IdOrigin {
+fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<FileIds, Fault> {
+    let mut origin = FileIds {
         file: source.name.clone(),
         name: name.to_owned(),
-        ..IdOrigin::default()
+        ..FileIds::default()
     };
     let batches = upserts.rows.batches.iter();
     for batch in batches.filter(|batch| batch.source().name == source.name) {
@@ -128,7 +128,7 @@ fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<
 
 /// Refuses row numbers in files of upserts or deletions, and warns once of each name that is a guess.
 pub(super) fn check_origins(
-    origins: &[IdOrigin],
+    origins: &[FileIds],
     (table, columns): (&str, &IdColumns),
     given: Option<&IdRule>,
     notices: &NoticeList,
@@ -145,7 +145,7 @@ pub(super) fn check_origins(
 }
 
 /// Refuses a list of deletions that has several columns, but not those that the job names for it.
-pub(super) fn check_named(lists: &[IdOrigin], named: &str) -> Result<(), Fault> {
+pub(super) fn check_named(lists: &[FileIds], named: &str) -> Result<(), Fault> {
     for list in lists {
         let has_several = matches!(list.place, IdPlace::Columns | IdPlace::RowKey);
         let is_used = |name: &str| list.name.eq_ignore_ascii_case(name);
@@ -166,7 +166,7 @@ pub(super) fn origins_of_upserts(
     table: &ReleasedTable,
     rule: &IdRule,
     upserts: &StagedInput,
-) -> Result<Vec<IdOrigin>, Fault> {
+) -> Result<Vec<FileIds>, Fault> {
     let columns = table.column_names();
     let is_prefixed = upserts
         .notes

@@ -23,7 +23,7 @@ pub enum IdPlace {
 
 /// Where a file of changes has its ids, and how they begin.
 #[derive(Debug, Default)]
-pub struct IdOrigin {
+pub struct FileIds {
     /// Name of the file.
     pub file: String,
     /// What has the ids.
@@ -38,7 +38,7 @@ pub struct IdOrigin {
     pub count: Option<u64>,
 }
 
-impl IdOrigin {
+impl FileIds {
     /// Adds the id of the next row.
     pub fn add(&mut self, id: &str) {
         if self.first.is_none() {
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn only_consecutive_numbers_from_0_or_1_count_the_rows() {
         let counts = |ids: &str| {
-            let mut origin = IdOrigin::default();
+            let mut origin = FileIds::default();
             ids.split_whitespace().for_each(|id| origin.add(id));
             origin.count.is_some()
         };
