@@ -17,9 +17,11 @@ use std::{
 use geoclaim::{Connection, NewFeature, RegionEvent};
 
 async fn create(topic: &Connection, partitions: usize) -> Result<u64, Box<dyn Error>> {
-    let nothing = NewFeature::source(Vec::<NewFeature>::new());
-    let published = topic.publish([nothing]).create_topic(partitions).await?;
-    assert!(published.changes.is_some(), "the topic has no state");
+    let publish_nothing = || topic.publish([NewFeature::source(Vec::<NewFeature>::new())]);
+    let published = publish_nothing().create_topic(partitions).await?;
+    // Of such a source, only a dry run is compared with the state.
+    let compared = publish_nothing().dry_run().await?;
+    assert!(compared.changes.is_some(), "the topic has no state");
     Ok(published.report.bodies_written)
 }
 
