@@ -227,7 +227,7 @@ fn passing<C: ConsumerContext>(
 }
 
 /// Returns whether the brokers keep saying that a topic does not exist.
-fn is_absent<C: ConsumerContext>(client: &BaseConsumer<C>, topic: &str) -> bool {
+pub(super) fn is_absent<C: ConsumerContext>(client: &BaseConsumer<C>, topic: &str) -> bool {
     let waiting = Stopwatch::start();
     while waiting.elapsed() < ABSENCE {
         let metadata = client.fetch_metadata(Some(topic), ABSENCE);

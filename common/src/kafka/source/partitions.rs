@@ -33,7 +33,8 @@ pub(super) struct PartitionTable {
     in_flight_bytes: usize,
     /// Maximum size of a value that is copied, in bytes.
     max_value_bytes: usize,
-    was_assigned: bool,
+    /// Whether all partitions were revoked, as after a lost session, and no assignment has followed yet.
+    pub(super) is_rejoining: bool,
     last_assignment: Option<Stopwatch>,
 }
 
@@ -57,15 +58,15 @@ impl PartitionTable {
             gone: Vec::new(),
             in_flight_bytes: 0,
             max_value_bytes,
-            was_assigned: false,
+            is_rejoining: false,
             last_assignment: None,
         }
     }
 
     pub(super) fn assign(&mut self, partitions: &[i32]) {
         self.last_assignment = Some(Stopwatch::start());
+        self.is_rejoining = false;
         if !partitions.is_empty() {
-            self.was_assigned = true;
             self.prefilter.assigned();
         }
         for partition in partitions {
@@ -115,6 +116,7 @@ impl PartitionTable {
                 }
             }
         }
+        self.is_rejoining = self.partitions.is_empty();
     }
 
     /// Filters the records of a burst in order. Skips a record, or sends it to the consumer with a
@@ -389,10 +391,12 @@ impl PartitionTable {
     /// Returns whether all assigned partitions are read to their end.
     ///
     /// A new member first gets no partitions, while the others finish their work and give some up.
-    /// If none follow, the group has more members than partitions.
+    /// If none follow, the group has more members than partitions. A member that has lost its
+    /// partitions begins in the same way, because nobody else may be there to read them.
     pub(super) fn is_finished(&self) -> bool {
         let is_spare = |since: &Stopwatch| since.elapsed() > self.settings.drain_timeout + HANDOVER;
-        (self.was_assigned || self.last_assignment.as_ref().is_some_and(is_spare))
+        !self.is_rejoining
+            && (!self.partitions.is_empty() || self.last_assignment.as_ref().is_some_and(is_spare))
             && self.partitions.values().all(Partition::is_finished)
             && !self.prefilter.keeper().is_some_and(|it| it.is_busy())
     }

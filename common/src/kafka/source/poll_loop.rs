@@ -10,13 +10,14 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer},
 };
 
-use super::{context::GroupContext, start::confirm_ends};
+use super::{context::GroupContext, partitions::PartitionTable, start::confirm_ends};
 use crate::{
     Fault,
     clock::Stopwatch,
     kafka::{
-        client::{PollResult, poll},
+        client::{PollResult, gone, is_absent, poll},
         fault::TopicAccess,
+        offsets::partition_count,
     },
     stream::{SourceEnd, SourceItem},
     telemetry,
@@ -28,7 +29,8 @@ const IDLE: Duration = Duration::from_millis(50);
 /// Interval of commits for partitions without a transaction in flight, and of due commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Interval at which the leader is asked about a partition whose end signal has come early.
+/// Interval at which the leader is asked about a partition whose end signal has come early, and
+/// the brokers about the topic of a member that has lost its partitions.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum records and bytes in one burst. Tickets are processed between bursts.
@@ -75,7 +77,9 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
         }
         let mut polled = poll_burst(consumer, group, access);
         if polled.is_ok() && confirmed.elapsed() >= CONFIRM_INTERVAL {
-            polled = confirm_ends(consumer, &mut group.state());
+            let mut state = group.state();
+            polled =
+                confirm_ends(consumer, &mut state).and_then(|()| check_rejoin(consumer, &state));
             confirmed = Stopwatch::start();
         }
         if let Err(fault) = polled {
@@ -93,6 +97,21 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     drop(state);
     if all.is_empty() {
         group.leave(consumer);
+    }
+}
+
+/// Fails if a member that has lost its partitions would wait for them in vain. The client reports a deleted
+/// topic only once, and the brokers may not have confirmed it then.
+fn check_rejoin(
+    consumer: &BaseConsumer<GroupContext>,
+    table: &PartitionTable,
+) -> Result<(), Fault> {
+    match table.settings.end {
+        _ if !table.is_rejoining => Ok(()),
+        // A job with an end also gives up if the brokers stay away.
+        SourceEnd::EndOfTopic => partition_count(consumer, &table.topic).map(drop),
+        _ if is_absent(consumer, &table.topic) => Err(gone(&table.topic)),
+        _ => Ok(()),
     }
 }
 
