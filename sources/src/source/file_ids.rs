@@ -49,6 +49,28 @@ impl FileIds {
         }
     }
 
+    /// Returns whether the ids come from this key, or from a column in which geoclaim exports ids.
+    fn stands_for(&self, key: &str) -> bool {
+        let names = [key, "feature_id", "_feature_id"];
+        names.iter().any(|it| self.name.eq_ignore_ascii_case(it))
+    }
+
+    /// Checks a list of deletions against the columns that the job names for it.
+    ///
+    /// # Errors
+    /// Returns an error if it has several columns, but not these.
+    pub fn check_named(&self, columns: &[String]) -> Result<(), Fault> {
+        let named = columns.join(",");
+        if matches!(self.place, IdPlace::Columns | IdPlace::RowKey) && !self.stands_for(&named) {
+            let detail = format!(
+                "cannot read the deleted ids in {}: it has no column {named:?}; hint: name the column that has the ids",
+                self.file
+            );
+            return Err(Fault::malformed(detail).about(Setting::IdColumns));
+        }
+        Ok(())
+    }
+
     /// Returns a warning if the ids are a guess. `given` is the rule that the job names.
     ///
     /// # Errors
@@ -70,7 +92,7 @@ impl FileIds {
             [] => "id".to_owned(),
             names => names.join(","),
         };
-        let is_key = is(&key) || is("feature_id") || is("_feature_id");
+        let is_key = self.stands_for(&key);
         let is_automatic = SourceKey::is_surrogate(name) && !is("id");
         let is_from_0 = self.first.as_deref() == Some("0");
         // GDAL gives a Shapefile without attributes a column FID that counts from 0.

@@ -144,22 +144,6 @@ pub(super) fn check_origins(
     Ok(())
 }
 
-/// Refuses a list of deletions that has several columns, but not those that the job names for it.
-pub(super) fn check_named(lists: &[FileIds], named: &str) -> Result<(), Fault> {
-    for list in lists {
-        let has_several = matches!(list.place, IdPlace::Columns | IdPlace::RowKey);
-        let is_used = |name: &str| list.name.eq_ignore_ascii_case(name);
-        if has_several && !(is_used(named) || is_used("feature_id") || is_used("_feature_id")) {
-            let detail = format!(
-                "cannot read the deleted ids in {}: it has no column {named:?}; hint: name the column that has the ids",
-                list.file
-            );
-            return Err(Fault::malformed(detail).about(Setting::IdColumns));
-        }
-    }
-    Ok(())
-}
-
 /// Returns the origins of the upserts whose format has given them their ids. Refuses those that
 /// cannot be the ids of the table.
 pub(super) fn origins_of_upserts(

@@ -243,7 +243,7 @@ impl PushJob {
         let named = given.as_ref().map_or(&[][..], |rule| rule.columns());
         let (deleted, lists) = deletions::sorted_ids(deleted, &columns, named, released, worker)?;
         if is_named_for_lists && !named.is_empty() && named != columns.key {
-            keys::check_named(&lists, &named.join(","))?;
+            lists.iter().try_for_each(|list| list.check_named(named))?;
         }
         keys::check_origins(&lists, (&old.name, &columns), given.as_ref(), notices)?;
         let mut have_known_ids = [false; 1 << u8::BITS];
