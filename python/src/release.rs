@@ -183,7 +183,7 @@ pub(crate) fn push(
         for (table, ids) in release.deleted_ids {
             let ids: Vec<serde_json::Value> = serde_json::from_str(&ids).map_err(|error| {
                 exception(geoclaim::Fault::malformed(format!(
-                    "cannot read the deleted ids: {error}; correct them"
+                    "cannot read the deleted ids: {error}; hint: correct them"
                 )))
             })?;
             job = match table {
