@@ -36,6 +36,7 @@ enum Provider {
     #[cfg(feature = "aws")]
     S3(S3),
     #[cfg(feature = "cloud")]
+    #[cfg_attr(not(any(feature = "gcp", feature = "azure")), allow(dead_code))]
     Other {
         signer: Arc<dyn Signer>,
         prefix: Path,
@@ -70,6 +71,7 @@ impl Bucket {
                 what: "Azure Blob Storage",
             },
             #[cfg(not(all(feature = "aws", feature = "gcp", feature = "azure")))]
+            #[allow(unreachable_patterns, reason = "some of the clients can be there")]
             StoreLocation::S3(url) | StoreLocation::Google(url) | StoreLocation::Azure(url) => {
                 return Err(super::location::missing_feature(&url));
             }

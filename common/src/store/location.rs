@@ -79,6 +79,7 @@ impl StoreLocation {
             #[cfg(feature = "azure")]
             Self::Azure(url) => Ok(cloud::prefixed(cloud::azure(url, retries)?, url)),
             #[cfg(not(all(feature = "aws", feature = "gcp", feature = "azure")))]
+            #[allow(unreachable_patterns, reason = "some of the clients can be there")]
             Self::S3(url) | Self::Google(url) | Self::Azure(url) => {
                 let _ = retries;
                 Err(missing_feature(url))

@@ -26,6 +26,7 @@ pub(crate) struct Selection {
     /// Size of the largest body that is clipped to the areas; `None` without clipping.
     pub(crate) clip_bytes: Option<u64>,
     /// Whether clipping leaves a feature within an area in its own reference system.
+    #[cfg_attr(not(feature = "objects"), allow(dead_code))]
     pub(crate) keeps_systems: bool,
 }
 

@@ -8,7 +8,7 @@ use geoclaim_common::{
     store::{Traffic, open_source},
 };
 use geoclaim_consumer::sink::ColumnFlaw;
-use geoclaim_copies::{RowScope, TableDifferences, TablePlace};
+use geoclaim_copies::{RowScope, TableDifferences};
 
 use super::{PullJob, Pulled, group::HeldLayer, note::CopyNote, outcome::LayerOutcome};
 use crate::{
@@ -85,7 +85,7 @@ impl PullJob {
         self.settings.validate()?;
         // A pull without news writes nothing, and other programs would lay such a log over the file.
         #[cfg(feature = "gpkg")]
-        if let TablePlace::GeoPackage(path) = self.place()?
+        if let geoclaim_copies::TablePlace::GeoPackage(path) = self.place()?
             && scope != RowScope::Check
         {
             let discard = move || {
