@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{
-    Envelope, Fault, Timestamp, envelope::DEFAULT_CRS, limits, stream::LogPosition,
-};
+use geoclaim_common::{Envelope, Fault, Timestamp, limits, stream::LogPosition};
 use geoclaim_geometry::{
     extent::Extent,
     geojson::{BodyCrs, MemberRanges},
@@ -100,11 +98,6 @@ pub struct FeatureState {
 }
 
 impl FeatureState {
-    /// Returns the name of the body's coordinate reference system.
-    pub(super) fn crs_name(&self) -> String {
-        crs_name(self.crs)
-    }
-
     /// Returns the body's properties, as JSON text.
     pub fn properties(&self) -> Option<&str> {
         let range = self.members.properties.clone()?;
@@ -120,14 +113,6 @@ impl FeatureState {
                 limits::PROPERTIES_BYTES
             )
         })
-    }
-}
-
-/// Returns the name of a coordinate reference system.
-pub(super) fn crs_name(crs: BodyCrs) -> String {
-    match crs {
-        BodyCrs::Epsg(epsg) => epsg.to_string(),
-        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => DEFAULT_CRS.to_owned(),
     }
 }
 

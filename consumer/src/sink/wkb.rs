@@ -112,7 +112,7 @@ fn encode_in<const HEADER: usize>(
     #[cfg(feature = "clip")]
     let state = cut.as_ref().unwrap_or(state);
     let wanted = system.map_or(WGS_84, |epsg| epsg.0);
-    let mut present = code_of(state.crs);
+    let mut present = state.crs.epsg().0;
     if present == wanted {
         return encode_as_written(state, spool, header);
     }
@@ -121,7 +121,7 @@ fn encode_in<const HEADER: usize>(
     };
     // Clipping has led through WGS 84. A whole feature can take a more exact way.
     if let BodyBytes::Clipped(clipped) = &state.body
-        && let own = code_of(clipped.crs)
+        && let own = clipped.crs.epsg().0
         && own != wanted
         && Conversion::between(own, wanted).is_ok_and(|conversion| conversion.is_direct())
     {
@@ -129,13 +129,6 @@ fn encode_in<const HEADER: usize>(
         present = own;
     }
     transformed(&wkb, present, wanted, spool, header).map(Some)
-}
-
-fn code_of(crs: BodyCrs) -> u16 {
-    match crs {
-        BodyCrs::Epsg(epsg) => epsg.0,
-        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => WGS_84,
-    }
 }
 
 /// Transforms a geometry without a header between the systems with two EPSG codes.

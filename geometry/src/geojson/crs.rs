@@ -4,6 +4,7 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use super::{ScanError, crs_name::epsg_code, member, scalar_text};
+use crate::system::WGS_84;
 
 /// Code of a coordinate reference system in the EPSG registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,6 +42,17 @@ pub enum BodyCrs {
     /// [`crate::geojson::scan`] passes the ordinates as written; [`crate::reproject::scan`]
     /// transforms them to WGS 84.
     Epsg(Epsg),
+}
+
+impl BodyCrs {
+    /// Returns the system that the coordinates are in.
+    #[doc(hidden)]
+    pub const fn epsg(self) -> Epsg {
+        match self {
+            Self::Epsg(epsg) => epsg,
+            Self::Wgs84 | Self::IgnoredMember => Epsg(WGS_84),
+        }
+    }
 }
 
 /// Rejects a `crs` value that names another system than the expected one. A null value is accepted.

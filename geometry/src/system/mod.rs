@@ -88,10 +88,7 @@ impl ReferenceSystem {
 
     /// Returns the system of a body.
     pub const fn of_body(crs: BodyCrs) -> Self {
-        Self::of_code(match crs {
-            BodyCrs::Epsg(epsg) => epsg.0,
-            _ => WGS_84,
-        })
+        Self::of_code(crs.epsg().0)
     }
 
     /// Returns the system of a plane whose place is unknown. Its coordinates are no degrees.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use geoclaim_common::{
     Body, Envelope, Timestamp,
     chunk_table::{self, ChunkTable},
-    envelope::{Content, DEFAULT_CRS, EnvelopeForm, InlineBody, InlineMember, cloud_event},
+    envelope::{Content, EnvelopeForm, InlineBody, InlineMember, cloud_event},
     limits,
     stream::OutgoingRecord,
     values::{PROPERTIES_DIGEST, properties_digest},
@@ -152,7 +152,7 @@ fn record(
         feature_id,
         version: None,
         occurred_at: Some(origin.now),
-        crs: crs_of(crs),
+        crs: crs.epsg().to_string(),
         bbox: extent.bbox,
         cells: extent.cells.clone(),
         vertex_count: Some(extent.vertex_count),
@@ -233,14 +233,6 @@ impl HashedBody {
             Some(table) => body.compressed_in_chunks(&table, level, &settings.spool),
             None => body.compressed(level, &settings.spool),
         }
-    }
-}
-
-/// Returns the reference system of the body for the envelope.
-pub(super) fn crs_of(member: BodyCrs) -> String {
-    match member {
-        BodyCrs::Epsg(epsg) => epsg.to_string(),
-        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => DEFAULT_CRS.to_owned(),
     }
 }
 

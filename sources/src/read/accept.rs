@@ -9,8 +9,7 @@ use geoclaim_geometry::{
 };
 
 use super::{
-    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem, USUAL_MEMBERS,
-    crs::{CrsRule, name_of},
+    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem, USUAL_MEMBERS, crs::CrsRule,
     with_row_id,
 };
 use crate::{identity::id_of_properties, metadata::EventMetadata};
@@ -169,7 +168,7 @@ impl InputBody {
                 )));
             }
             if check_crs(body, member.clone(), crs).is_err() {
-                let name = name_of(crs);
+                let name = crs.epsg();
                 let usual = format!(r#"{{"type":"name","properties":{{"name":"{name}"}}}}"#);
                 mending.replace(member, usual);
             }

@@ -11,11 +11,7 @@ use bytes::Bytes;
 use geoclaim_common::Setting;
 use geoclaim_geometry::geojson::{BodyCrs, check_crs, crs_name};
 
-use super::{
-    InputNotes,
-    collection::CollectionFacts,
-    crs::{CrsRule, name_of},
-};
+use super::{InputNotes, collection::CollectionFacts, crs::CrsRule};
 
 /// Opens a source again, at its start.
 pub(crate) type Reopen = Arc<dyn Fn() -> io::Result<Box<dyn Read + Send>> + Send + Sync>;
@@ -99,14 +95,14 @@ impl ReadContext {
             |named| {
                 format!(
                     "they are in {}; hint: publish them again with that system, or from a file",
-                    name_of(named)
+                    named.epsg()
                 )
             },
         );
         Err(Setting::Crs.after(format!(
             "{} features were read as {} and are in the wrong place, because the crs follows them: {cause}",
             facts.page.features,
-            name_of(used),
+            used.epsg(),
         )))
     }
 }

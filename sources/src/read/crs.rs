@@ -39,7 +39,7 @@ impl CrsRule {
         match (self.is_declared, reproject::code(name)) {
             (true, Ok(named)) if named.map_or(BodyCrs::Wgs84, BodyCrs::Epsg) != self.declared => {
                 let short = String::from_iter(name.chars().take(80));
-                let declared = name_of(self.declared);
+                let declared = self.declared.epsg();
                 Err(Setting::IgnoreCrs.after(format!(
                     "crs {short:?} is not {declared}, the declared reference system; hint: declare none, or also ignore the one in the file"
                 )))
@@ -76,12 +76,4 @@ fn code_of_wkt(wkt: &str) -> Option<String> {
 /// Adds the command that helps with a system that geoclaim cannot transform.
 pub fn with_conversion(cause: &str) -> String {
     format!("{cause}; hint: transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE")
-}
-
-/// Returns the name of a system for messages.
-pub(super) fn name_of(crs: BodyCrs) -> String {
-    match crs {
-        BodyCrs::Epsg(epsg) => epsg.to_string(),
-        BodyCrs::Wgs84 | BodyCrs::IgnoredMember => "EPSG:4326".to_owned(),
-    }
 }

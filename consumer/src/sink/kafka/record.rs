@@ -21,7 +21,6 @@ use crate::{
     resolve::BodyBytes,
     sink::{
         Change, ChangeKind, FeatureState,
-        change::crs_name,
         lines::{exit_line, line_of, unchanged_line},
     },
 };
@@ -191,7 +190,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
         // The part is too large for the topic. Readers fetch the whole feature.
         let extent = &clipped.whole;
         return Ok(Envelope {
-            crs: crs_name(clipped.crs),
+            crs: clipped.crs.epsg().to_string(),
             bbox: extent.bbox,
             vertex_count: Some(extent.vertex_count),
             suspect: extent.suspect,
@@ -213,7 +212,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
         others.insert("clipped_to".to_owned(), format!("\"{digest}\""));
     }
     Ok(Envelope {
-        crs: state.crs_name(),
+        crs: state.crs.epsg().to_string(),
         bbox: extent.bbox,
         cells: extent.cells,
         vertex_count: Some(extent.vertex_count),

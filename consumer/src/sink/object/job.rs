@@ -7,8 +7,6 @@ use geoclaim_geometry::geojson::BodyCrs;
 use object_store::path::Path;
 use serde::Serialize;
 
-use crate::sink::change::crs_name;
-
 /// Version of the transformation. It must be raised when the transformation produces other bytes.
 pub const PIPELINE: &str = "clip/3";
 
@@ -65,7 +63,7 @@ impl ClipJob {
             store,
             body_key: body_key.as_ref(),
             body_sha256: source.digest.to_string(),
-            crs: crs_name(crs),
+            crs: crs.epsg().to_string(),
             area,
             area_sha256: area_sha256.to_string(),
             parameters,
