@@ -3,8 +3,6 @@
 //! An index gives its digest and its box in a new base. A change set that changes or deletes it has
 //! a row at its old box. Only a feature that is absent or has moved can be in any part of a set.
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_table::Rows;
 
@@ -18,6 +16,7 @@ use crate::{
             manifest::ReleaseCounts,
         },
         scan::id_filter::IdFilter,
+        store::prefetch::keep,
     },
 };
 
@@ -259,7 +258,7 @@ impl VersionReader<'_> {
         let texts = lists
             .iter()
             .map(|(list, _)| async move { (list.to_string(), files.text(list).await) });
-        self.keep(texts.collect()).await?;
+        keep(files, texts.collect(), u64::MAX).await?;
 
         let mut wanted = Vec::new();
         for (list, step) in lists {
@@ -280,21 +279,6 @@ impl VersionReader<'_> {
         let parts = wanted
             .iter()
             .map(|part| async move { (part.sha256.clone(), files.0.verified_part(part).await) });
-        self.keep(parts.collect()).await
-    }
-
-    async fn keep(
-        &self,
-        downloads: Vec<impl Future<Output = (String, Result<Bytes, Fault>)>>,
-    ) -> Result<(), Fault> {
-        let mut downloads = stream::iter(downloads).buffer_unordered(TRANSFERS);
-        while let Some((digest, file)) = downloads.next().await {
-            match file {
-                Ok(file) => self.files.0.fetched.add(digest, file),
-                Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
-                Err(_) => {}
-            }
-        }
-        Ok(())
+        keep(files, parts.collect(), u64::MAX).await
     }
 }

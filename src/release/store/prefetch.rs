@@ -66,6 +66,34 @@ impl PrefetchPlan {
     }
 }
 
+/// Runs downloads, each of which gives a digest and its verified file. Ends early if the fetched
+/// files exceed `most_bytes`.
+pub(crate) async fn keep(
+    files: &ReleaseFiles,
+    downloads: Vec<impl Future<Output = (String, Result<Bytes, Fault>)>>,
+    most_bytes: u64,
+) -> Result<(), Fault> {
+    let mut downloads = stream::iter(downloads).buffer_unordered(TRANSFERS);
+    let fetched = &files.0.fetched;
+    let mut bytes = fetched.bytes();
+    while let Some((digest, file)) = downloads.next().await {
+        match file {
+            Ok(_) if fetched.get(&digest).is_some() => {}
+            Ok(file) => {
+                bytes += file.len() as u64;
+                fetched.add(digest, file);
+            }
+            // The reader would wait as long for the same failure.
+            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
+            Err(_) => {}
+        }
+        if bytes > most_bytes {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Fetches the lists of the next tables at once, and then the parts of as many as fit in memory.
 ///
 /// It only saves round trips: a file that it cannot get is left to its reader, which reports why.
@@ -127,7 +155,7 @@ impl Prefetcher {
                 (digest, text)
             }
         }));
-        self.keep(downloads, TEXT_BYTES).await?;
+        keep(&self.files, downloads, TEXT_BYTES).await?;
 
         let mut parts = BTreeMap::new();
         let mut bytes = 0_u64;
@@ -152,7 +180,7 @@ impl Prefetcher {
             let files = self.files.clone();
             async move { (digest, files.0.verified_part(&part).await) }
         }));
-        self.keep(downloads, TEXT_BYTES + AHEAD_BYTES).await
+        keep(&self.files, downloads, TEXT_BYTES + AHEAD_BYTES).await
     }
 
     fn near_parts(&self, needs: &PrefetchPlan) -> Vec<PartFile> {
@@ -163,34 +191,6 @@ impl Prefetcher {
         }
         near.retain(|part| part.key.is_empty() && is_part_near(part, needs.areas.as_deref()));
         near
-    }
-
-    /// Runs downloads, each of which gives a digest and its verified file. Ends early if the fetched
-    /// files exceed `most_bytes`.
-    async fn keep(
-        &self,
-        downloads: Vec<impl Future<Output = (String, Result<Bytes, Fault>)>>,
-        most_bytes: u64,
-    ) -> Result<(), Fault> {
-        let mut downloads = stream::iter(downloads).buffer_unordered(TRANSFERS);
-        let fetched = &self.files.0.fetched;
-        let mut bytes = fetched.bytes();
-        while let Some((digest, file)) = downloads.next().await {
-            match file {
-                Ok(_) if fetched.get(&digest).is_some() => {}
-                Ok(file) => {
-                    bytes += file.len() as u64;
-                    fetched.add(digest, file);
-                }
-                // The reader would wait as long for the same failure.
-                Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
-                Err(_) => {}
-            }
-            if bytes > most_bytes {
-                break;
-            }
-        }
-        Ok(())
     }
 
     fn forget_parts(&mut self) {
