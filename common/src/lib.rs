@@ -58,6 +58,8 @@ pub mod stream;
 #[doc(hidden)]
 pub mod task;
 pub mod telemetry;
+#[doc(hidden)]
+pub mod text;
 #[cfg(feature = "tls")]
 pub mod tls;
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::parameters::{ConnectionParameters, known_name};
-use crate::Fault;
+use crate::{Fault, text::libpq_pairs};
 
 /// A parameter as it is written.
 struct WrittenParameter {
@@ -153,42 +153,12 @@ fn host_and_port(server: &str) -> Option<(&str, &str)> {
 
 fn of_list(list: &str) -> Result<Vec<WrittenParameter>, Fault> {
     let invalid = || malformed("it is neither a URL nor a list of NAME=VALUE");
-    let mut written = Vec::new();
-    let mut rest = list.trim_start();
-    while !rest.is_empty() {
-        let (name, after) = rest.split_once('=').ok_or_else(invalid)?;
-        let (value, after) = listed_value(after.trim_start()).ok_or_else(invalid)?;
-        let name = name.trim_end();
-        if !name
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
-        {
-            return Err(invalid());
-        }
-        written.push(WrittenParameter {
-            name: name.to_owned(),
-            value: value.into_bytes(),
-        });
-        rest = after.trim_start();
-    }
-    Ok(written)
-}
-
-/// Returns the value at the start of a text, without its quotes and escapes, and the rest.
-fn listed_value(text: &str) -> Option<(String, &str)> {
-    let quoted = text.strip_prefix('\'');
-    let mut letters = quoted.unwrap_or(text).chars();
-    let mut value = String::new();
-    loop {
-        match (letters.next(), quoted) {
-            (None, Some(_)) => return None,
-            (None, None) | (Some('\''), Some(_)) => break,
-            (Some(space), None) if space.is_whitespace() => break,
-            (Some('\\'), _) => value.push(letters.next()?),
-            (Some(letter), _) => value.push(letter),
-        }
-    }
-    Some((value, letters.as_str()))
+    let pairs = libpq_pairs(list).ok_or_else(invalid)?;
+    let written = pairs.into_iter().map(|(name, value)| WrittenParameter {
+        name: name.to_owned(),
+        value: value.into_bytes(),
+    });
+    Ok(written.collect())
 }
 
 #[cfg(test)]

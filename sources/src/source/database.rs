@@ -1,5 +1,6 @@
 //! Names of databases: URLs, and the `PG:` strings of GDAL. Both can have a password.
 
+use geoclaim_common::text::libpq_pairs;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Returns whether an input is a database, and no file.
@@ -82,14 +83,8 @@ impl DatabaseName {
                 .to_owned()
         };
         let (mut parameters, mut schema, mut table) = (Vec::new(), None, None::<String>);
-        let (mut host, mut database, mut rest) = (String::new(), String::new(), pairs.trim_start());
-        while !rest.is_empty() {
-            let (name, after) = rest.split_once('=').ok_or_else(invalid)?;
-            let (value, after) = value_of(after.trim_start()).ok_or_else(invalid)?;
-            let name = name.trim();
-            if !name.bytes().all(|it| it.is_ascii_lowercase() || it == b'_') {
-                return Err(invalid());
-            }
+        let (mut host, mut database) = (String::new(), String::new());
+        for (name, value) in libpq_pairs(pairs).ok_or_else(invalid)? {
             match name {
                 "host" => host.clone_from(&value),
                 "dbname" => database.clone_from(&value),
@@ -103,7 +98,6 @@ impl DatabaseName {
                     utf8_percent_encode(&value, NON_ALPHANUMERIC)
                 )),
             }
-            rest = after.trim_start();
         }
         let with_column = table
             .as_deref()
@@ -116,21 +110,6 @@ impl DatabaseName {
             table: bare.or(table.as_deref()).map(str::to_owned),
             geometry_column: column.map(str::to_owned),
         })
-    }
-}
-
-/// Returns the value at the start of a text, as libpq reads it, and the rest.
-fn value_of(text: &str) -> Option<(String, &str)> {
-    let quoted = text.strip_prefix('\'');
-    let (mut value, mut letters) = (String::new(), quoted.unwrap_or(text).chars());
-    loop {
-        match (letters.next(), quoted) {
-            (None, Some(_)) => return None,
-            (None, None) | (Some('\''), Some(_)) => return Some((value, letters.as_str())),
-            (Some(space), None) if space.is_whitespace() => return Some((value, letters.as_str())),
-            (Some('\\'), _) => value.push(letters.next()?),
-            (Some(letter), _) => value.push(letter),
-        }
     }
 }
 

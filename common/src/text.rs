@@ -1,0 +1,35 @@
+//! Small forms of text that several crates read or write.
+
+/// Returns the pairs of a list of `NAME=VALUE`, as libpq reads it; `None` if the text is no such list.
+pub fn libpq_pairs(list: &str) -> Option<Vec<(&str, String)>> {
+    let mut pairs = Vec::new();
+    let mut rest = list.trim_start();
+    while !rest.is_empty() {
+        let (name, after) = rest.split_once('=')?;
+        let (value, after) = listed_value(after.trim_start())?;
+        let name = name.trim_end();
+        if !name.bytes().all(|it| it.is_ascii_lowercase() || it == b'_') {
+            return None;
+        }
+        pairs.push((name, value));
+        rest = after.trim_start();
+    }
+    Some(pairs)
+}
+
+/// Returns the value at the start of a text, without its quotes and escapes, and the rest.
+fn listed_value(text: &str) -> Option<(String, &str)> {
+    let quoted = text.strip_prefix('\'');
+    let mut letters = quoted.unwrap_or(text).chars();
+    let mut value = String::new();
+    loop {
+        match (letters.next(), quoted) {
+            (None, Some(_)) => return None,
+            (None, None) | (Some('\''), Some(_)) => break,
+            (Some(space), None) if space.is_whitespace() => break,
+            (Some('\\'), _) => value.push(letters.next()?),
+            (Some(letter), _) => value.push(letter),
+        }
+    }
+    Some((value, letters.as_str()))
+}
