@@ -33,3 +33,13 @@ fn listed_value(text: &str) -> Option<(String, &str)> {
     }
     Some((value, letters.as_str()))
 }
+
+/// Returns ascending numbers as a text such as `1 to 3, 5`.
+pub fn ranges<'a>(numbers: impl IntoIterator<Item = &'a u64>) -> String {
+    let numbers = Vec::from_iter(numbers.into_iter().copied());
+    let range = |run: &[u64]| match run {
+        [first, .., last] => format!("{first} to {last}"),
+        _ => run[0].to_string(),
+    };
+    Vec::from_iter(numbers.chunk_by(|one, next| one + 1 == *next).map(range)).join(", ")
+}

@@ -5,21 +5,13 @@ use std::fmt;
 use geoclaim_common::{
     Setting,
     message::{unmarked, without_advice},
+    text::ranges,
 };
 
 use super::{
     Notice,
     gap::{COMPLETING, Shortfall},
 };
-
-/// Returns ascending numbers as a text such as `1 to 3, 5`.
-fn ranges(numbers: &[u64]) -> String {
-    let range = |run: &[u64]| match run {
-        [first, .., last] => format!("{first} to {last}"),
-        _ => run[0].to_string(),
-    };
-    Vec::from_iter(numbers.chunk_by(|one, next| one + 1 == *next).map(range)).join(", ")
-}
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, path::Path, process::ExitCode};
 
-use geoclaim::{CheckedDataset, Connection, DatasetCheck, FileRemedy, sink::SinkUrl};
+use geoclaim::{
+    CheckedDataset, Connection, DatasetCheck, FileRemedy, common::text::ranges, sink::SinkUrl,
+};
 
 use super::ConsumeArgs;
 use crate::{
@@ -48,18 +50,6 @@ pub(super) async fn run(
         }
     }
     Ok(status(!checked.is_sound))
-}
-
-/// Returns numbers as a text such as `1 to 4, 7`.
-fn ranges(numbers: &BTreeSet<u64>) -> String {
-    let numbers = Vec::from_iter(numbers.iter().copied());
-    let runs = numbers
-        .chunk_by(|one, next| one + 1 == *next)
-        .map(|run| match run {
-            [first, .., last] => format!("{first} to {last}"),
-            _ => run[0].to_string(),
-        });
-    Vec::from_iter(runs).join(", ")
 }
 
 fn print(checked: &CheckedDataset) {
