@@ -92,10 +92,7 @@ impl KafkaTopic {
     /// [`crate::FaultKind::Unavailable`]: no broker answers.
     pub async fn writer(&self) -> Result<KafkaWriter, Fault> {
         let topic = self.clone();
-        let ask = crate::task::spawn_blocking(move || topic_facts(&topic.kafka, &topic.name));
-        let facts = ask
-            .await
-            .map_err(|error| Fault::unavailable(error.to_string()))??;
+        let facts = crate::task::blocking(move || topic_facts(&topic.kafka, &topic.name)).await?;
         let facts = facts.ok_or_else(|| {
             Fault::configuration(format!(
                 "cannot write to topic {}: it does not exist at {}; hint: create it",
