@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::TryStreamExt as _;
 use geoclaim_common::Fault;
-use object_store::{Attributes, ObjectStore as _, buffered::BufWriter, path::Path};
+use object_store::{Attributes, buffered::BufWriter, path::Path};
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 
 use super::{DatasetSite, names::WantedFile, stable::StableFiles};
@@ -16,12 +15,7 @@ use crate::{
 impl DatasetSite {
     /// Returns the length of each download that the store has.
     pub(super) async fn stored_downloads(&self) -> Result<BTreeMap<Path, u64>, Fault> {
-        let folder = self.files.0.below(DOWNLOADS);
-        let files = self.files.0.store.list(Some(&folder));
-        Ok(files
-            .map_ok(|it| (it.location, it.size))
-            .try_collect()
-            .await?)
+        self.files.sizes_in(&self.files.0.below(DOWNLOADS)).await
     }
 
     /// Makes the files that some releases lack, and the copies of those of the first. Returns all that they have then.

@@ -6,11 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::TryStreamExt as _;
 use geoclaim_common::{Fault, FaultKind, store};
-use object_store::{
-    Attribute, Attributes, ObjectStore as _, ObjectStoreExt as _, buffered::BufReader, path::Path,
-};
+use object_store::{Attribute, Attributes, ObjectStoreExt as _, buffered::BufReader, path::Path};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncRead;
 
@@ -100,10 +97,9 @@ impl<'a> StableFiles<'a> {
     ) -> Result<Self, Fault> {
         let files = &site.files;
         let folder = files.0.below(FOLDER);
-        let listing = files.0.store.list(Some(&folder));
-        let listing = listing.map_ok(|it| (it.location, it.size)).try_collect();
+        let listing = files.sizes_in(&folder);
         let (noted, summary, sizes) = tokio::join!(read_note(files), files.summary(), listing);
-        let (noted, mut sizes): (_, BTreeMap<Path, u64>) = (noted?, sizes?);
+        let (noted, mut sizes) = (noted?, sizes?);
         let mut claimed = noted.clone();
         // The summary is the second proof, in case the note is lost.
         let listed = summary?.into_iter().flat_map(|it| it.downloads);

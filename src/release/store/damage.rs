@@ -105,7 +105,12 @@ impl ReleaseFiles {
 
     /// Lists the folder of the dataset.
     pub(crate) async fn sizes(&self) -> Result<FileSizes, Fault> {
-        let files = self.0.store.list(Some(&self.0.folder));
+        self.sizes_in(&self.0.folder).await
+    }
+
+    /// Lists a folder of the store.
+    pub(crate) async fn sizes_in(&self, folder: &Path) -> Result<FileSizes, Fault> {
+        let files = self.0.store.list(Some(folder));
         Ok(files
             .map_ok(|it| (it.location, it.size))
             .try_collect()
