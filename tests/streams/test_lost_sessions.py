@@ -14,6 +14,8 @@ from regional import SHORT_SESSION, RoutedTopic, feature, upsert
 pytestmark = pytest.mark.kafka
 
 FETCH = 1
+# Only the requests to join a group have these bytes.
+JOIN = b"cooperative-sticky"
 NAMES = {f"f{it}" for it in range(12)}
 POINT = shapely.Point(1, 1)
 HANDLER = ["consume", "--aoi=0,0,2,2", "--sink=stdout:"]
@@ -25,7 +27,7 @@ class HoldingProxy(CountingProxy):
     has_joined = is_holding = is_released = False
 
     def passed(self, frame, is_request):
-        self.has_joined |= b"cooperative-sticky" in frame
+        self.has_joined |= JOIN in frame
         if is_request and self.has_joined and int.from_bytes(frame[4:6]) == FETCH:
             self.is_holding = True
             wait_until(lambda: self.is_released)
@@ -42,13 +44,13 @@ def world(program):
 
 
 def run_with_a_lost_session(world, *command):
-    with HoldingProxy(world.brokers) as proxy, world.program.start(*command, "--until-end", *SHORT_SESSION, proxy.option) as run:
+    options = ["--until-end", "-vv", *SHORT_SESSION]
+    with HoldingProxy(world.brokers) as proxy, world.program.start(*command, *options, proxy.option) as run:
         wait_until(lambda: proxy.is_holding or run.has_ended())
         run.process.send_signal(signal.SIGSTOP)
         wait_until(lambda: world.working_members() == 0, 0.2)
         run.process.send_signal(signal.SIGCONT)
-        # The member learns of its loss before it gets records.
-        time.sleep(2)
+        wait_until(lambda: "revoked" in run.output(1) or run.has_ended())
         proxy.is_released = True
         return run.end()
 
@@ -74,6 +76,13 @@ def test_a_handler_with_an_end_fails_if_the_brokers_stay_away(world):
         wait_until(lambda: proxy.is_holding or run.has_ended())
         proxy.is_down = proxy.is_released = True
         run.end(1).says(f"cannot use topic {world.name}")
+
+
+def test_a_member_with_an_end_fails_if_the_brokers_go_before_it_has_partitions(world):
+    options = [f"--group={world.group}", "--until-end", *SHORT_SESSION]
+    with CountingProxy(world.brokers) as proxy:
+        proxy.outage_from = JOIN
+        world.program.run(*HANDLER, *options, proxy.option, code=1).says(f"cannot use topic {world.name}")
 
 
 def test_a_handler_ends_if_the_network_fails_just_after_its_topic_was_deleted(world):

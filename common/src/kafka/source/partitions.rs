@@ -34,7 +34,7 @@ pub(super) struct PartitionTable {
     /// Maximum size of a value that is copied, in bytes.
     max_value_bytes: usize,
     /// Whether all partitions were revoked, as after a lost session, and no assignment has followed yet.
-    pub(super) is_rejoining: bool,
+    is_rejoining: bool,
     last_assignment: Option<Stopwatch>,
 }
 

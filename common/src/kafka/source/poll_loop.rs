@@ -30,7 +30,7 @@ const IDLE: Duration = Duration::from_millis(50);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which the leader is asked about a partition whose end signal has come early, and
-/// the brokers about the topic of a member that has lost its partitions.
+/// the brokers about the topic of a member without partitions.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum records and bytes in one burst. Tickets are processed between bursts.
@@ -79,7 +79,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
         if polled.is_ok() && confirmed.elapsed() >= CONFIRM_INTERVAL {
             let mut state = group.state();
             polled =
-                confirm_ends(consumer, &mut state).and_then(|()| check_rejoin(consumer, &state));
+                confirm_ends(consumer, &mut state).and_then(|()| check_waiting(consumer, &state));
             confirmed = Stopwatch::start();
         }
         if let Err(fault) = polled {
@@ -100,14 +100,14 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     }
 }
 
-/// Fails if a member that has lost its partitions would wait for them in vain. The client reports a deleted
+/// Fails if a member without partitions would wait for them in vain. The client reports a deleted
 /// topic only once, and the brokers may not have confirmed it then.
-fn check_rejoin(
+fn check_waiting(
     consumer: &BaseConsumer<GroupContext>,
     table: &PartitionTable,
 ) -> Result<(), Fault> {
     match table.settings.end {
-        _ if !table.is_rejoining => Ok(()),
+        _ if !table.partitions().is_empty() => Ok(()),
         // A job with an end also gives up if the brokers stay away.
         SourceEnd::EndOfTopic => partition_count(consumer, &table.topic).map(drop),
         _ if is_absent(consumer, &table.topic) => Err(gone(&table.topic)),
