@@ -11,7 +11,6 @@ use geoclaim_common::Envelope;
 use geoclaim_consumer::areas::{Area, AreaIndex};
 use geoclaim_geometry::{
     Bbox,
-    cover::Cover,
     extent::{LongEdges, MeasureOptions, measure},
 };
 use geoclaim_tests::{random::Random, setting};
@@ -339,9 +338,10 @@ fn python_reads_the_cells_as_rust_does() {
         let as_planar =
             |[w, s, e, n]: [f64; 4]| Bbox::new(w, s, e, n).unwrap().planar().collect::<Vec<_>>();
         let mut read: Vec<[f64; 4]> = read.into_iter().flat_map(as_planar).collect();
-        let mut ours = Cover::new(envelope.bbox.unwrap(), envelope.cells.as_ref())
-            .unwrap()
-            .boxes();
+        let mut ours =
+            geoclaim_geometry::cover::Cover::new(envelope.bbox.unwrap(), envelope.cells.as_ref())
+                .unwrap()
+                .boxes();
         read.sort_by(|a, b| a.partial_cmp(b).unwrap());
         ours.sort_by(|a, b| a.partial_cmp(b).unwrap());
         assert_eq!(read, ours);
