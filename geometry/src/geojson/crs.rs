@@ -4,7 +4,6 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use super::{ScanError, crs_name::epsg_code, member, scalar_text};
-use crate::system::WGS_84;
 
 /// Code of a coordinate reference system in the EPSG registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +49,7 @@ impl BodyCrs {
     pub const fn epsg(self) -> Epsg {
         match self {
             Self::Epsg(epsg) => epsg,
-            Self::Wgs84 | Self::IgnoredMember => Epsg(WGS_84),
+            Self::Wgs84 | Self::IgnoredMember => Epsg(4_326),
         }
     }
 }

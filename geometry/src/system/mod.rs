@@ -26,7 +26,7 @@ pub use reprojection::Reprojected;
 use wkt::WktNode;
 
 /// Code of WGS 84.
-pub const WGS_84: u16 = 4_326;
+pub const WGS_84: u16 = BodyCrs::Wgs84.epsg().0;
 
 /// Stands for the code of a system that has none.
 pub const NO_CODE: u16 = 0;
