@@ -33,8 +33,7 @@ pub(super) struct PartitionTable {
     in_flight_bytes: usize,
     /// Maximum size of a value that is copied, in bytes.
     max_value_bytes: usize,
-    /// Whether all partitions were revoked, as after a lost session, and no assignment has followed yet.
-    is_rejoining: bool,
+    /// `None` while the member waits for an assignment: at its start, and after a revocation.
     last_assignment: Option<Stopwatch>,
 }
 
@@ -58,14 +57,12 @@ impl PartitionTable {
             gone: Vec::new(),
             in_flight_bytes: 0,
             max_value_bytes,
-            is_rejoining: false,
             last_assignment: None,
         }
     }
 
     pub(super) fn assign(&mut self, partitions: &[i32]) {
         self.last_assignment = Some(Stopwatch::start());
-        self.is_rejoining = false;
         if !partitions.is_empty() {
             self.prefilter.assigned();
         }
@@ -116,7 +113,7 @@ impl PartitionTable {
                 }
             }
         }
-        self.is_rejoining = self.partitions.is_empty();
+        self.last_assignment = None;
     }
 
     /// Filters the records of a burst in order. Skips a record, or sends it to the consumer with a
@@ -395,8 +392,7 @@ impl PartitionTable {
     /// partitions begins in the same way, because nobody else may be there to read them.
     pub(super) fn is_finished(&self) -> bool {
         let is_spare = |since: &Stopwatch| since.elapsed() > self.settings.drain_timeout + HANDOVER;
-        !self.is_rejoining
-            && (!self.partitions.is_empty() || self.last_assignment.as_ref().is_some_and(is_spare))
+        (!self.partitions.is_empty() || self.last_assignment.as_ref().is_some_and(is_spare))
             && self.partitions.values().all(Partition::is_finished)
             && !self.prefilter.keeper().is_some_and(|it| it.is_busy())
     }
