@@ -99,7 +99,8 @@ impl<'a> StableFiles<'a> {
         let folder = files.0.below(FOLDER);
         let listing = files.sizes_in(&folder);
         let (noted, summary, sizes) = tokio::join!(read_note(files), files.summary(), listing);
-        let (noted, mut sizes) = (noted?, sizes?);
+        let noted = noted?;
+        let mut sizes = sizes?;
         let mut claimed = noted.clone();
         // The summary is the second proof, in case the note is lost.
         let listed = summary?.into_iter().flat_map(|it| it.downloads);

@@ -83,7 +83,8 @@ impl DatabaseName {
                 .to_owned()
         };
         let (mut parameters, mut schema, mut table) = (Vec::new(), None, None::<String>);
-        let (mut host, mut database) = (String::new(), String::new());
+        let mut host = String::new();
+        let mut database = String::new();
         for (name, value) in libpq_pairs(pairs).ok_or_else(invalid)? {
             match name {
                 "host" => host.clone_from(&value),
