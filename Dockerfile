@@ -9,8 +9,8 @@ WORKDIR /src
 COPY . .
 # The profile of Cargo. Published images have `packaged`, which takes much longer.
 ARG PROFILE=release
-# Compilers at once; `default` starts one for each core. The two largest crates together can fill a machine with 4 GiB.
-ARG JOBS=1
+# Compilers at once; `default` starts one for each core. Two fit into a machine with 4 GiB.
+ARG JOBS=2
 # target/ is a cache mount and not part of the image, so this step also copies the binary out of it. Compose builds
 # several services at once, which the locks let take turns. tests/long/image runs this step without Docker.
 RUN --mount=type=cache,sharing=locked,target=/usr/local/cargo/registry \
