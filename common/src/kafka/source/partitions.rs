@@ -33,7 +33,7 @@ pub(super) struct PartitionTable {
     in_flight_bytes: usize,
     /// Maximum size of a value that is copied, in bytes.
     max_value_bytes: usize,
-    /// `None` while the member waits for an assignment: at its start, and after a revocation.
+    /// Time since the last assignment. `None` at the start and after a revocation.
     last_assignment: Option<Stopwatch>,
 }
 
