@@ -37,7 +37,7 @@ pub enum CopyGap {
     ForgottenDeletions,
     /// Other members of the consumer group write their events to another sink.
     SharedGroup,
-    /// The sink cannot be compared with the state, and has had records that the topic has lost.
+    /// The sink cannot be compared with the state, and its group has passed records that the topic lacks.
     LostRecords,
     /// The router of a regional topic has a smaller area than the consumer, no longer has that area, or
     /// has not yet sent all of its features.
@@ -61,7 +61,7 @@ impl fmt::Display for CopyGap {
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; hint: remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; hint: check the address of the store; hint: if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"),
             Self::ForgottenDeletions => "the group has missed deletions that are more than 35 days old, and the topic has forgotten them; hint: begin anew, with a new group and without the features that you have".to_owned(),
-            Self::LostRecords => "the topic was recreated or truncated after the group had read it, so removals can be missing; hint: begin anew, with a new group and without the features that you have".to_owned(),
+            Self::LostRecords => "the topic was recreated or truncated after the group had read it, or the group's offset was set beyond its end, so removals can be missing; hint: begin anew, with a new group and without the features that you have".to_owned(),
             Self::OtherTopic => "the group has read another topic of the same router or its source, so removals can be missing; hint: begin anew, with a new group and without the features that you have".to_owned(),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),

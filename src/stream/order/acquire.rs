@@ -86,6 +86,8 @@ impl OrderedRun {
             checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || !lost.delivered.is_empty();
             checkpoint.predecessor = lost.predecessor;
         }
+        // Without a checkpoint, the offset alone shows that the group has passed records that are gone.
+        checkpoint.gaps.has_lost_log |= is_beyond;
         partition.is_new = !checkpoint.has_owner() && checkpoint.delivered.is_empty();
         // The last owner ended at 40, but the group is at 60. An unordered job has read the records
         // between, and has not listed their failures.

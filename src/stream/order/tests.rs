@@ -353,6 +353,22 @@ async fn a_stalled_takeover_does_not_erase_a_failure_that_the_owner_has_added_si
 }
 
 #[tokio::test]
+async fn an_offset_beyond_the_end_shows_lost_records_without_a_checkpoint() {
+    for (beyond, gap) in [(0, None), (1, Some(crate::CopyGap::LostRecords))] {
+        let log = two_features();
+        let end = log.now.span.offsets[&0].end;
+        // The second member finds an offset within the log, so only the checkpoint can tell it.
+        for next in [end + beyond, end] {
+            let owner = member(&log, log.now.snapshots.store.clone());
+            let start = BTreeMap::from([(0, next)]);
+            owner.take_over(&log, &start).await.unwrap();
+            assert_eq!(owner.run.gap(), gap, "at {next}");
+            owner.release().await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() {
     let log = two_features();
     let store = &log.now.snapshots.store;

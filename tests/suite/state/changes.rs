@@ -207,7 +207,7 @@ async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
 
 #[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_beyond_the_end_of_the_topic_begins_anew() {
+async fn a_group_beyond_the_end_of_the_topic_begins_anew_and_stays_incomplete() {
     let Some(site) = Site::kafka("changes-beyond") else {
         return;
     };
@@ -228,9 +228,16 @@ async fn a_group_beyond_the_end_of_the_topic_begins_anew() {
         .unwrap();
     group.commit(&offsets, CommitMode::Sync).unwrap();
     drop(group);
-    let followed = tokio::time::timeout(Duration::from_secs(120), follow(&site, &mut rows));
-    followed.await.expect("the job restarts without end");
-    assert_eq!(rows, release.west());
+    for _ in 0..2 {
+        let (job, batches) = open(&site);
+        let job = tokio::spawn(job.into_future());
+        tokio::time::timeout(Duration::from_secs(120), apply_batches(batches, &mut rows))
+            .await
+            .expect("the job restarts without end");
+        assert_eq!(rows, release.west());
+        let consumed = job.await.unwrap().unwrap();
+        assert_eq!(consumed.gap, Some(geoclaim::CopyGap::LostRecords));
+    }
 }
 
 async fn assert_refused(job: ConsumeJob, cause: &str) {
