@@ -231,11 +231,14 @@ async fn a_group_beyond_the_end_of_the_topic_begins_anew_and_stays_incomplete() 
     for _ in 0..2 {
         let (job, batches) = open(&site);
         let job = tokio::spawn(job.into_future());
-        tokio::time::timeout(Duration::from_secs(120), apply_batches(batches, &mut rows))
+        let followed = async {
+            apply_batches(batches, &mut rows).await;
+            job.await.unwrap().unwrap()
+        };
+        let consumed = tokio::time::timeout(Duration::from_secs(120), followed)
             .await
             .expect("the job restarts without end");
         assert_eq!(rows, release.west());
-        let consumed = job.await.unwrap().unwrap();
         assert_eq!(consumed.gap, Some(geoclaim::CopyGap::LostRecords));
     }
 }
