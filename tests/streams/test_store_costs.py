@@ -5,6 +5,7 @@ import json
 import sqlite3
 import subprocess
 import time
+from collections import Counter
 
 import pytest
 import shapely
@@ -105,6 +106,27 @@ def test_new_features_fetch_the_index_only_where_it_can_overrule_them(world):
     region.fetched_parts()
     world.send(upsert("gone", early, NEAR))
     assert min(region.fetched_parts()) > 0
+
+
+class SlowWrites(StoreProxy):
+    """Makes the end of a job last long enough for its periodic work to run meanwhile."""
+
+    def note(self, method, path):
+        super().note(method, path)
+        if method == "PUT":
+            time.sleep(0.3)
+
+
+def test_a_handler_that_discards_all_events_writes_each_checkpoint_only_at_its_start_and_its_end(world):
+    command = ["consume", AOI, "-e", "--sink=stdout:", f"--group={world.name}-handler"]
+    elsewhere = [feature(str(it), FAR) for it in range(100)]
+    world.publish(elsewhere, "--create-topic", "--partitions=6")
+    world.program.run(*command)
+    world.publish(elsewhere)
+    with SlowWrites(world.program) as proxy:
+        assert proxy.program.run(*command).reports == []
+    writes = Counter(path for _, method, path in proxy.requests if method == "PUT" and "/topics/state/output" in path)
+    assert [it for it in writes.values() if it > 1] == [2] * 6, writes
 
 
 def test_idle_jobs_ask_the_store_rarely_and_still_notice_a_snapshot_and_a_route(world):

@@ -192,9 +192,12 @@ impl PositionKeeper for AssignmentListener {
             && let Some(own) = &mut partition.checkpoint.offset
         {
             own.next = next;
-            own.adopted = None;
-            partition.recorded = Some(Stopwatch::start());
-            state.unsaved_commits.insert(id);
+            let recorded = partition.recorded.replace(Stopwatch::start());
+            let is_old = recorded.is_some_and(|it| it.elapsed() > RECORDING_INTERVAL);
+            // A commit that was not due is the last of its assignment, and the release stores it.
+            if own.adopted.take().is_some() || is_old {
+                state.unsaved_commits.insert(id);
+            }
         }
     }
 
