@@ -87,7 +87,8 @@ impl OrderedRun {
             checkpoint.predecessor = lost.predecessor;
         }
         // Without a checkpoint, the offset alone shows that the group has passed records that are gone.
-        checkpoint.gaps.has_lost_log |= is_beyond;
+        // A plain topic reports no gap, so none may hold its offset back.
+        checkpoint.gaps.has_lost_log |= is_beyond && self.has_state;
         partition.is_new = !checkpoint.has_owner() && checkpoint.delivered.is_empty();
         // The last owner ended at 40, but the group is at 60. An unordered job has read the records
         // between, and has not listed their failures.

@@ -194,7 +194,7 @@ impl PositionKeeper for AssignmentListener {
             own.next = next;
             let recorded = partition.recorded.replace(Stopwatch::start());
             let is_old = recorded.is_some_and(|it| it.elapsed() > RECORDING_INTERVAL);
-            // A commit that was not due is the last of its assignment, and the release stores it.
+            // Any other commit is the last of its assignment, and the release stores it.
             if own.adopted.take().is_some() || is_old {
                 state.unsaved_commits.insert(id);
             }

@@ -101,7 +101,7 @@ pub(super) struct OrderState {
     pub(super) unexpected: Option<(String, LogPosition)>,
     /// Whether the run stops so that the next one resyncs.
     pub(super) must_restart: bool,
-    /// Partitions whose stored checkpoints lack their last confirmed commit.
+    /// Partitions whose stored checkpoints lack their last due commit.
     pub(super) unsaved_commits: BTreeSet<i32>,
     /// Time since the last rebalance, until the selections of the members are compared.
     pub(super) rebalanced: Option<Stopwatch>,

@@ -369,6 +369,19 @@ async fn an_offset_beyond_the_end_shows_lost_records_without_a_checkpoint() {
 }
 
 #[tokio::test]
+async fn a_reader_of_a_plain_topic_replaces_an_offset_beyond_the_end() {
+    let log = two_features();
+    let store = LimitedClient::read_only(&log.now.snapshots.store);
+    let mut reader = member(&log, Arc::new(store));
+    let (context, checkpoints) = (reader.run.context.clone(), reader.run.checkpoints.clone());
+    reader.run = OrderedRun::new(context, checkpoints, GroupPast::default(), false);
+    reader.listener = reader.run.watching(Arc::new(NoPrefilter), None);
+    let start = BTreeMap::from([(0, 90)]);
+    reader.take_over(&log, &start).await.unwrap();
+    assert_eq!(reader.listener.keeper().unwrap().advance(0, 1), Some(1));
+}
+
+#[tokio::test]
 async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() {
     let log = two_features();
     let store = &log.now.snapshots.store;
