@@ -373,7 +373,8 @@ async fn a_reader_of_a_plain_topic_replaces_an_offset_beyond_the_end() {
     let log = two_features();
     let store = LimitedClient::read_only(&log.now.snapshots.store);
     let mut reader = member(&log, Arc::new(store));
-    let (context, checkpoints) = (reader.run.context.clone(), reader.run.checkpoints.clone());
+    let context = reader.run.context.clone();
+    let checkpoints = reader.run.checkpoints.clone();
     reader.run = OrderedRun::new(context, checkpoints, GroupPast::default(), false);
     reader.listener = reader.run.watching(Arc::new(NoPrefilter), None);
     let start = BTreeMap::from([(0, 90)]);
