@@ -85,6 +85,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
     """Restores the environment after a case, and prints its line."""
     environment, start, used = dict(os.environ), time.monotonic(), processor_seconds()
+    name = name_of(item.path, item.name)
+    note_progress(f"test {name} has started")
     item.stash[REPORTS] = []
     try:
         return (yield)
@@ -94,7 +96,16 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
         reports = item.stash[REPORTS]
         result = "FAILED" if any(it.failed for it in reports) else "ignored" if any(it.skipped for it in reports) else "ok"
         times = f"(processor {processor_seconds() - used:.2f}s) <{time.monotonic() - start:.3f}s>"
-        print(f"test {name_of(item.path, item.name)} ... {result} {times}", file=sys.__stdout__, flush=True)
+        line = f"test {name} ... {result} {times}"
+        print(line, file=sys.__stdout__, flush=True)
+        note_progress(line)
+
+
+def note_progress(line: str) -> None:
+    """Tells `tests/runner/watchdog`, which cannot wait for the output of pytest."""
+    if path := os.environ.get("TEST_PROGRESS"):
+        with open(path, "a") as file:
+            file.write(f"{line}\n")
 
 
 REPORTS = pytest.StashKey[list[pytest.TestReport]]()
