@@ -23,7 +23,7 @@ check:
     tests/checks/map-build
     tests/checks/dependencies
 
-# Run everything that a change must pass; with --release, also what a release must pass
+# Run everything that a change must pass; with --release, also what a release must pass; with --slow, only the slowest tests
 ci *ARGS:
     .ci/run {{ARGS}}
 

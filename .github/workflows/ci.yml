@@ -23,7 +23,6 @@ jobs:
       - uses: ./.github/actions/prepare
         with: { cache: tests }
       - run: .ci/run ${{ inputs.release && '--release' || '' }}
-        env: { GEOCLAIM_CI_MINUTES: 180 }
 
   features:
     runs-on: ubuntu-24.04
