@@ -58,12 +58,16 @@ services:
       - start
       - --mode=dev-container
       - --smp=1
-      - --memory=1G
+      # Each GiB allows about 520 partitions.
+      - --memory=${REDPANDA_MEMORY:-1G}
       # No telemetry. Only a new volume takes this setting.
       - --set
       - redpanda.enable_metrics_reporter=false
       - --kafka-addr=internal://0.0.0.0:9092,external://0.0.0.0:19092
       - --advertise-kafka-addr=internal://redpanda:9092,external://localhost:19092
+    # Redpanda allows one partition for five open files, and Docker can give a container only 1,024.
+    ulimits:
+      nofile: 65536
     ports:
       - "127.0.0.1:19092:19092"
     volumes:
