@@ -2,6 +2,8 @@
 
 record.py follow GROUP [--clip]    lets a group of `changes` read input/areas.geojson to the end, and prints the tokens
 record.py topics TOPIC...          prints Kafka topics as JSON: id, records, and offsets of the groups
+record.py grow TOPIC PARTITIONS    adds partitions to a Kafka topic
+record.py rewind TOPIC GROUP       resets the offsets of a group to 0, as the tools of Kafka do
 record.py arrow FILE               publishes a GeoParquet file as an Arrow table, and prints the envelopes
 record.py signatures               prints the public names of the module
 """
@@ -70,6 +72,22 @@ def topics(*names: str) -> None:
         print(json.dumps(line))
 
 
+def grow(topic: str, partitions: str) -> None:
+    from confluent_kafka.admin import AdminClient, NewPartitions
+
+    admin = AdminClient({"bootstrap.servers": os.environ["GEOCLAIM_BROKERS"]})
+    admin.create_partitions([NewPartitions(topic, int(partitions))])[topic].result()
+
+
+def rewind(topic: str, group: str) -> None:
+    import confluent_kafka as kafka
+    from confluent_kafka.admin import AdminClient
+
+    admin = AdminClient({"bootstrap.servers": os.environ["GEOCLAIM_BROKERS"]})
+    offsets = [kafka.TopicPartition(topic, it, 0) for it in admin.list_topics(topic).topics[topic].partitions]
+    admin.alter_consumer_group_offsets([kafka.ConsumerGroupTopicPartitions(group, offsets)])[group].result()
+
+
 def arrow(path: str) -> None:
     import pyarrow.parquet
 
@@ -107,4 +125,5 @@ def signatures() -> None:
 
 
 if __name__ == "__main__":
-    {"follow": follow, "topics": topics, "arrow": arrow, "signatures": signatures}[sys.argv[1]](*sys.argv[2:])
+    commands = {it.__name__: it for it in [follow, topics, grow, rewind, arrow, signatures]}
+    commands[sys.argv[1]](*sys.argv[2:])

@@ -1,4 +1,4 @@
-"""What the release 5358a95 has withheld stays so, and what it has set aside returns: see `tests/compatibility`."""
+"""What a release has withheld stays so, and what it has set aside returns: see `tests/compatibility`."""
 
 import pytest
 
@@ -6,15 +6,15 @@ from copies import GeoPackage
 from pinned import FIXTURES, restore, unpack
 from town import layers_of
 
-RELEASE = FIXTURES / "5358a95"
 TOWN = ["--store=site", "--dataset=town"]
 # Release 1 has these columns, and the table `hydrants`. Release 2 withholds them.
 WITHHELD = {"parcels": "proprietor", "inspections": "result"}
 
 
-@pytest.fixture(autouse=True)
-def site(program):
-    unpack("site", release=RELEASE)
+@pytest.fixture(autouse=True, params=["5358a95", "0bf15354"])
+def release(program, request):
+    unpack("site", release=FIXTURES / request.param)
+    return FIXTURES / request.param
 
 
 def source(night):
@@ -52,8 +52,8 @@ def test_the_log_omits_the_withheld_values_of_an_earlier_release(program):
     assert parcel["proprietor"] not in printed
 
 
-def test_own_values_return_with_their_row_and_with_their_table(program, office):
-    restore("town", office, release=RELEASE)
+def test_own_values_return_with_their_row_and_with_their_table(program, office, release):
+    restore("town", office, release=release)
     first = layers_of(source(1))
     notes = {layer: {it["fid"]: f"Note {it['fid']}" for it in first[layer]} for layer in ["parcels", "hydrants"]}
     aside = sorted((it["layer"], int(it["id"]), it["value"]) for it in program.pull(office, "--list-set-aside")["values"])

@@ -12,7 +12,10 @@ use serde_json::Value;
 use crate::support::files_below;
 
 /// Commit of the latest release.
-pub const LATEST_RELEASE: &str = "5358a95";
+pub const LATEST_RELEASE: &str = "0bf15354";
+
+/// Commit of the first release with handlers. The tests in `tests/streams` continue its groups.
+pub const HANDLER_RELEASE: &str = "5358a95";
 
 /// Commit of the first release with format 2. The tests in `tests/datasets` continue its datasets.
 pub const FORMAT_2_RELEASE: &str = "623e24a";

@@ -1,0 +1,66 @@
+"""The compressed bodies of the release 0bf15354 open whole, in part and by their patch: see `tests/compatibility`."""
+
+import hashlib
+import json
+from pathlib import Path
+
+import pytest
+import shapely
+import zstandard
+
+from coasts import uses
+from copies import GeoPackage
+from pinned import FIXTURES, unpack
+
+COMMIT = "0bf15354"
+WHOLE = "--aoi=0,0,10,5"
+
+
+@pytest.fixture
+def texts(program):
+    """The two versions of the comb, as another library decodes them."""
+    unpack("packed", release=FIXTURES / COMMIT)
+    program.env["GEOCLAIM_LOCAL"] = "packed"
+    versions = {}
+    for path in Path("packed/bodies/geom").rglob("*.zst"):
+        text = zstandard.ZstdDecompressor().stream_reader(path.read_bytes(), read_across_frames=True).read()
+        assert path.name.startswith(hashlib.sha256(text).hexdigest())
+        versions[json.loads(text)["properties"]["edit"]] = text
+    return versions[0], versions[1]
+
+
+def put_into_cache(text):
+    digest = hashlib.sha256(text).hexdigest()
+    path = Path(f"cache/geoclaim-bodies/geom/{digest[:2]}/{digest}.json")
+    path.parent.mkdir(parents=True)
+    path.write_bytes(text)
+
+
+def handle(program):
+    options = ["--sink=stdout:", f"--group={COMMIT}.packed", "--cache=cache", "--report=json"]
+    [feature, report] = program.run("consume", "--until-end", WHOLE, *options).reports
+    return feature, uses(report)
+
+
+def test_without_its_base_a_body_arrives_whole(program, texts):
+    assert handle(program) == (json.loads(texts[1]), (0, 1, 0))
+
+
+def test_the_patch_applies_and_the_next_one_has_the_compressed_body_as_its_base(program, texts):
+    put_into_cache(texts[0])
+    assert handle(program) == (json.loads(texts[1]), (1, 0, 0))
+
+    third = texts[1].replace(b'"edit":1', b'"edit":2')
+    Path("third.geojson").write_bytes(third)
+    program.run("publish", "third.geojson", "--encode=zstd", "--patches")
+    assert handle(program) == (json.loads(third), (1, 0, 0))
+
+
+def test_the_chunk_table_gives_the_part_near_an_area(program, texts):
+    options = ["--aoi=4.99,0.5,5.01,4", "--clip", "--partial-from=1KiB", "--sink=copy.gpkg", "--report=json"]
+    [report] = program.run("consume", "--until-end", *options).reports
+    assert report["partly_fetched"] == report["fetched"] > 0 and report["chunk_failures"] == 0
+
+    [row] = GeoPackage("copy.gpkg").read("features").rows
+    expected = shapely.from_geojson(texts[1]) & shapely.box(4.99, 0.5, 5.01, 4)
+    assert (row["geom"] ^ expected).area < 1e-9 < expected.area
