@@ -61,6 +61,8 @@ enum Step {
         partition: i32,
         records: i64,
         commits: bool,
+        /// Whether each change becomes a dead letter.
+        fails: bool,
     },
     Route {
         partition: i32,
@@ -89,14 +91,15 @@ fn logs() -> impl Strategy<Value = Vec<Step>> {
             version,
         });
     let border = || option::of(0..BORDERS.len());
-    let handle =
-        (0..PARTITIONS, 1..9_i64, any::<bool>()).prop_map(|(partition, records, commits)| {
-            Step::Handle {
-                partition,
-                records,
-                commits,
-            }
-        });
+    let fails = prop::bool::weighted(0.15);
+    let handle = (0..PARTITIONS, 1..9_i64, any::<bool>(), fails).prop_map(
+        |(partition, records, commits, fails)| Step::Handle {
+            partition,
+            records,
+            commits,
+            fails,
+        },
+    );
     let route = (0..PARTITIONS, 1..9_i64)
         .prop_map(|(partition, records)| Step::Route { partition, records });
     let replace = (any::<bool>(), border())
@@ -239,6 +242,8 @@ struct HandlerGroup {
     exact_from: Offsets,
     /// Whether the group can always tell which features the table has.
     is_undisturbed: bool,
+    /// Whether changes have failed since the last takeover.
+    has_failures: bool,
 }
 
 impl HandlerGroup {
@@ -259,20 +264,45 @@ impl HandlerGroup {
         }
         self.committed = member.offsets();
         self.member = Some(member);
+        self.has_failures = false;
         self.check(model);
     }
 
-    async fn read(&mut self, source: &ListedLog, model: &Model, id: i32, records: i64) -> i64 {
+    /// Returns the next records of a partition. Starts a member if none runs.
+    async fn next_records(
+        &mut self,
+        source: &ListedLog,
+        model: &Model,
+        id: i32,
+        records: i64,
+    ) -> Range<i64> {
         if self.member.is_none() {
             self.start(source, model).await;
         }
+        let start = self.member.as_ref().unwrap().offsets()[&id];
+        start..source.now.span.offsets[&id].end.min(start + records)
+    }
+
+    async fn fail(&mut self, source: &ListedLog, model: &Model, id: i32, records: i64) -> i64 {
+        let end = self.next_records(source, model, id, records).await.end;
         let member = self.member.as_ref().unwrap();
-        let start = member.offsets()[&id];
-        let end = source.now.span.offsets[&id].end.min(start + records);
+        member.read_and_fail(source, id, end).await;
+        self.has_failures = true;
+        self.is_undisturbed = false;
+        self.exact_from.insert(id, end.max(self.exact_from[&id]));
+        self.check(model);
+        end
+    }
+
+    async fn read(&mut self, source: &ListedLog, model: &Model, id: i32, records: i64) -> i64 {
+        let Range { start, end } = self.next_records(source, model, id, records).await;
+        let member = self.member.as_ref().unwrap();
         member.read(source, id, end).await;
         let got = Vec::from_iter(self.inbox.0.lock().iter().map(|it| it.position.offset));
         for offset in start.max(self.exact_from[&id])..end {
             match model.log[id as usize][offset as usize].map(|it| it.event.place) {
+                // The repeat of a failed event is its next chance.
+                None if self.has_failures => {}
                 None => assert!(!got.contains(&offset), "the handler got a loser"),
                 Some(Some(place)) if BORDERS[self.border][0].contains(&place) => {
                     assert!(got.contains(&offset), "the handler lacks a winner")
@@ -294,13 +324,18 @@ impl HandlerGroup {
                 assert!(!self.is_undisturbed, "the handler got a needless removal");
             }
         }
-        let offsets = self.member.as_ref().unwrap().offsets();
+        let member = self.member.as_ref().unwrap();
+        if self.has_failures && member.gap().is_some() {
+            return;
+        }
+        let offsets = member.offsets();
         if offsets
             .iter()
             .all(|(id, next)| *next >= self.exact_from[id])
         {
             let expected = model.table(&offsets, &BORDERS[self.border][0]);
             assert_eq!(self.table, expected, "the handler");
+            assert_eq!(member.gap(), None, "the table is right");
         }
     }
 }
@@ -328,6 +363,7 @@ impl Deployment {
                 committed: source.now.span.starts(),
                 exact_from: source.now.span.starts(),
                 is_undisturbed: true,
+                has_failures: false,
             },
             router: RouterMember::new(&source, &ROUTED[0]),
             routed_border: 0,
@@ -359,11 +395,19 @@ impl Deployment {
                 partition,
                 records,
                 commits,
+                fails,
             } => {
-                let end = self
-                    .handler
-                    .read(&self.source, &self.model, partition, records)
-                    .await;
+                let Self {
+                    handler,
+                    source,
+                    model,
+                    ..
+                } = self;
+                let end = if fails {
+                    handler.fail(source, model, partition, records).await
+                } else {
+                    handler.read(source, model, partition, records).await
+                };
                 if commits {
                     self.handler.committed.insert(partition, end);
                 }
@@ -449,6 +493,13 @@ fn play(steps: &[Step]) {
         for step in steps {
             deployment.take(*step).await;
         }
+        if deployment.handler.has_failures {
+            let restart = Step::ReplaceHandler {
+                is_killed: false,
+                border: None,
+            };
+            deployment.take(restart).await;
+        }
         let records = steps.len() as i64;
         for partition in 0..PARTITIONS {
             deployment
@@ -456,6 +507,7 @@ fn play(steps: &[Step]) {
                     partition,
                     records,
                     commits: true,
+                    fails: false,
                 })
                 .await;
             deployment.take(Step::Route { partition, records }).await;
@@ -475,6 +527,7 @@ const HANDLE: Step = Step::Handle {
     partition: 0,
     records: 9,
     commits: true,
+    fails: false,
 };
 
 const WEEKS: Step = Step::Wait { days: 36 };
@@ -520,6 +573,7 @@ fn a_move_after_a_kill_ends_right_although_the_uncommitted_records_are_then_trim
             partition: 0,
             records: 1,
             commits: false,
+            fails: false,
         },
         Step::ReplaceHandler {
             is_killed: true,

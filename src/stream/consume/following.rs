@@ -26,7 +26,7 @@ use crate::{
     state::StateWatch,
     stream::{
         copy::{CopyStamp, DoubtingWriter},
-        order::{OrderedRun, Resumption},
+        order::{Halt, OrderedRun, Resumption},
     },
 };
 
@@ -235,8 +235,9 @@ impl<'a> EngineRun<'a> {
         if let Some(order) = &order {
             self.parts.show_gap_of(order);
         }
-        let is_fenced = order.as_ref().is_some_and(|it| it.is_fenced());
-        if order.as_ref().is_some_and(|it| it.must_restart()) {
+        let halt = order.as_deref().and_then(OrderedRun::halt);
+        let is_fenced = halt == Some(Halt::Fenced);
+        if halt == Some(Halt::ResyncDue) {
             interruption = Some(Step::Restart);
         }
         match ended {

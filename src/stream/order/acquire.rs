@@ -9,8 +9,10 @@ use geoclaim_producer::identity::new_run;
 
 use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
+    group_topic::{GroupPositions, GroupTopic},
+    partition::{AssignedOffset, MemberPartition, PlannedPartition},
     repeats::RepeatedRange,
-    run::{OrderState, OrderedRun, OwnedPartition},
+    run::OrderedRun,
 };
 use crate::{
     Notice,
@@ -20,7 +22,12 @@ use crate::{
 
 impl OrderedRun {
     /// Reads the checkpoints of partitions, and adds what has happened since.
-    pub(super) async fn acquire(&self, taken: &[i32], now: &CurrentState) -> Result<(), Fault> {
+    pub(super) async fn acquire(
+        &self,
+        taken: &[i32],
+        group: &GroupPositions,
+        now: &CurrentState,
+    ) -> Result<(), Fault> {
         let store = &self.checkpoints;
         let stored = try_join_all(taken.iter().map(|id| store.read(*id))).await?;
         let mut selections = stored.iter().flatten().map(|it| &it.selection.current);
@@ -31,24 +38,31 @@ impl OrderedRun {
         if is_moved {
             self.context.notices.give(Notice::SelectionMoved);
         }
+
         let mut lacks_checkpoint = false;
         for (id, stored) in taken.iter().zip(stored) {
             let mut state = self.state.lock();
-            let partitions = state.partitions_after_resync(stored.as_ref(), is_moved);
-            let was_outdated = stored
-                .as_ref()
-                .map_or(!state.topic.began_later, |it| it.partitions != partitions);
-            let has_other_partitions = was_outdated && partitions.is_some();
-            let partition = state.taking_over(*id);
-            // After an outage, an earlier attempt can have acquired it.
-            if let Some(partition) = partition.filter(|it| !it.checkpoint.has_owner()) {
-                lacks_checkpoint |= stored.is_none() && partition.committed > 0;
-                let repeated = self.acquire_one(*id, partition, stored, has_other_partitions, now);
-                partition.checkpoint.partitions = partitions;
-                let next = partition.done;
-                state.repeats.watch(*id, next, repeated);
-            }
+            // The group can have revoked it, or an attempt before an outage has acquired it.
+            let Some(MemberPartition::Acquiring(assigned)) = state.partitions().get(id) else {
+                continue;
+            };
+            let topic = state.topic();
+            let partitions = partitions_after_resync(topic, group, stored.as_ref(), is_moved);
+            let was_outdated = match &stored {
+                Some(stored) => stored.partitions != partitions,
+                None => !topic.began_later,
+            };
+            let known = AssignmentFacts {
+                has_other_partitions: was_outdated && partitions.is_some(),
+                ..AssignmentFacts::default()
+            };
+            lacks_checkpoint |= stored.is_none() && assigned.committed > 0;
+
+            let (mut planned, repeated) = self.acquire_one(*id, assigned, stored, known, now);
+            planned.checkpoint.partitions = partitions;
+            state.acquired(*id, planned, repeated);
         }
+
         if self.past.was_unordered && lacks_checkpoint {
             let cause = "its group has run before without the ordering rule, or without a checkpoint of its areas; unless the sink was right for these areas, begin anew with a new group".to_owned();
             self.context.notices.give(Notice::WeakOrdering { cause });
@@ -56,53 +70,24 @@ impl OrderedRun {
         Ok(())
     }
 
-    /// Gives a partition its checkpoint and its plan. Returns the records that may come again.
+    /// Gives a partition its checkpoint and its plan. Also returns the records that may come again.
     fn acquire_one(
         &self,
         id: i32,
-        partition: &mut OwnedPartition,
-        mut stored: Option<PartitionCheckpoint>,
-        has_other_partitions: bool,
+        assigned: &AssignedOffset,
+        stored: Option<PartitionCheckpoint>,
+        mut known: AssignmentFacts,
         now: &CurrentState,
-    ) -> RepeatedRange {
+    ) -> (PlannedPartition, RepeatedRange) {
         let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
-        // The group is at 90, but the log ends at 20. The source goes back to the first record.
-        let is_beyond = partition.done > log.end;
-        if is_beyond {
-            partition.committed = 0;
-            partition.done = 0;
-        }
-        partition.done = partition.done.max(log.start);
-        let skipped = partition.committed..partition.done;
-        // The offsets of another log mean nothing. No state knows which of its features the sink
-        // has, so the group begins anew, and stays incomplete.
-        let lost = stored.take_if(|it| {
-            is_beyond || matches!(&it.topic_id, StoredName::Known(id) if !now.span.has_id(id))
-        });
-        let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
-        partition.checkpoint = stored.unwrap_or_else(first);
-        let checkpoint = &mut partition.checkpoint;
-        if let Some(lost) = lost {
-            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || !lost.delivered.is_empty();
-            checkpoint.predecessor = lost.predecessor;
-        }
-        // Without a checkpoint, the offset alone shows that the group has passed records that are gone.
-        // A plain topic reports no gap, so none may hold its offset back.
-        checkpoint.gaps.has_lost_log |= is_beyond && self.has_state;
-        partition.is_new = !checkpoint.has_owner() && checkpoint.delivered.is_empty();
-        // The last owner ended at 40, but the group is at 60. An unordered job has read the records
-        // between, and has not listed their failures.
-        if matches!(checkpoint.delivered.end, Some(end) if end < partition.committed) {
-            checkpoint.gaps.tracked_from = partition.committed;
-        }
-        checkpoint.select(&self.selection);
-        let assigned = partition.committed;
+        let mut partition = self.continue_from(id, assigned, stored, now);
+        partition.checkpoint.select(&self.selection);
+        let found = partition.committed;
         let group = &self.checkpoints.group;
-        let known = AssignmentFacts {
-            is_offset_foreign: partition.check_offset(id, group, log.start, now),
-            has_other_partitions,
-            ..AssignmentFacts::default()
-        };
+        if let Some(label) = &assigned.label {
+            known.is_offset_foreign = partition.check_offset(id, group, label, log.start, now);
+        }
+
         let checkpoint = &mut partition.checkpoint;
         let owner = new_run();
         let unread = partition.done..log.end;
@@ -111,41 +96,95 @@ impl OrderedRun {
         checkpoint.topic_id = StoredName::Known(now.span.id.clone());
         partition.delivered_to = repeated.end;
         partition.plan_takeover(unread, known, now);
+
         let resync = (partition.plan != TakeoverPlan::Continue).then_some(partition.done);
         let mut own = partition.checkpoint.offset.take().unwrap_or_default();
-        if let Some(label) = partition.label.clone() {
-            own.adopt(group, assigned, label, resync);
+        if let Some(label) = assigned.label.clone() {
+            own.adopt(group, found, label, resync);
             partition.checkpoint.offset = Some(own);
         }
-        repeated
+        (partition, repeated)
     }
-}
 
-impl OrderState {
-    /// Returns the number of partitions for which a checkpoint has resynced after this takeover.
-    fn partitions_after_resync(
+    /// Returns a partition with the offsets and the checkpoint that count for the present log.
+    fn continue_from(
         &self,
-        stored: Option<&PartitionCheckpoint>,
-        is_moved: bool,
-    ) -> Option<usize> {
-        if self.has_mixed_records || self.topic.mixed_before.is_empty() {
-            None
-        } else if is_moved {
-            // The move comes first, because an added partition does not know the earlier selection.
-            stored?.partitions
+        id: i32,
+        assigned: &AssignedOffset,
+        mut stored: Option<PartitionCheckpoint>,
+        now: &CurrentState,
+    ) -> PlannedPartition {
+        let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
+        // The group is at 90, but the log ends at 20. The source goes back to the first record.
+        let is_beyond = assigned.start > log.end;
+        let skipped = if is_beyond {
+            0..log.start
         } else {
-            Some(self.topic.partitions)
+            assigned.committed..assigned.start.max(log.start)
+        };
+
+        // The offsets of another log mean nothing. No state knows which of its features the sink
+        // has, so the group begins anew, and stays incomplete.
+        let lost = stored.take_if(|stored| {
+            is_beyond || matches!(&stored.topic_id, StoredName::Known(id) if !now.span.has_id(id))
+        });
+        let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
+        let mut checkpoint = stored.unwrap_or_else(first);
+        if let Some(lost) = lost {
+            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || !lost.delivered.is_empty();
+            checkpoint.predecessor = lost.predecessor;
+        }
+        // Without a checkpoint, the offset alone shows that the group has passed records that are gone.
+        // A plain topic reports no gap, so none may hold its offset back.
+        checkpoint.gaps.has_lost_log |= is_beyond && self.has_state;
+
+        // The last owner ended at 40, but the group is at 60. An unordered job has read the records
+        // between, and has not listed their failures.
+        if matches!(checkpoint.delivered.end, Some(end) if end < skipped.start) {
+            checkpoint.gaps.tracked_from = skipped.start;
+        }
+        PlannedPartition {
+            plan: TakeoverPlan::Continue,
+            committed: skipped.start,
+            done: skipped.end,
+            delivered_to: skipped.end,
+            is_new: !checkpoint.has_owner() && checkpoint.delivered.is_empty(),
+            checkpoint,
         }
     }
 }
 
-impl OwnedPartition {
+/// Returns the number of partitions for which a checkpoint has resynced after this takeover.
+fn partitions_after_resync(
+    topic: &GroupTopic,
+    group: &GroupPositions,
+    stored: Option<&PartitionCheckpoint>,
+    is_moved: bool,
+) -> Option<usize> {
+    if !topic.is_passed(group) || topic.mixed_before.is_empty() {
+        None
+    } else if is_moved {
+        // The move comes first, because an added partition does not know the earlier selection.
+        stored?.partitions
+    } else {
+        Some(topic.partitions)
+    }
+}
+
+impl PlannedPartition {
     /// Compares the offset of the group with the checkpoint. After a forward reset, the skipped
     /// records count as trimmed. Returns whether someone has set the offset in any other way.
-    fn check_offset(&mut self, id: i32, group: &str, log_start: i64, now: &CurrentState) -> bool {
+    fn check_offset(
+        &mut self,
+        id: i32,
+        group: &str,
+        label: &str,
+        log_start: i64,
+        now: &CurrentState,
+    ) -> bool {
         let found = self.committed;
         let checkpoint = &mut self.checkpoint;
-        let (Some(own), Some(label)) = (&checkpoint.offset, &self.label) else {
+        let Some(own) = &checkpoint.offset else {
             return false;
         };
         if own.leads_to(group, found, label) {

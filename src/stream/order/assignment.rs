@@ -6,20 +6,15 @@ use std::{
 };
 
 use geoclaim_common::{
-    clock::Stopwatch,
     stream::{Decide, Decision, PositionKeeper, Prefilter, RecordView},
     telemetry,
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::run::{OrderHalt, OrderedRun, OwnedPartition};
+use super::{partition::AssignedOffset, run::OrderedRun, state::Halt};
 
 /// Time for which a partition that is given up waits for the sink and for its checkpoint.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
-
-/// Time after which a checkpoint gets the offset of the group again. After a kill and a reset, an
-/// old one would look as if the group had missed forgotten deletions.
-const RECORDING_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The prefilter of an engine, and the keeper of its positions. The bookmarks of a sink still have the last word.
 struct AssignmentListener {
@@ -69,7 +64,7 @@ impl OrderedRun {
 
     /// Gives up the partitions that the source has not released.
     pub(super) async fn close(&self) {
-        let partitions = Vec::from_iter(self.state.lock().partitions.keys().copied());
+        let partitions: Vec<i32> = self.state.lock().partitions().keys().copied().collect();
         for partition in partitions {
             self.release(partition).await;
         }
@@ -77,9 +72,7 @@ impl OrderedRun {
 
     /// Gives up a partition. Waits for the batch in the sink, which must not overwrite changes of the next owner.
     async fn release(&self, id: i32) {
-        // The store has no checkpoint of this member yet in the other cases.
-        let is_acquired = |it: &OwnedPartition| it.checkpoint.has_owner() && !it.is_new;
-        let Some(partition) = self.forget(id).filter(is_acquired) else {
+        let Some(partition) = self.state.lock().released(id) else {
             return;
         };
         let mut checkpoint = partition.checkpoint;
@@ -88,7 +81,7 @@ impl OrderedRun {
         checkpoint.gaps.failed_from = None;
         let release = async {
             drop(self.applying.lock().await);
-            let applied = self.state.lock().repeats.release(id);
+            let applied = self.state.lock().drained(id);
             checkpoint.delivered.release(end, applied);
             let _saving = self.saving.lock().await;
             if let Err(fault) = self.checkpoints.write(id, &checkpoint).await {
@@ -97,20 +90,10 @@ impl OrderedRun {
         };
         // Without the checkpoint, the next owner acts as after a kill. An outage must not cost this
         // time for each partition.
-        let is_stalled = self.state.lock().is_stalled;
+        let is_stalled = self.state.lock().is_stalled();
         if !is_stalled && tokio::time::timeout(RELEASE_TIME, release).await.is_err() {
-            self.state.lock().is_stalled = true;
+            self.state.lock().stalled();
         }
-    }
-
-    fn forget(&self, id: i32) -> Option<OwnedPartition> {
-        let state = &mut *self.state.lock();
-        let partition = state.partitions.remove(&id)?;
-        state.deliveries.release(id);
-        state.unsaved_commits.remove(&id);
-        state.rebalanced = Some(Stopwatch::start());
-        state.released.insert(id, partition.gap());
-        Some(partition)
     }
 }
 
@@ -130,36 +113,25 @@ impl PositionKeeper for AssignmentListener {
             .as_ref()
             .map_or(0, |it| super::offset_of(&it.next, id));
         let start = past.start_of(id, committed).max(next);
-        let label = label.filter(|_| bookmarks.is_none() && past.uncommitted.is_none());
-        let partition = OwnedPartition {
+
+        let has_label = bookmarks.is_none() && past.uncommitted.is_none();
+        let offset = AssignedOffset {
             committed,
-            label: label.map(str::to_owned),
-            recorded: Some(Stopwatch::start()),
-            done: start,
-            ..OwnedPartition::default()
+            label: if has_label {
+                label.map(str::to_owned)
+            } else {
+                None
+            },
+            start,
         };
-        let mut state = self.run.state.lock();
-        state.partitions.insert(id, partition);
-        state.released.remove(&id);
-        state.is_stalled = false;
-        state.rebalanced = Some(Stopwatch::start());
-        self.run.work.notify_one();
+        self.run.state.lock().assigned(id, offset);
         start
     }
 
     fn advance(&self, id: i32, next: i64) -> Option<i64> {
-        let mut state = self.run.state.lock();
-        if state.halt.is_some() {
+        if !self.run.state.lock().advanced(id, next) {
             return None;
         }
-        state.ready(id)?.done = next;
-        state.repeats.advance(id, next);
-        if let Some(baseline) = &mut state.baseline {
-            let reached = baseline.reached.entry(id).or_default();
-            *reached = next.max(*reached);
-        }
-        state.ready(id).filter(|it| !it.holds_offset())?;
-        drop(state);
         if let Some(uncommitted) = &self.run.past.uncommitted {
             uncommitted.set([(id, next)]);
             return None;
@@ -170,35 +142,21 @@ impl PositionKeeper for AssignmentListener {
     }
 
     fn label(&self, id: i32, next: i64) -> Option<String> {
-        let mut state = self.run.state.lock();
-        let own = state.ready(id)?.checkpoint.offset.as_ref()?;
+        let state = self.run.state.lock();
+        let own = state.ready(id)?.checkpoint().offset.as_ref()?;
         Some(own.label(&self.run.checkpoints.group, next))
     }
 
     fn due_commit(&self, id: i32) -> Option<i64> {
-        let mut state = self.run.state.lock();
-        let is_halted = state.halt.is_some();
-        let partition = state.ready(id)?;
-        let own = partition.checkpoint.offset.as_ref()?;
-        let is_old =
-            own.next < partition.done && partition.recorded?.elapsed() > RECORDING_INTERVAL;
-        let is_due = own.adopted.is_some() || is_old;
-        (is_due && !is_halted && !partition.holds_offset()).then_some(partition.done)
+        let state = self.run.state.lock();
+        if state.holds_records() {
+            return None;
+        }
+        state.ready(id)?.due_commit()
     }
 
     fn committed(&self, id: i32, next: i64) {
-        let mut state = self.run.state.lock();
-        if let Some(partition) = state.ready(id)
-            && let Some(own) = &mut partition.checkpoint.offset
-        {
-            own.next = next;
-            let recorded = partition.recorded.replace(Stopwatch::start());
-            let is_old = recorded.is_some_and(|it| it.elapsed() > RECORDING_INTERVAL);
-            // Any other commit is the last of its assignment, and the release stores it.
-            if own.adopted.take().is_some() || is_old {
-                state.unsaved_commits.insert(id);
-            }
-        }
+        self.run.state.lock().committed(id, next);
     }
 
     fn missed(&self) {
@@ -208,11 +166,12 @@ impl PositionKeeper for AssignmentListener {
             // No other run follows.
             (None, None) => return,
         }
-        self.run.state.lock().halt.get_or_insert(OrderHalt::Trimmed);
+        self.run.state.lock().halted(Halt::Trimmed);
     }
 
     fn is_busy(&self) -> bool {
-        self.run.is_busy() || self.run.awaits_resync()
+        let state = self.run.state.lock();
+        state.is_busy() || state.awaits_resync()
     }
 
     fn flush(&self) {

@@ -63,7 +63,7 @@ pub(crate) struct CheckpointStore {
     /// Receives the first refusal of the store.
     notices: parking_lot::Mutex<Option<NoticeList>>,
     /// Whether the job has warned of a record in an unexpected partition.
-    pub(super) has_warned: AtomicBool,
+    pub(super) has_warned: Arc<AtomicBool>,
 }
 
 impl CheckpointStore {
@@ -80,7 +80,7 @@ impl CheckpointStore {
             folder: state.snapshots.folder.to_string(),
             unstored: Arc::new(InMemory::new()),
             notices: Some(context.notices.clone()).into(),
-            has_warned: AtomicBool::new(false),
+            has_warned: Arc::default(),
         }
     }
 

@@ -70,7 +70,11 @@ pub(super) struct Deliveries {
 }
 
 impl Deliveries {
-    pub(super) fn get(&mut self, id: &str) -> Option<&mut FeatureDelivery> {
+    pub(super) fn get(&self, id: &str) -> Option<&FeatureDelivery> {
+        self.features.get(id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut FeatureDelivery> {
         self.features.get_mut(id)
     }
 

@@ -6,10 +6,11 @@ use std::io;
 use bytes::{Buf as _, BufMut as _};
 use geoclaim_common::{
     Fault, Spool, Timestamp,
-    order::{EventHash, FeatureHistory, VersionMark},
+    order::{Arrival, EventHash, FeatureHistory, VersionMark, generated_at},
     sort::ScratchFile,
     stream::LogPosition,
 };
+use geoclaim_consumer::SubmittedRecord;
 
 use crate::parts::failed;
 use crate::state::{IdTable, IdValue};
@@ -36,6 +37,30 @@ pub(crate) struct JournalEntry {
     pub(crate) is_fresh: bool,
     /// For the result of all earlier entries, the partition and the offset of the last record.
     pub(crate) folded_to: Option<(i32, i64)>,
+}
+
+/// Returns when the event id of a record was generated, unless it has a version. The record is
+/// [fresh](JournalEntry::is_fresh) for a snapshot that is older.
+pub(super) fn fresh_since(record: &SubmittedRecord<'_>) -> Option<Timestamp> {
+    if record.identity.version.is_some() {
+        return None;
+    }
+    let event_id = str::from_utf8(record.identity.event_id).ok()?;
+    generated_at(event_id, record.position.timestamp?)
+}
+
+impl JournalEntry {
+    pub(super) fn of_record(record: &SubmittedRecord<'_>, snapshot_time: Timestamp) -> Self {
+        let event_id = String::from_utf8_lossy(record.identity.event_id);
+        Self {
+            history: FeatureHistory::after(None, Arrival::new(&event_id, record.identity.version)),
+            position: record.position,
+            is_deletion: record.is_deletion,
+            is_near: record.is_near,
+            is_fresh: fresh_since(record) > Some(snapshot_time),
+            folded_to: None,
+        }
+    }
 }
 
 /// Where the entries of a feature are. A link is an offset plus 1, or 0 for none.

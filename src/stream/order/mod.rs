@@ -20,8 +20,9 @@
 //! - `own_offset.rs`, `group_topic.rs`, `other_topics.rs`: whether the offsets are those of the
 //!   group, for these partitions and this topic.
 //! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had.
-//! - `run.rs`: what the threads of a run share. The source uses it through `assignment.rs`, and the
-//!   engine through `filter.rs` and `sink.rs`.
+//! - `state.rs`, `partition.rs`, `lookups.rs`: all that changes during a run, and the events that change it.
+//! - `run.rs`: what the threads of a run share. The source reports its events through `assignment.rs`,
+//!   and the engine through `filter.rs` and `sink.rs`.
 //! - `takeover.rs`, `topic_check.rs`, `acquire.rs`, `resync.rs`, `upkeep.rs`: the work beside the
 //!   engine.
 //! - `from_state.rs`, `uncommitted.rs`: the offsets of a start from the state, and of a job without a group.
@@ -37,14 +38,17 @@ mod from_state;
 mod group_topic;
 mod histories;
 mod journal;
+mod lookups;
 #[cfg(feature = "kafka")]
 mod other_topics;
 mod outline;
 mod own_offset;
+mod partition;
 mod repeats;
 mod resync;
 mod run;
 mod sink;
+mod state;
 mod takeover;
 mod topic_check;
 mod uncommitted;
@@ -56,6 +60,7 @@ pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 pub(crate) use journal::JournalEntry;
 pub(crate) use outline::name_of;
 pub(crate) use run::OrderedRun;
+pub(crate) use state::Halt;
 pub(crate) use uncommitted::UncommittedOffsets;
 
 /// An offset for each partition.

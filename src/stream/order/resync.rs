@@ -17,7 +17,9 @@ use super::{
     group_topic::GroupTopic,
     offset_of,
     outline::{Presence, SelectionOutline},
-    run::{OrderedRun, OwnedPartition},
+    partition::PlannedPartition,
+    run::OrderedRun,
+    state::Halt,
 };
 use crate::{
     base::{number::number_of, worker::Worker},
@@ -34,12 +36,12 @@ pub(super) struct HandlerResync {
     now: CurrentState,
     topic: GroupTopic,
     /// The partitions as their takeover has found them.
-    partitions: BTreeMap<i32, OwnedPartition>,
+    partitions: BTreeMap<i32, PlannedPartition>,
     pub(super) outline: SelectionOutline,
     /// The earlier selections of these partitions.
     pub(super) earlier: BTreeMap<StoredName, SelectionOutline>,
     /// The failed features that no unread record replaces, with their partitions.
-    retried: BTreeMap<String, i32>,
+    pub(super) retried: BTreeMap<String, i32>,
     /// Digests of the features that `change_for` has seen, whether or not it returned a change.
     settled: HashSet<i64>,
     /// Digests of the features that a move concerns.
@@ -51,10 +53,14 @@ impl HandlerResync {
     pub(super) async fn open(
         run: &Arc<OrderedRun>,
         now: CurrentState,
-        partitions: BTreeMap<i32, OwnedPartition>,
+        partitions: BTreeMap<i32, PlannedPartition>,
     ) -> Result<Self, Fault> {
         let mut earlier = BTreeMap::new();
-        for partition in partitions.values() {
+        let mut retried = BTreeMap::new();
+        for (id, partition) in &partitions {
+            for feature in &partition.checkpoint.gaps.failed {
+                retried.insert(feature.clone(), *id);
+            }
             for name in &partition.checkpoint.selection.earlier {
                 if !earlier.contains_key(name) {
                     let outline = run.checkpoints.read_outline(name, &run.context).await?;
@@ -62,7 +68,7 @@ impl HandlerResync {
                 }
             }
         }
-        let topic = run.state.lock().topic.clone();
+        let topic = run.state.lock().topic().clone();
         Ok(Self {
             run: Arc::clone(run),
             now,
@@ -70,7 +76,7 @@ impl HandlerResync {
             partitions,
             outline: SelectionOutline::of(&run.context.selection),
             earlier,
-            retried: BTreeMap::new(),
+            retried,
             settled: HashSet::new(),
             moved: HashSet::new(),
         })
@@ -102,12 +108,11 @@ impl HandlerResync {
         let is_final = regions[0].reader.is_complete() || !run.has_state;
         let produce = move |rows: &mut _, worker: &_| Ok(self.send(&regions, rows, worker));
         let applied = apply_rows(run.engine(), purpose, progress, produce).await;
-        run.state.lock().has_engine_failed = applied.is_err();
-        let (sent, _) = applied?;
+        let (sent, _) = applied.inspect_err(|_| run.state.lock().halted(Halt::EngineFailed))?;
         sent?;
-        for id in &ids {
-            if is_final && let Some(partition) = run.state.lock().taking_over(*id) {
-                partition.end_resync();
+        if is_final {
+            for id in &ids {
+                run.state.lock().resynced(*id);
             }
         }
         run.save(&ids).await
@@ -121,10 +126,10 @@ impl HandlerResync {
         worker: &Worker,
     ) -> Result<(), Fault> {
         let reader = &regions[0].reader;
-        self.find_retried(reader, worker)?;
+        self.drop_replaced(reader, worker)?;
         let run = Arc::clone(&self.run);
         let mut send = |change: Option<AwaitedChange>, row: FeatureRow| match change
-            .filter(|it| run.state.lock().announce(&row.entry.feature_id, *it))
+            .filter(|it| run.state.lock().announced(&row.entry.feature_id, *it))
         {
             Some(change) if change.is_near => to.feature(row),
             Some(_) => to.absence(row.entry.feature_id.clone(), Some(row.entry)),
@@ -145,14 +150,11 @@ impl HandlerResync {
         // Then the failed features that are deleted, or near no selection. The sink can still have
         // an older change of them, so each gets a removal.
         let mut lookup = reader.lookup(worker);
-        for (id, partition) in self.retried.iter().filter(|(id, _)| self.is_unseen(id)) {
+        for id in self.retried.keys().filter(|id| self.is_unseen(id)) {
             let forgotten = || StateEntry::deleted(id, new_run());
             let known = lookup.entry(id)?;
             if let Some(entry) = known.or_else(|| reader.is_complete().then(forgotten)) {
-                send(
-                    Some(removal(*partition, self.place_of(&entry).1, &entry)),
-                    entry.into(),
-                )?;
+                send(self.removal_of_failed(&entry), entry.into())?;
             }
         }
         let mark = |row| {
@@ -215,6 +217,13 @@ impl HandlerResync {
         (is_missed && self.is_unseen(&last.feature_id)).then(|| removal(partition, offset, last))
     }
 
+    /// Returns the removal of a failed feature that is deleted, or near no selection.
+    pub(super) fn removal_of_failed(&self, last: &StateEntry) -> Option<AwaitedChange> {
+        let (partition, offset) = self.place_of(last);
+        let is_failed = self.retried.contains_key(&last.feature_id);
+        (is_failed && self.is_unseen(&last.feature_id)).then(|| removal(partition, offset, last))
+    }
+
     /// Returns whether `change_for` has not seen the feature.
     fn is_unseen(&self, feature: &str) -> bool {
         !self.settled.contains(&number_of(feature.as_bytes()))
@@ -233,7 +242,7 @@ impl HandlerResync {
     /// Returns the offsets of the missed records that can have removed a feature from the sink.
     fn missed(&self, id: i32) -> Range<i64> {
         let saved = &self.run.past.committed;
-        let of = |partition: &OwnedPartition| {
+        let of = |partition: &PlannedPartition| {
             let from = match partition.checkpoint.gaps.missed_from? {
                 LogPoint::Origin => return Some(LogPoint::Origin.into()..partition.done),
                 // Kafka has deleted the offsets of an idle group.
@@ -245,13 +254,12 @@ impl HandlerResync {
         self.partitions.get(&id).and_then(of).unwrap_or_default()
     }
 
-    /// Lists the failed features, except those for which an unread record wins.
-    fn find_retried(&mut self, reader: &StateReader, worker: &Worker) -> Result<(), Fault> {
+    /// Takes the failed features for which an unread record wins off the list.
+    fn drop_replaced(&mut self, reader: &StateReader, worker: &Worker) -> Result<(), Fault> {
         let ends = self.now.span.ends();
         let mut unread = BTreeMap::new();
         for (id, partition) in &self.partitions {
-            for feature in &partition.checkpoint.gaps.failed {
-                self.retried.insert(feature.clone(), *id);
+            if !partition.checkpoint.gaps.failed.is_empty() {
                 unread.insert(*id, partition.done..offset_of(&ends, *id));
             }
         }
@@ -287,9 +295,8 @@ impl HandlerResync {
         let digest = number_of(row.entry.feature_id.as_bytes());
         if let Some(found) = self.partitions.get(&id)
             && (self.moved.contains(&digest) || self.is_moved(&found.checkpoint, row))
-            && let Some(partition) = self.run.state.lock().taking_over(id)
         {
-            partition.checkpoint.selection.ambiguous.insert(digest);
+            self.run.state.lock().found_ambiguous(id, digest);
         }
     }
 

@@ -12,8 +12,11 @@ use super::{
     Offsets,
     baseline::Baseline,
     offset_of,
+    partition::{MemberPartition, PlannedPartition},
     resync::HandlerResync,
-    run::{OrderedRun, TakeoverPhase},
+    run::OrderedRun,
+    state::{Halt, OrderState},
+    topic_check::starts_of,
 };
 use crate::{base::worker::Worker, state::CurrentState, stream::takeover_plan::TakeoverPlan};
 
@@ -72,7 +75,7 @@ impl OrderedRun {
             };
             match done {
                 Ok(()) => failures = 0,
-                Err(fault) if self.state.lock().has_engine_failed => return fault,
+                Err(fault) if self.halt() == Some(Halt::EngineFailed) => return fault,
                 Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
                     failures += 1;
                     telemetry::retried("read the state of the topic", &fault, failures);
@@ -85,25 +88,26 @@ impl OrderedRun {
 
     /// Learns of the current snapshot, and begins anew with it if the journal has become large.
     pub(crate) fn observe(&self, now: &CurrentState) {
+        let mut state = self.state.lock();
         // A skipped record can be judged months later, when a sweep has deleted this manifest.
-        if self.has_state
-            && let Some(baseline) = &mut self.state.lock().baseline
-        {
-            baseline.histories.forgotten.add(&now.manifest);
+        if self.has_state {
+            state.snapshot_seen(now);
         }
-        let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
-        let mut reached = self.reached().into_iter();
-        let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
-        let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
-        let is_due = |it: &mut Baseline| {
-            let has_later = is_passed && it.state.list.numbers.last() < now.list.numbers.last();
-            // A plain topic has no snapshots, but deletes its records.
-            let middle = sum(&it.histories.tail).midpoint(sum(&it.reached));
-            let has_expired = !self.has_state && sum(&now.span.starts()) > middle;
-            (has_later || has_expired) && it.histories.journal.bytes() > most_bytes
+        let Some(baseline) = state.lookups().baseline() else {
+            return;
         };
-        if self.state.lock().baseline.take_if(is_due).is_some() {
-            self.work.notify_one();
+
+        let mut reached = state.reached().into_iter();
+        let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
+        let has_later = is_passed && baseline.state.list.numbers.last() < now.list.numbers.last();
+        // A plain topic has no snapshots, but deletes its records.
+        let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
+        let middle = sum(&baseline.histories.tail).midpoint(sum(&baseline.reached));
+        let has_expired = !self.has_state && sum(&now.span.starts()) > middle;
+
+        let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
+        if (has_later || has_expired) && baseline.histories.journal.bytes() > most_bytes {
+            state.histories_outdated();
         }
     }
 
@@ -113,30 +117,22 @@ impl OrderedRun {
         self: &Arc<Self>,
         damaged: &mut DamagedSnapshots,
     ) -> Result<(), Fault> {
-        let wanted = self.state.lock().wanted_parts.clone();
-        let source = match &self.state.lock().baseline {
-            Some(baseline) if !wanted.is_empty() => baseline.state.clone(),
-            _ => return Ok(()),
+        let Some((wanted, source)) = self.state.lock().lookups().wanted() else {
+            return Ok(());
         };
         let number = source.manifest.number;
         let run = Arc::clone(self);
         let read = move |worker: &Worker| {
             for (part, entries) in wanted.iter().zip(source.index_parts(&wanted, worker)) {
                 let entries = entries?;
-                let mut state = run.state.lock();
-                state.wanted_parts.remove(part);
-                let Some(baseline) = &mut state.baseline else {
-                    break;
-                };
-                baseline.histories.add_index_part(*part, &entries)?;
+                run.state.lock().part_read(*part, &entries)?;
             }
             Ok(())
         };
         match Worker::run(&self.context.progress, read).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => {
                 damaged.insert(number, fault);
-                self.state.lock().baseline = None;
-                self.work.notify_one();
+                self.state.lock().histories_outdated();
                 Ok(())
             }
             read => read,
@@ -146,34 +142,23 @@ impl OrderedRun {
     /// Brings the histories and the sink to the offsets at which the new partitions start.
     async fn take_over(self: &Arc<Self>, damaged: &mut DamagedSnapshots) -> Result<(), Fault> {
         tokio::time::sleep(ASSIGNMENT_TIME).await;
-        let (earlier, taken) = self.begin_takeover();
+        let (earlier, taken) = self.state.lock().takeover_began();
         let context = &self.context;
-        let (mut starts, mut now) = self.check_topic().await?;
+        let (group, mut now) = self.check_topic().await?;
         now.list.numbers.retain(|it| !damaged.contains_key(it));
-        self.acquire(&taken, &now).await?;
+        self.acquire(&taken, &group, &now).await?;
 
-        let owned = self.state.lock().partitions.clone();
-        starts.extend(owned.iter().map(|(id, it)| (*id, it.done)));
-        let mut ends = starts.clone();
-        // The histories must have the records that were skipped beyond an unfinished one.
-        let running = owned.iter().filter(|(_, it)| it.is_ready());
-        ends.extend(running.map(|(id, it)| (*id, it.polled.max(it.done))));
-        // Any of the mixed records can belong to a feature of this member.
-        for (id, mixed) in self.state.lock().topic.mixed_before.clone() {
-            ends.insert(id, mixed.max(offset_of(&ends, id)));
-        }
-        for (id, next) in starts.iter_mut().chain(&mut ends) {
-            let log = now.span.offsets.get(id).cloned().unwrap_or_default();
-            *next = log.start.max(log.end.min(*next));
-        }
-        let mut lacking = owned;
-        lacking.retain(|_, it| !it.is_ready() && it.plan != TakeoverPlan::Continue);
+        let (starts, ends) = history_range(&self.state.lock(), starts_of(&group), &now);
+        let lacking = to_resync(&self.state.lock());
 
         let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
-        let is_anew = earlier.is_none();
-        let mut baseline = match earlier {
-            Some(earlier) => earlier,
-            None => Baseline::read(context, &now, &starts).await?,
+        // Earlier histories are still right for the partitions that this member had before.
+        let (mut baseline, affected) = match earlier {
+            Some(earlier) => (earlier, taken.clone()),
+            None => {
+                let all = starts.keys().copied().collect();
+                (Baseline::read(context, &now, &starts).await?, all)
+            }
         };
         if let Some(fault) = damaged.get(&baseline.state.manifest.number) {
             return Err(fault.clone());
@@ -181,7 +166,11 @@ impl OrderedRun {
         if self.has_state {
             baseline.list_snapshots(&now).await?;
         }
-        let covered = self.set_unknown_ranges(&baseline, &now, &ends, is_anew);
+        let covered = self
+            .state
+            .lock()
+            .baseline_read(affected, &baseline, &now, &ends);
+
         // From here on, the last owners are fenced. The sink has had nothing of this one yet.
         self.save(&taken).await?;
         self.check_moves()?;
@@ -201,18 +190,17 @@ impl OrderedRun {
                 resynced => resynced?,
             }
         }
-        self.end_takeover(baseline);
+        self.state.lock().takeover_ended(baseline);
         Ok(())
     }
 
     /// Refuses a move that the store does not record, because no later run could undo it.
     fn check_moves(&self) -> Result<(), Fault> {
         let state = self.state.lock();
-        let mut moving = state
-            .partitions
-            .values()
-            .filter(|it| it.checkpoint.is_moving());
-        match moving.find_map(|it| it.refusal.as_ref()) {
+        let refusal = state
+            .all_owned()
+            .find_map(|(_, owned)| owned.refused_move());
+        match refusal {
             Some(refusal) => Err(Fault::configuration(format!(
                 "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
                 refusal.one_line()
@@ -220,73 +208,45 @@ impl OrderedRun {
             None => Ok(()),
         }
     }
+}
 
-    /// Takes the histories, so that all records wait. Also returns the partitions to take over.
-    pub(super) fn begin_takeover(&self) -> (Option<Baseline>, Vec<i32>) {
-        let mut state = self.state.lock();
-        let mut taken = Vec::new();
-        for (id, partition) in &mut state.partitions {
-            if !partition.is_ready() {
-                partition.phase = TakeoverPhase::Running;
-                taken.push(*id);
-            }
-        }
-        (state.baseline.take(), taken)
+/// Returns the offsets for which the histories are read, and those that they must reach. `starts`
+/// are the offsets of the group.
+fn history_range(
+    state: &OrderState,
+    mut starts: Offsets,
+    now: &CurrentState,
+) -> (Offsets, Offsets) {
+    for (id, partition) in state.partitions() {
+        starts.insert(*id, partition.done());
+    }
+    let mut ends = starts.clone();
+    for (id, end) in &mut ends {
+        *end = state.passed(*id).unwrap_or(*end);
+    }
+    // Any of the mixed records can belong to a feature of this member.
+    for (id, mixed) in &state.topic().mixed_before {
+        ends.insert(*id, offset_of(&ends, *id).max(*mixed));
     }
 
-    pub(super) fn end_takeover(&self, baseline: Baseline) {
-        let mut state = self.state.lock();
-        for partition in state.partitions.values_mut() {
-            partition.skips_from = partition.polled;
-            if partition.phase == TakeoverPhase::Running {
-                partition.phase = TakeoverPhase::Done;
-            }
-        }
-        state.is_incomplete = !baseline.histories.is_complete;
-        state.wanted_parts.clear();
-        state.baseline = Some(baseline);
-        for (id, fresh_since) in std::mem::take(&mut state.upcoming) {
-            self.read_ahead(&mut state, &id, fresh_since);
+    for (id, next) in starts.iter_mut().chain(&mut ends) {
+        let log = now.span.offsets.get(id).cloned().unwrap_or_default();
+        *next = log.start.max(log.end.min(*next));
+    }
+    (starts, ends)
+}
+
+/// Returns the partitions whose takeover has something to pass on from the state.
+pub(super) fn to_resync(state: &OrderState) -> BTreeMap<i32, PlannedPartition> {
+    let mut lacking = BTreeMap::new();
+    for (id, partition) in state.partitions() {
+        if let MemberPartition::Acquired(owned) = partition
+            && owned.planned().plan != TakeoverPlan::Continue
+        {
+            lacking.insert(*id, owned.planned().clone());
         }
     }
-
-    /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
-    /// unless the group has begun with it. Returns the records that tell it then.
-    pub(super) fn set_unknown_ranges(
-        &self,
-        baseline: &Baseline,
-        now: &CurrentState,
-        ends: &Offsets,
-        is_anew: bool,
-    ) -> BTreeMap<i32, std::ops::Range<i64>> {
-        let log = now.span.starts();
-        let mut covered = BTreeMap::new();
-        for (id, partition) in &mut self.state.lock().partitions {
-            if !is_anew && partition.phase != TakeoverPhase::Running {
-                continue;
-            }
-            let tail = offset_of(&baseline.histories.tail, *id);
-            let delivered = &mut partition.checkpoint.delivered;
-            if std::mem::take(&mut partition.is_new) {
-                delivered.first_snapshot = Some(tail);
-            }
-            let is_known =
-                delivered.first_snapshot == Some(tail) && offset_of(&log, *id) <= delivered.began;
-            let read = delivered.began..tail.min(offset_of(ends, *id));
-            if is_known && partition.done < tail && !read.is_empty() {
-                covered.insert(*id, read);
-            }
-            partition.unknown_before = if is_known {
-                0
-            } else if baseline.histories.is_complete {
-                tail
-            } else {
-                i64::MAX
-            };
-        }
-
-        covered
-    }
+    lacking
 }
 
 #[cfg(all(test, feature = "kafka", feature = "gpkg"))]

@@ -20,15 +20,15 @@ use parking_lot::Mutex;
 
 use super::{
     baseline::Baseline, histories::Histories, journal::EventJournal, outline::SelectionOutline,
-    resync::HandlerResync, sink::OrderedSink, *,
+    resync::HandlerResync, sink::OrderedSink, takeover::to_resync, *,
 };
 use crate::{
-    Connection, Notice, StateProgress,
+    Connection, CopyGap, Notice, StateProgress,
     base::selection::Selection,
     notice::NoticeList,
-    parts::FeatureRow,
+    parts::{FeatureRow, StateEntry},
     state::{CurrentState, ListedLog},
-    stream::{copy::CopyContext, stored_json::tests::LimitedClient, takeover_plan::TakeoverPlan},
+    stream::{copy::CopyContext, stored_json::tests::LimitedClient},
 };
 
 /// A sink that keeps what it gets.
@@ -100,13 +100,19 @@ impl HandlerMember {
         for (id, offset) in committed {
             self.listener.keeper().unwrap().start(*id, *offset);
         }
-        let (_, taken) = run.begin_takeover();
-        run.acquire(&taken, &log.now).await?;
-        let mut owned = run.state.lock().partitions.clone();
-        let starts = Offsets::from_iter(owned.iter().map(|(id, it)| (*id, it.done)));
+        let (_, taken) = run.state.lock().takeover_began();
+        run.acquire(&taken, &BTreeMap::new(), &log.now).await?;
+        let mut starts = Offsets::new();
+        for (id, partition) in run.state.lock().partitions() {
+            starts.insert(*id, partition.done());
+        }
+        let lacking = to_resync(&run.state.lock());
         let mut baseline = self.baseline(log, &starts).await?;
         baseline.list_snapshots(&log.now).await?;
-        let covered = run.set_unknown_ranges(&baseline, &log.now, &starts, true);
+        let covered = run
+            .state
+            .lock()
+            .baseline_read(taken.clone(), &baseline, &log.now, &starts);
         run.save(&taken).await?;
         for (_, row) in log.read(covered).chain(log.read(baseline.state.tail())) {
             let entry = JournalEntry::of_state(&row.entry, self.outline.is_near(row));
@@ -115,14 +121,16 @@ impl HandlerMember {
                 .journal
                 .add(&row.entry.feature_id, &entry)?;
         }
-        owned.retain(|_, it| it.plan != TakeoverPlan::Continue);
-        if !owned.is_empty() {
-            let resync = HandlerResync::open(run, log.now.clone(), owned).await?;
+        if !lacking.is_empty() {
+            let resync = HandlerResync::open(run, log.now.clone(), lacking).await?;
             self.resync(resync, log, &baseline.state).await;
+            for id in &taken {
+                run.state.lock().resynced(*id);
+            }
             run.save(&taken).await?;
         }
         let snapshot = baseline.histories.tail.clone();
-        run.end_takeover(baseline);
+        run.state.lock().takeover_ended(baseline);
         Ok(snapshot)
     }
 
@@ -153,20 +161,29 @@ impl HandlerMember {
     }
 
     async fn resync(&self, mut resync: HandlerResync, log: &ListedLog, state: &CurrentState) {
+        let mut rows = log.rows_for_resync(state);
+        // The state can have forgotten a feature whose deletion has failed.
+        for id in resync.retried.keys() {
+            if rows.iter().all(|row| row.entry.feature_id != *id) {
+                rows.push(StateEntry::deleted(id, format!("forgotten {id}")).into());
+            }
+        }
+
         let mut changes = Vec::new();
-        for row in log.rows_for_resync(state) {
+        for row in rows {
             let was_near = resync.earlier.values().any(|it| it.is_near(&row));
             let needed = if was_near || self.outline.is_near(&row) {
                 resync.change_for(&row)
             } else {
-                resync.removal_for(&row.entry, true)
+                let of_failed = resync.removal_of_failed(&row.entry);
+                resync.removal_for(&row.entry, true).or(of_failed)
             };
             if let Some(change) = needed {
                 assert!(
                     self.run
                         .state
                         .lock()
-                        .announce(&row.entry.feature_id, change)
+                        .announced(&row.entry.feature_id, change)
                 );
                 changes.push(self.change_of(&row));
             }
@@ -175,9 +192,10 @@ impl HandlerMember {
         for (_, row) in log.read(resync.uncommitted()) {
             resync.mark_if_ambiguous(row);
         }
-        for partition in self.run.state.lock().partitions.values_mut() {
-            partition.end_resync();
-        }
+    }
+
+    pub(in crate::stream) fn gap(&self) -> Option<CopyGap> {
+        self.run.gap()
     }
 
     pub(in crate::stream) fn offsets(&self) -> Offsets {
@@ -188,6 +206,14 @@ impl HandlerMember {
     pub(in crate::stream) async fn read(&self, log: &ListedLog, id: i32, end: i64) {
         let changes = self.admit(log, id, end).await;
         self.apply(changes).await;
+        assert_eq!(self.listener.keeper().unwrap().advance(id, end), Some(end));
+    }
+
+    /// Does the same, but each change becomes a dead letter.
+    pub(in crate::stream) async fn read_and_fail(&self, log: &ListedLog, id: i32, end: i64) {
+        for change in self.admit(log, id, end).await {
+            self.run.note_failure(&change.feature_id).await;
+        }
         assert_eq!(self.listener.keeper().unwrap().advance(id, end), Some(end));
     }
 
@@ -229,16 +255,16 @@ impl HandlerMember {
     /// Reads what an undecided record waits for.
     async fn serve(&self, log: &ListedLog) {
         let needs_snapshots = self.run.state.lock().lacks_histories();
-        let (baseline, _) = self.run.begin_takeover();
-        let mut baseline = baseline.unwrap();
         if needs_snapshots {
+            let mut baseline = self.run.state.lock().takeover_began().0.unwrap();
             baseline.list_snapshots(&log.now).await.unwrap();
+            self.run.state.lock().takeover_ended(baseline);
         } else {
-            assert_eq!(self.run.state.lock().wanted_parts, [0].into());
-            let index = Vec::from_iter(log.index_of(&baseline.state).cloned());
-            baseline.histories.add_index_part(0, &index).unwrap();
+            let (wanted, state) = self.run.state.lock().lookups().wanted().unwrap();
+            assert_eq!(wanted, [0].into());
+            let index: Vec<_> = log.index_of(&state).cloned().collect();
+            self.run.state.lock().part_read(0, &index).unwrap();
         }
-        self.run.end_takeover(baseline);
     }
 
     fn change_of(&self, row: &FeatureRow) -> Change {
@@ -354,7 +380,7 @@ async fn a_stalled_takeover_does_not_erase_a_failure_that_the_owner_has_added_si
 
 #[tokio::test]
 async fn an_offset_beyond_the_end_shows_lost_records_without_a_checkpoint() {
-    for (beyond, gap) in [(0, None), (1, Some(crate::CopyGap::LostRecords))] {
+    for (beyond, gap) in [(0, None), (1, Some(CopyGap::LostRecords))] {
         let log = two_features();
         let end = log.now.span.offsets[&0].end;
         // The second member finds an offset within the log, so only the checkpoint can tell it.
@@ -399,7 +425,7 @@ async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() 
     }
     let kept = reader.run.checkpoints.read(0).await.unwrap().unwrap();
     assert_eq!(Vec::from_iter(kept.gaps.failed), ["f0", "f1"]);
-    assert!(!reader.run.is_fenced());
+    assert_eq!(reader.run.halt(), None);
     assert!(matches!(
         reader.run.context.notices.all()[..],
         [Notice::UnnotedGroup { .. }]

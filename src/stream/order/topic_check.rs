@@ -1,7 +1,5 @@
 //! Begins a takeover: compares the topic with what the [group knows of it](GroupTopic).
 
-use std::sync::atomic::Ordering;
-
 use geoclaim_common::Fault;
 
 use super::{
@@ -16,14 +14,14 @@ use crate::{
 };
 
 impl OrderedRun {
-    /// Returns the offsets of the group, and the state of the topic. After partitions were added,
+    /// Returns the positions of the group, and the state of the topic. After partitions were added,
     /// first waits for the writers.
-    pub(super) async fn check_topic(&self) -> Result<(Offsets, CurrentState), Fault> {
+    pub(super) async fn check_topic(&self) -> Result<(GroupPositions, CurrentState), Fault> {
         let connection = &self.context.connection;
         let mut group = self.group_positions().await?;
         let mut now = CurrentState::find(connection, &self.context.store).await?;
         if connection.place().is_local() {
-            return Ok((starts_of(&group), now));
+            return Ok((group, now));
         }
         let stored = self.checkpoints.read_topic().await?;
         // Both `first_topic` and the baseline would fetch a batch of each partition for this.
@@ -53,16 +51,13 @@ impl OrderedRun {
             group = self.group_positions().await?;
             now = now.again().await?;
         }
-        let unexpected = self.state.lock().unexpected.take();
-        if let Some((id, at)) = unexpected.filter(|(id, at)| topic.is_unexpected(id, *at)) {
-            self.checkpoints.has_warned.store(true, Ordering::Relaxed);
+
+        let unexpected = self.state.lock().topic_checked(topic);
+        if let Some((id, at)) = unexpected {
             let cause = unexpected_partition(&id, at);
             self.context.notices.give(Notice::WeakOrdering { cause });
         }
-        let mut state = self.state.lock();
-        state.has_mixed_records = !topic.is_passed(&group);
-        state.topic = topic;
-        Ok((starts_of(&group), now))
+        Ok((group, now))
     }
 
     /// Returns where the members of the group continue.
@@ -103,6 +98,6 @@ impl OrderedRun {
     }
 }
 
-fn starts_of(group: &GroupPositions) -> Offsets {
+pub(super) fn starts_of(group: &GroupPositions) -> Offsets {
     group.iter().map(|(id, at)| (*id, at.next)).collect()
 }

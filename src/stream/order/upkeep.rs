@@ -4,7 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use geoclaim_common::{Fault, telemetry};
 
-use super::run::OrderedRun;
+use super::{run::OrderedRun, state::Halt};
 use crate::Notice;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,22 +23,26 @@ impl OrderedRun {
     }
 
     async fn do_due_work(&self) -> Result<(), Fault> {
-        let unsaved = Vec::from_iter(self.state.lock().unsaved_commits.clone());
-        for id in unsaved {
-            self.save(&[id]).await?;
-            self.state.lock().unsaved_commits.remove(&id);
+        let mut unsaved = Vec::new();
+        for (id, owned) in self.state.lock().all_owned() {
+            if owned.has_unsaved_commit() {
+                unsaved.push(id);
+            }
         }
-        if self.awaits_resync() && !self.is_busy() {
+        self.save(&unsaved).await?;
+
+        if self.state.lock().awaits_resync() && !self.is_busy() {
             let group = self.group_positions().await?;
             let mut state = self.state.lock();
-            if state.topic.is_passed(&group) {
-                state.must_restart = true;
+            if state.topic().is_passed(&group) {
+                state.halted(Halt::ResyncDue);
                 self.failed.notify_one();
             }
         }
-        let rebalanced = self.state.lock().rebalanced;
+
+        let rebalanced = self.state.lock().since_rebalance();
         if rebalanced.is_some_and(|since| since.elapsed() > DEPLOY_TIME) {
-            self.state.lock().rebalanced = None;
+            self.state.lock().selections_compared();
             self.compare_selections().await?;
         }
         Ok(())
@@ -46,9 +50,9 @@ impl OrderedRun {
 
     /// Warns if another member has another selection. Each new selection comes with a rebalance.
     async fn compare_selections(&self) -> Result<(), Fault> {
-        let partitions = self.state.lock().topic.partitions;
+        let partitions = self.state.lock().topic().partitions;
         for id in (0..).take(partitions) {
-            let is_own = self.state.lock().partitions.contains_key(&id);
+            let is_own = self.state.lock().partitions().contains_key(&id);
             if !is_own
                 && let Some(other) = self.checkpoints.read(id).await?
                 && other.selection.current != self.selection

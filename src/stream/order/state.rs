@@ -1,0 +1,631 @@
+//! The state of one run. The source, the engine and the takeovers change it only by reporting events.
+//!
+//! Each method runs under one lock, makes no request, and never waits. So a revocation can come
+//! between any two calls, but not within one. An event for a partition that is in another phase by
+//! then does nothing.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use geoclaim_common::{Fault, clock::Stopwatch, order::Ruling, stream::LogPosition};
+use geoclaim_consumer::{
+    Admission, Outcome, SubmittedRecord,
+    sink::{Change, Effect},
+};
+use tokio::sync::Notify;
+
+use super::{
+    Offsets,
+    baseline::Baseline,
+    checkpoint::PartitionCheckpoint,
+    deliveries::{AwaitedChange, Deliveries},
+    group_topic::GroupTopic,
+    histories::Judgement,
+    journal::{JournalEntry, fresh_since},
+    lookups::HistoryLookups,
+    offset_of,
+    partition::{AssignedOffset, MemberPartition, OwnedPartition, PlannedPartition},
+    repeats::{AppliedOffsets, RepeatedRange, RepeatedRanges},
+};
+use crate::{CopyGap, parts::StateEntry, state::CurrentState};
+
+/// Why a run must end. Of two causes, the later one in this list counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Halt {
+    /// The group has passed the mixed records, so the next run resyncs.
+    ResyncDue,
+    /// The engine of a resync has failed, which no retry repairs.
+    EngineFailed,
+    /// The topic has deleted records ahead of the source.
+    Trimmed,
+    /// Another member has acquired a checkpoint of this one.
+    Fenced,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OrderState {
+    partitions: BTreeMap<i32, MemberPartition>,
+    /// Offset after the last record of each partition that was polled.
+    polled: Offsets,
+    /// Why the sink may be wrong in each partition that this run has given up.
+    released: BTreeMap<i32, Option<CopyGap>>,
+    lookups: HistoryLookups,
+    deliveries: Deliveries,
+    repeats: RepeatedRanges,
+    topic: GroupTopic,
+    /// A record that waits until a takeover has counted the partitions, with its feature.
+    unexpected: Option<(String, LogPosition)>,
+    /// Whether the job has warned of such a record. Later ones do not wait.
+    has_warned: Arc<AtomicBool>,
+    /// Whether the last takeover has found the state of the topic incomplete.
+    is_incomplete: bool,
+    halt: Option<Halt>,
+    /// Whether the last release of a partition has run out of time.
+    is_stalled: bool,
+    /// Time since the last rebalance, until the selections of the members are compared.
+    rebalanced: Option<Stopwatch>,
+}
+
+/// Questions, which change nothing.
+impl OrderState {
+    /// `work` wakes the task that takes partitions over, and reads what records wait for.
+    pub(super) fn new(work: Arc<Notify>, has_warned: Arc<AtomicBool>) -> Self {
+        Self {
+            lookups: HistoryLookups::new(work),
+            has_warned,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn partitions(&self) -> &BTreeMap<i32, MemberPartition> {
+        &self.partitions
+    }
+
+    pub(super) fn lookups(&self) -> &HistoryLookups {
+        &self.lookups
+    }
+
+    pub(super) fn topic(&self) -> &GroupTopic {
+        &self.topic
+    }
+
+    pub(super) fn halt(&self) -> Option<Halt> {
+        self.halt
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled
+    }
+
+    pub(super) fn since_rebalance(&self) -> Option<Stopwatch> {
+        self.rebalanced
+    }
+
+    pub(super) fn owned(&self, id: i32) -> Option<&OwnedPartition> {
+        self.partitions.get(&id)?.owned()
+    }
+
+    pub(super) fn all_owned(&self) -> impl Iterator<Item = (i32, &OwnedPartition)> {
+        let partitions = self.partitions.iter();
+        partitions.filter_map(|(id, partition)| Some((*id, partition.owned()?)))
+    }
+
+    /// Returns a partition whose takeover has ended.
+    pub(super) fn ready(&self, id: i32) -> Option<&OwnedPartition> {
+        match self.partitions.get(&id)? {
+            MemberPartition::Ready(owned) => Some(owned),
+            _ => None,
+        }
+    }
+
+    /// Returns whether all records and offsets wait for the next run.
+    pub(super) fn holds_records(&self) -> bool {
+        self.halt >= Some(Halt::Trimmed)
+    }
+
+    /// Returns whether a takeover has yet to tell if the sink is right.
+    pub(super) fn is_busy(&self) -> bool {
+        let mut partitions = self.partitions.values();
+        partitions.any(MemberPartition::awaits_takeover)
+    }
+
+    /// Returns whether records wait for the histories, or for a new look at the topic.
+    pub(super) fn lacks_histories(&self) -> bool {
+        let baseline = self.lookups.baseline();
+        self.unexpected.is_some()
+            || baseline.is_none_or(|baseline| baseline.histories.forgotten.waiting.is_some())
+    }
+
+    /// Returns whether a partition resyncs once the group has committed the mixed records.
+    pub(super) fn awaits_resync(&self) -> bool {
+        let holds_offset = self.all_owned().any(|(_, owned)| owned.holds_offset());
+        let mut partitions = self.all_owned();
+        !holds_offset && partitions.any(|(_, owned)| self.topic.awaits_resync(owned.checkpoint()))
+    }
+
+    /// Returns the offsets before which this member has finished its partitions.
+    pub(super) fn reached(&self) -> Offsets {
+        let mut reached = Offsets::new();
+        for (id, owned) in self.all_owned() {
+            if self.ready(id).is_some() && !self.topic.awaits_resync(owned.checkpoint()) {
+                reached.insert(id, owned.planned().done);
+            }
+        }
+        reached
+    }
+
+    /// Returns the offset before which the histories must have the records of a partition. That
+    /// includes those which were skipped beyond an unfinished one.
+    pub(super) fn passed(&self, id: i32) -> Option<i64> {
+        let done = self.ready(id)?.planned().done;
+        Some(done.max(offset_of(&self.polled, id)))
+    }
+
+    /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
+    pub(super) fn gap(&self) -> Option<CopyGap> {
+        let owned = self.all_owned().filter_map(|(_, owned)| owned.gap());
+        let released = self.released.values().flatten().copied();
+        let other_topic = self.topic.follows_other.then_some(CopyGap::OtherTopic);
+        let incomplete = self.is_incomplete.then_some(CopyGap::IncompleteState);
+        other_topic.or(incomplete).or(owned.chain(released).next())
+    }
+
+    /// Returns whether the sink may have a feature whose record has passed.
+    pub(super) fn may_hold(&self, id: &str) -> bool {
+        let delivery = self.deliveries.get(id);
+        delivery.is_none_or(|delivery| delivery.is_held)
+    }
+
+    /// Returns whether this member still has the partition of a change that has passed.
+    pub(super) fn owns(&self, change: &Change) -> bool {
+        self.deliveries.get(&change.feature_id).is_some()
+            || self.ready(change.position.partition).is_some()
+    }
+
+    /// Returns whether a record must wait until a takeover has counted the partitions.
+    fn is_unexpected(&self, id: &str, at: LogPosition) -> bool {
+        self.topic.is_unexpected(id, at) && !self.has_warned.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a change can be the repeat of a much older event. A sink that ignores such a removal still
+    /// has the feature.
+    fn may_repeat(&self, change: &Change) -> bool {
+        let owned = self.owned(change.position.partition);
+        owned.is_some_and(|owned| owned.is_unknown_at(change.position.offset))
+    }
+
+    /// Returns `N` if a change needs the event id `ID@move-N`. The sink can have had the event
+    /// under an earlier selection, and would then ignore `ID` as a duplicate.
+    fn move_of(&self, id: &str, offset: i64) -> Option<u64> {
+        let awaited = self.deliveries.get(id)?.awaited;
+        let checkpoint = self.owned(awaited.partition)?.checkpoint();
+        (awaited.is_move || checkpoint.is_ambiguous(id, offset))
+            .then_some(checkpoint.selection.moves)
+    }
+
+    fn owned_mut(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+        self.partitions.get_mut(&id)?.owned_mut()
+    }
+
+    fn ready_mut(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+        match self.partitions.get_mut(&id)? {
+            MemberPartition::Ready(owned) => Some(owned),
+            _ => None,
+        }
+    }
+
+    /// Returns a partition of the running takeover, unless the group has revoked it since.
+    fn resyncing(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+        match self.partitions.get_mut(&id)? {
+            MemberPartition::Acquired(owned) => Some(owned),
+            _ => None,
+        }
+    }
+
+    fn change_phases(&mut self, next: impl Fn(MemberPartition) -> MemberPartition) {
+        for (id, partition) in std::mem::take(&mut self.partitions) {
+            self.partitions.insert(id, next(partition));
+        }
+    }
+}
+
+/// Events of the source and the group.
+impl OrderState {
+    pub(super) fn assigned(&mut self, id: i32, offset: AssignedOffset) {
+        self.partitions
+            .insert(id, MemberPartition::Assigned(offset));
+        self.polled.remove(&id);
+        self.released.remove(&id);
+        self.is_stalled = false;
+        self.rebalanced = Some(Stopwatch::start());
+        self.lookups.wake();
+    }
+
+    /// The source has read a record. Returns whether it skips that.
+    pub(super) fn polled(&mut self, record: &SubmittedRecord<'_>) -> bool {
+        let at = record.position;
+        self.polled.insert(at.partition, at.offset + 1);
+        let Ok(id) = str::from_utf8(record.identity.feature_id) else {
+            return false;
+        };
+
+        if record.is_near {
+            self.lookups.read_ahead(id, fresh_since(record));
+            let histories = self.lookups.histories();
+            // After an error, the record goes on to `judged`, which reports it.
+            if histories.is_some_and(|histories| histories.journal.mark_near(id).is_err())
+                && let Some(owned) = self.owned_mut(at.partition)
+            {
+                owned.polled_without_histories(at.offset + 1);
+            }
+            return false;
+        }
+
+        let ready = self.ready(at.partition);
+        let is_distant =
+            ready.is_some_and(|owned| owned.can_skip() && owned.is_distant(id, record));
+        if !is_distant || self.is_unexpected(id, at) {
+            return false;
+        }
+        self.lookups.histories().is_some_and(|histories| {
+            let entry = JournalEntry::of_record(record, histories.snapshot.latest());
+            histories.journal.add_distant(id, &entry).unwrap_or(false)
+        })
+    }
+
+    /// All records before an offset are done. Returns whether the source may commit it.
+    pub(super) fn advanced(&mut self, id: i32, next: i64) -> bool {
+        if self.holds_records() {
+            return false;
+        }
+        let Some(owned) = self.ready_mut(id) else {
+            return false;
+        };
+        owned.advanced(next);
+        let may_commit = !owned.holds_offset();
+        self.repeats.advance(id, next);
+        self.lookups.reach(id, next);
+        may_commit
+    }
+
+    pub(super) fn committed(&mut self, id: i32, next: i64) {
+        if let Some(owned) = self.ready_mut(id) {
+            owned.committed(next);
+        }
+    }
+
+    pub(super) fn halted(&mut self, cause: Halt) {
+        self.halt = self.halt.max(Some(cause));
+    }
+
+    /// The source has given a partition up. Returns it, if the store has a checkpoint of this member.
+    pub(super) fn released(&mut self, id: i32) -> Option<PlannedPartition> {
+        let partition = self.partitions.remove(&id)?;
+        let owned = partition.owned();
+        self.deliveries.release(id);
+        self.rebalanced = Some(Stopwatch::start());
+        self.released
+            .insert(id, owned.and_then(OwnedPartition::gap));
+        let planned = owned?.planned();
+        (!planned.is_new).then(|| planned.clone())
+    }
+
+    /// The last batch of a released partition has left the sink. Returns what the next owner must know.
+    pub(super) fn drained(&mut self, id: i32) -> AppliedOffsets {
+        self.repeats.release(id)
+    }
+
+    pub(super) fn stalled(&mut self) {
+        self.is_stalled = true;
+    }
+
+    /// Other members have the released partitions now, and report their gaps.
+    pub(super) fn handed_over(&mut self) {
+        self.released.clear();
+    }
+
+    pub(super) fn selections_compared(&mut self) {
+        self.rebalanced = None;
+    }
+}
+
+/// Events of a takeover, and of the other work beside the engine.
+impl OrderState {
+    /// Takes the histories, so that all records wait. Also returns the partitions to acquire.
+    pub(super) fn takeover_began(&mut self) -> (Option<Baseline>, Vec<i32>) {
+        self.change_phases(|partition| match partition {
+            MemberPartition::Assigned(offset) => MemberPartition::Acquiring(offset),
+            other => other,
+        });
+        let mut taken = Vec::new();
+        for (id, partition) in &self.partitions {
+            if partition.awaits_takeover() {
+                taken.push(*id);
+            }
+        }
+        (self.lookups.take(), taken)
+    }
+
+    /// The takeover has counted the partitions. Returns a record that is still unexpected, for a warning.
+    pub(super) fn topic_checked(&mut self, topic: GroupTopic) -> Option<(String, LogPosition)> {
+        self.topic = topic;
+        let (id, at) = self.unexpected.take()?;
+        if !self.topic.is_unexpected(&id, at) {
+            return None;
+        }
+        self.has_warned.store(true, Ordering::Relaxed);
+        Some((id, at))
+    }
+
+    /// The takeover has read the checkpoint of a partition that is [acquiring](MemberPartition::Acquiring).
+    pub(super) fn acquired(&mut self, id: i32, planned: PlannedPartition, repeated: RepeatedRange) {
+        self.repeats.watch(id, planned.done, repeated);
+        let owned = OwnedPartition::new(planned);
+        self.partitions.insert(id, MemberPartition::Acquired(owned));
+    }
+
+    /// The takeover has histories for some partitions, which will reach these ends. Returns the
+    /// further records that they need.
+    pub(super) fn baseline_read(
+        &mut self,
+        partitions: impl IntoIterator<Item = i32>,
+        baseline: &Baseline,
+        now: &CurrentState,
+        ends: &Offsets,
+    ) -> BTreeMap<i32, Range<i64>> {
+        let starts = now.span.starts();
+        let mut covered = BTreeMap::new();
+        for id in partitions {
+            let read = offset_of(&starts, id)..offset_of(ends, id);
+            if let Some(owned) = self.owned_mut(id)
+                && let Some(range) = owned.baseline_read(id, baseline, read)
+            {
+                covered.insert(id, range);
+            }
+        }
+        covered
+    }
+
+    /// A resync sends a change. Returns `false` if this member has lost the partition.
+    pub(super) fn announced(&mut self, id: &str, change: AwaitedChange) -> bool {
+        let is_owned = self.resyncing(change.partition).is_some();
+        if is_owned {
+            self.deliveries.announce(id, change);
+        }
+        is_owned
+    }
+
+    pub(super) fn found_ambiguous(&mut self, id: i32, digest: i64) {
+        if let Some(owned) = self.resyncing(id) {
+            owned.found_ambiguous(digest);
+        }
+    }
+
+    pub(super) fn resynced(&mut self, id: i32) {
+        if let Some(owned) = self.resyncing(id) {
+            owned.resynced();
+        }
+    }
+
+    pub(super) fn takeover_ended(&mut self, baseline: Baseline) {
+        self.change_phases(|partition| match partition {
+            MemberPartition::Acquired(owned) => MemberPartition::Ready(owned),
+            other => other,
+        });
+        for (id, partition) in &mut self.partitions {
+            if let Some(owned) = partition.owned_mut() {
+                owned.polled_without_histories(offset_of(&self.polled, *id));
+            }
+        }
+        self.is_incomplete = !baseline.histories.is_complete;
+        self.lookups.put(baseline);
+    }
+
+    pub(super) fn saved(&mut self, id: i32, written: &PartitionCheckpoint, refusal: Option<Fault>) {
+        if let Some(owned) = self.owned_mut(id) {
+            owned.saved(written, refusal);
+        }
+    }
+
+    pub(super) fn part_read(&mut self, part: usize, entries: &[StateEntry]) -> Result<(), Fault> {
+        self.lookups.add_part(part, entries)
+    }
+
+    /// The job has seen the current snapshot, which can have dropped deletions.
+    pub(super) fn snapshot_seen(&mut self, now: &CurrentState) {
+        if let Some(histories) = self.lookups.histories() {
+            histories.forgotten.add(&now.manifest);
+        }
+    }
+
+    /// The histories are too large, or their snapshot is damaged. A takeover reads new ones.
+    pub(super) fn histories_outdated(&mut self) {
+        self.lookups.take();
+        self.lookups.wake();
+    }
+}
+
+/// Events of the engine.
+impl OrderState {
+    /// A record that was not skipped has its turn. `original` is the first position of a redriven one.
+    pub(super) fn judged(
+        &mut self,
+        record: &SubmittedRecord<'_>,
+        original: Option<LogPosition>,
+    ) -> Result<Admission, Fault> {
+        let id = &*String::from_utf8_lossy(record.identity.feature_id);
+        let at = record.position;
+        let is_held_back = self.holds_records();
+        let is_unexpected = self.is_unexpected(id, at);
+
+        // The record waits for the end of a takeover, or for the next run. The engine asks again.
+        let partition = self.partitions.get_mut(&at.partition);
+        let (Some(MemberPartition::Ready(owned)), Some(histories)) =
+            (partition, self.lookups.histories())
+        else {
+            return Ok(Admission::Undecided);
+        };
+        if is_held_back {
+            return Ok(Admission::Undecided);
+        }
+        if is_unexpected {
+            self.unexpected = Some((id.to_owned(), at));
+            self.lookups.wake();
+            return Ok(Admission::Undecided);
+        }
+
+        let entry = JournalEntry::of_record(record, histories.snapshot.latest());
+        // The sink has never had the feature. The record only counts for the day on which it enters.
+        if owned.is_distant(id, record) && histories.journal.add_distant(id, &entry)? {
+            return Ok(Admission::Ends(Outcome::Discarded));
+        }
+        let Judgement::Ruled { ruling, was_near } = self.lookups.judge(id, &entry, original)?
+        else {
+            return Ok(Admission::Undecided);
+        };
+        let gaps = &owned.checkpoint().gaps;
+        match ruling {
+            Ruling::Wins => {}
+            // The sink can lack the last change, if that became a dead letter.
+            Ruling::IsLast if gaps.failed.contains(id) => {}
+            // So can a redriven one from the time when the group did not list its failures.
+            Ruling::IsLast if original.is_some_and(|first| first.offset < gaps.tracked_from) => {}
+            Ruling::IsLast | Ruling::Repeats => return Ok(Admission::Ends(Outcome::Duplicate)),
+            Ruling::Loses => return Ok(Admission::Ends(Outcome::Stale)),
+        }
+
+        // If the history cannot tell, a needless removal is better than a feature that stays for good.
+        let was_held =
+            was_near.unwrap_or(owned.is_unknown_at(at.offset)) || owned.may_hold(id, record);
+        // The feature was outside, and stays there. For one with a recent change, `batch_began` decides.
+        if !record.is_near && !was_held && self.deliveries.get(id).is_none() {
+            return Ok(Admission::Ends(Outcome::Discarded));
+        }
+
+        let awaited = AwaitedChange {
+            partition: at.partition,
+            offset: at.offset,
+            event: entry.history.last,
+            is_near: record.is_near,
+            is_move: false,
+            was_held,
+        };
+        self.deliveries.announce(id, awaited);
+        owned.admitted(at.offset);
+        Ok(Admission::Passes)
+    }
+
+    /// Returns the effect of each change that is withheld, and the other changes as the sink gets them.
+    pub(super) fn batch_began(&mut self, batch: &[Change]) -> (Vec<Option<Effect>>, Vec<Change>) {
+        // The batch can fail, so its results count only within it for now.
+        let mut planned = HashMap::new();
+        let mut withheld = Vec::with_capacity(batch.len());
+        let mut passed = Vec::new();
+        for change in batch {
+            let id = change.feature_id.as_str();
+            let effect = match self.deliveries.get(id) {
+                Some(known) => {
+                    let plan = planned.entry(id).or_insert(*known);
+                    let effect = plan.withholds(change);
+                    if matches!(effect, None | Some(Effect::NotStored)) {
+                        plan.finish(change);
+                        plan.is_held |= effect.is_none() && self.may_repeat(change);
+                    }
+                    effect
+                }
+                // Another member has taken the partition of the feature's latest record.
+                None => (!self.owns(change)).then_some(Effect::Stale),
+            };
+
+            if effect.is_none() {
+                let mut change = change.clone();
+                if let Some(number) = self.move_of(id, change.position.offset) {
+                    change.event_id = format!("{}@move-{number}", change.event_id);
+                }
+                passed.push(change);
+            }
+            withheld.push(effect);
+        }
+        (withheld, passed)
+    }
+
+    /// The sink has answered. Returns the changes that it must get again, with their new ids.
+    pub(super) fn applied(&mut self, changes: &[Change], effects: &[Effect]) -> Vec<Change> {
+        self.repeats.overwritten(changes, effects)
+    }
+
+    pub(super) fn applied_again(&mut self, change: &Change) {
+        self.repeats.mark_applied(change);
+    }
+
+    /// A sink without transactions can keep a part of a batch that has failed.
+    pub(super) fn batch_failed(&mut self, batch: &[Change]) {
+        for change in batch {
+            if change.state().is_some()
+                && let Some(known) = self.deliveries.get_mut(&change.feature_id)
+            {
+                known.is_held = true;
+            }
+        }
+    }
+
+    /// Returns the effects of a whole batch: those that were withheld, and those of the sink.
+    pub(super) fn batch_ended(
+        &mut self,
+        batch: &[Change],
+        withheld: Vec<Option<Effect>>,
+        applied: Vec<Effect>,
+    ) -> Vec<Effect> {
+        let mut applied = applied.into_iter();
+        let mut effects = Vec::with_capacity(batch.len());
+        for (change, withheld) in batch.iter().zip(withheld) {
+            let is_new = matches!(withheld, None | Some(Effect::NotStored));
+            if let Some(effect) = withheld.or_else(|| applied.next()) {
+                if is_new {
+                    self.delivered(change, &effect);
+                }
+                effects.push(effect);
+            }
+        }
+
+        let histories = self.lookups.histories();
+        let journal = histories.map(|histories| &mut histories.journal);
+        self.deliveries.prune(journal, |change| {
+            let partition = self.partitions.get(&change.partition);
+            partition.is_none_or(|partition| change.offset < partition.done())
+        });
+        effects
+    }
+
+    /// A change has become a dead letter. Returns its partition, if that must store its checkpoint now.
+    pub(super) fn failed(&mut self, id: &str) -> Option<i32> {
+        let delivery = self.deliveries.get(id)?;
+        let change = delivery.is_open().then_some(delivery.awaited)?;
+        let must_save = self.owned_mut(change.partition)?.failed(id, change.offset);
+        must_save.then_some(change.partition)
+    }
+
+    /// The sink has had a change, or has not needed it.
+    fn delivered(&mut self, change: &Change, effect: &Effect) {
+        let may_repeat = self.may_repeat(change);
+        let Some(known) = self.deliveries.get_mut(&change.feature_id) else {
+            return;
+        };
+        known.finish(change);
+        known.is_held |= matches!(effect, Effect::Rejected(_));
+        known.is_held |= may_repeat && *effect == Effect::Duplicate;
+
+        let partition = known.awaited.partition;
+        if !known.is_open()
+            && let Some(owned) = self.owned_mut(partition)
+        {
+            owned.delivered(&change.feature_id);
+        }
+    }
+}
