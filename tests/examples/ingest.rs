@@ -158,6 +158,10 @@ async fn main() -> Result<(), Fault> {
     let mut kafka = KafkaSettings::new(variable("BROKERS"));
     kafka.properties.set("session.timeout.ms", "6000");
     kafka.properties.set("heartbeat.interval.ms", "300");
+    if args[1] != "source" {
+        // An idle member then fetches twice a second, instead of twenty times.
+        kafka.properties.set("fetch.wait.max.ms", "500");
+    }
     let topic = Connection::kafka(kafka, variable("TOPIC"), variable("STORE"));
     let mut job = match &*args[1] {
         "source" => return send_events(&topic).await,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 PROGRAM = os.path.abspath(os.environ["TEST_PROGRAM"])
 # Seconds after which a test gives up. No test depends on how long something takes below that.
-PATIENCE = 600
+PATIENCE = int(os.environ.get("GEOCLAIM_TEST_PATIENCE", "600"))
 
 
 def tool(*args):

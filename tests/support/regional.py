@@ -27,6 +27,12 @@ SCALED = [
     "-Xmessage.timeout.ms=900",
 ]
 SHORT_SESSION = ["-Xsession.timeout.ms=3000", "-Xheartbeat.interval.ms=300"]
+# An idle member then fetches twice a second, instead of twenty times. A record still ends the wait at once.
+RARE_FETCHES = ["-Xfetch.wait.max.ms=500"]
+
+
+def static(member):
+    return [f"-Xgroup.instance.id=member-{member}"]
 
 
 def feature(name, shape, **properties):
@@ -114,6 +120,10 @@ class RoutedTopic:
         name = name or self.group
         group = self.admin().describe_consumer_groups([name])[name].result(PATIENCE)
         return sum(bool(member.assignment.topic_partitions) for member in group.members)
+
+    def wait_for_empty_group(self, name=None):
+        name = name or self.group
+        wait_until(lambda: not self.admin().describe_consumer_groups([name])[name].result(PATIENCE).members, 0.2)
 
     def publish(self, features, *options):
         path = self.program.folder / "input.geojsonl"
@@ -216,13 +226,21 @@ class RoutedTopic:
         bounds = [client.get_watermark_offsets(it, PATIENCE) for it in committed]
         return [(start, max(it.offset, 0), end) for it, (start, end) in zip(committed, bounds, strict=True)]
 
-    def wait_for(self, *routers):
-        def is_routed():
-            assert not any(it.has_ended() for it in routers), [it.output(1) for it in routers]
-            return all(at == end for _, at, end in self.positions_from(client))
+    def wait_for(self, *members, group=None):
+        """Waits until the routers, or the members of another group, have committed the end of each partition."""
+        last = []
 
-        with self.client() as client:
-            wait_until(is_routed, 0.2)
+        def is_read():
+            assert not any(it.has_ended() for it in members), [it.output(1) for it in members]
+            # The positions cost two requests for each partition, so they wait until the group has moved.
+            behind = [TopicPartition(self.name, number) for number, (_, at, end) in enumerate(last) if at < end]
+            if behind and any(max(it.offset, 0) == last[it.partition][1] for it in client.committed(behind, PATIENCE)):
+                return False
+            last[:] = self.positions_from(client)
+            return all(at == end for _, at, end in last)
+
+        with self.client(**{"group.id": group or self.group}) as client:
+            wait_until(is_read, 0.2)
 
     def wait_for_refill(self, area, *routers):
         """Waits until the status of a regional topic shows a router without lag."""
@@ -232,7 +250,7 @@ class RoutedTopic:
             status = self.program.run("status", "--topic", self.topic_of(area), "--report=json", code=(0, 1, 2))
             return status.code == 0 and (status.reports[-1].get("router") or {}).get("lag") == 0
 
-        wait_until(has_no_lag, 1)
+        wait_until(has_no_lag, 2)
 
     def wait_until_said(self, router, words):
         wait_until(lambda: router.has_ended() or words in router.output(1))

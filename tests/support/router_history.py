@@ -1,18 +1,18 @@
 """A random history of a routed topic. After each step, the regional copies must equal the source within their areas."""
 
 import contextlib
-import itertools
 import signal
 import time
-from dataclasses import dataclass, field
 from random import Random
 
 import shapely
 from confluent_kafka import TopicPartition
 
 from counting_proxy import CountingProxy
+from late_edit import LateEdit
 from program import wait_until
-from regional import SHORT_SESSION, RoutedTopic, deletion, upsert
+from random_source import RandomSource
+from regional import RARE_FETCHES, SHORT_SESSION, RoutedTopic, static, upsert
 from regional_handlers import RegionalHandlers
 
 # Two share a slanted border, and the third overlaps both.
@@ -21,9 +21,12 @@ AREAS = {
     "east": shapely.Polygon([(6, 0), (10, 0), (10, 10), (4, 10)]),
     "middle": shapely.Polygon([(2, 2), (9, 3), (5, 9)]),
 }
-FEATURES = 60
 # Key of the request of Kafka that commits a transaction.
 END_TRANSACTION = 26
+
+
+def resyncs(router):
+    return router.output(1).count("compared topic")
 
 
 class CommitLimit(CountingProxy):
@@ -40,32 +43,11 @@ class CommitLimit(CountingProxy):
         return frame
 
 
-@dataclass
-class SourceFeature:
-    """The ordering rule of the manual, for fewer than 128 changes."""
-
-    events: list = field(default_factory=list)
-    highest: int = 0
-    has_version: bool = False
-    shape: object = None
-
-    def apply(self, envelope, shape):
-        version = envelope.get("version")
-        loses = version is not None and (version < self.highest or (version == self.highest and self.has_version))
-        if not loses and envelope["event_id"] not in self.events:
-            self.events.append(envelope["event_id"])
-            self.highest = version or self.highest
-            self.has_version = version is not None
-            self.shape = shape
-
-
 class RouterHistory:
     def __init__(self, program, seed):
         self.random = Random(seed)
         self.world = RoutedTopic(program, AREAS).create()
-        self.source = {f"f{it}": SourceFeature() for it in range(FEATURES)}
-        self.sent = []
-        self.numbers = itertools.count()
+        self.source = RandomSource(self.world, self.random)
         # The shape and the last features of each removed area.
         self.removed = {}
         self.handlers = RegionalHandlers(self.world, "east")
@@ -73,6 +55,7 @@ class RouterHistory:
     def play(self, most_acts=None):
         """Plays all faults, and all or some acts of an operator, in a random order."""
         acts = [self.reset_offsets, self.add_source_partition, self.add_regional_partition, self.lose_topic, self.deploy]
+        acts += [self.add_partition_for_static_routers, self.recreate_source, self.repair_state, self.edit_during_start]
         self.random.shuffle(acts)
         steps = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
         steps += [self.freeze_routers, self.kill_during_takeover, *acts[:most_acts]]
@@ -80,65 +63,60 @@ class RouterHistory:
         self.change(150)
         self.route()
         for step in steps:
-            print(step.__name__)
+            print(f"{time.strftime('%X')} {step.__name__}")
             step()
         self.sweep_and_copy_anew()
 
-    def event(self):
-        random = self.random
-        if self.sent and random.random() < 0.15:
-            return random.choice(self.sent)
-        number = random.randrange(FEATURES)
-        name, event, members = f"f{number}", f"e{next(self.numbers)}", {}
-        is_deletion = random.random() < 0.2
-        # A third of the features never has a version.
-        if number % 3 and not (is_deletion and random.random() < 0.5):
-            members["version"] = max(1, self.source[name].highest + random.choice([-2, -1, 0, 0, 1, 1, 1, 3]))
-        if is_deletion:
-            return deletion(name, event, **members), None
-        x, y, size = random.uniform(-2, 12), random.uniform(-1, 11), random.uniform(0.1, 3)
-        shape = random.choice([shapely.Point(x, y), shapely.Polygon([(x, y), (x + size, y), (x, y + size)])])
-        envelope = upsert(name, event, shape, **members)
-        return self.world.stored(envelope) if random.random() < 0.3 else envelope, shape
-
     def change(self, count=60):
-        for _ in range(count):
-            envelope, shape = self.event()
-            self.source[envelope["feature_id"]].apply(envelope, shape)
-            self.sent.append((envelope, shape))
-        self.world.send(*(it for it, _ in self.sent[-count:]))
+        self.source.change(count)
 
     def within(self, area):
-        return {name: it.events[-1] for name, it in self.source.items() if it.shape and it.shape.intersects(area)}
+        return self.source.within(area)
 
     def compare(self):
         for name, copy in self.world.copies().items():
             assert copy == self.within(self.world.areas[name]), name
+
+    def has_right_copies(self):
+        return self.world.copies() == {name: self.within(area) for name, area in self.world.areas.items()}
 
     def route(self):
         self.world.route()
         self.compare()
 
     @contextlib.contextmanager
-    def two_routers(self):
-        """Yields them, and a function that starts one again. At the end, both must work and stop without an error."""
+    def start_router(self, member, *options, areas=None):
+        """Prints the log of the router if the history fails meanwhile."""
+        with self.world.program.start(*self.world.router(member, areas), *SHORT_SESSION, *RARE_FETCHES, *options) as router:
+            try:
+                yield router
+            except Exception:
+                print(f"\n{' '.join(router.args)}: status {router.process.poll()}\n{router.output(1)}")
+                raise
+
+    def stop(self, routers):
+        for router in routers:
+            router.process.terminate()
+        for router in routers:
+            router.end()
+
+    @contextlib.contextmanager
+    def running_routers(self, count=2, is_static=False):
+        """Yields them, and a function that starts one again. At the end, all must work and stop without an error."""
         with contextlib.ExitStack() as stack:
 
             def start(member):
-                return stack.enter_context(self.world.program.start(*self.world.router(member), *SHORT_SESSION))
+                return stack.enter_context(self.start_router(member, *static(member) if is_static else []))
 
-            routers = [start(0), start(1)]
+            routers = [start(it) for it in range(count)]
             yield routers, start
             self.change()
             self.world.wait_for(*routers)
             self.compare()
-            for router in routers:
-                router.process.terminate()
-            for router in routers:
-                router.end()
+            self.stop(routers)
 
     def kill_routers(self):
-        with self.two_routers() as (routers, start):
+        with self.running_routers() as (routers, start):
             for member in self.random.sample([0, 1], 2):
                 self.change()
                 self.world.wait_for(*routers)
@@ -156,7 +134,7 @@ class RouterHistory:
 
     def freeze_routers(self):
         """Each router in turn stands still beyond its session timeout, and then continues: one idle, and one at work."""
-        with self.two_routers() as (routers, _):
+        with self.running_routers() as (routers, _):
             for router, is_idle in zip(routers, self.random.sample([True, False], 2), strict=True):
                 self.wait_for_members(2, routers)
                 self.change()
@@ -181,7 +159,7 @@ class RouterHistory:
         world.areas["west"] = shapely.box(2, -1, self.random.uniform(8, 11), 12)
         with (
             CommitLimit(world.brokers, self.random.randrange(2)) as proxy,
-            world.program.start(*world.router(), proxy.option, *SHORT_SESSION) as router,
+            self.start_router(0, proxy.option) as router,
         ):
             wait_until(lambda: proxy.is_down or router.has_ended())
             router.process.kill()
@@ -192,8 +170,10 @@ class RouterHistory:
 
     @contextlib.contextmanager
     def deployment(self, loses_topic=False):
-        """Yields as `two_routers` does, once both work. Two handlers read the east meanwhile."""
-        with self.handlers.running((0, 1, 2) if loses_topic else 0), self.two_routers() as (routers, start):
+        """Yields as `running_routers` does, once both work. Two handlers read the east meanwhile."""
+        are_static = self.random.random() < 0.4
+        options = [[*RARE_FETCHES, *(static(it) if are_static else [])] for it in range(2)]
+        with self.handlers.running((0, 1, 2) if loses_topic else 0, options), self.running_routers() as (routers, start):
             self.wait_for_members(2, routers)
             self.change()
             self.world.wait_for(*routers)
@@ -205,7 +185,7 @@ class RouterHistory:
         world = self.world
         self.change()
         chosen = [self.random.choice([start, (start + end) // 2, end]) for start, _, end in world.positions()]
-        wait_until(lambda: world.working_members() == 0, 0.2)
+        world.wait_for_empty_group()
         with world.client() as client:
             client.commit(offsets=[TopicPartition(world.name, *it) for it in enumerate(chosen)], asynchronous=False)
         with self.deployment():
@@ -264,6 +244,76 @@ class RouterHistory:
             self.wait_for_members(2, routers)
             if self.random.random() < 0.5:
                 restart(1, old)
+
+    def add_partition_for_static_routers(self):
+        """One or two routers run meanwhile, or return within their session."""
+        world = self.world
+        with self.running_routers(self.random.choice([1, 2]), is_static=True) as (routers, start):
+            self.wait_for_members(len(routers), routers)
+            self.change()
+            world.wait_for(*routers)
+            is_away = self.random.random() < 0.5
+            if is_away:
+                self.stop(routers)
+            world.add_partition(world.name)
+            world.renew_producer()
+            if is_away:
+                routers[:] = map(start, range(len(routers)))
+            self.source.change_each_once()
+            world.wait_for(*routers)
+
+    def edit_during_start(self):
+        """The file of a router gets another border while the router opens its job."""
+        world = self.world
+        file = world.program.folder / "edited.geojson"
+        file.write_text(world.file_of(world.areas).read_text())
+        world.areas["west"] = shapely.box(0, self.random.uniform(-1, 3), self.random.uniform(8, 11), 12)
+        self.change(15)
+        with (
+            LateEdit(world.brokers, self.random.randrange(80), file, world.file_of(world.areas).read_text()) as edit,
+            self.start_router(0, edit.option, areas=file) as router,
+        ):
+            world.wait_until_said(router, f"compared topic {world.topic_of('west')}")
+            world.wait_for_refill("west", router)
+            self.stop([router])
+        self.compare()
+
+    def recreate_source(self):
+        self.lose_records(self.source.recreate)
+
+    def repair_state(self):
+        self.lose_records(self.source.expire)
+
+    def lose_records(self, lose):
+        """The routers run through the loss and its repair, or are away. No reader of a region may become incomplete."""
+        with self.deployment() as (routers, start):
+            first = {it: resyncs(it) for it in routers}
+            is_away = self.random.random() < 0.4
+            if is_away:
+                self.stop(routers)
+            lose()
+            if is_away:
+                self.world.route(code=(1, 2)).says("publish the whole table")
+            else:
+                time.sleep(self.random.choice([0, 4]))
+            self.source.publish_whole_table()
+
+            def has_resynced():
+                for member, router in enumerate(routers):
+                    # A router may end while its source is missing, but not one that was started after the repair.
+                    if router.has_ended() and router in first:
+                        if not is_away:
+                            assert lose == self.source.recreate
+                            router.end((1, 2)).says(self.world.name)
+                        routers[member] = start(member)
+                    assert not routers[member].has_ended()
+                return any(resyncs(it) > first.get(it, 0) for it in routers)
+
+            wait_until(has_resynced, 0.2)
+            self.world.wait_for(*routers)
+            # The other router can notice the repair some seconds later.
+            wait_until(self.has_right_copies, 3)
+            self.source.renew_versions()
 
     def add_area(self):
         self.change()

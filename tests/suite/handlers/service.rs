@@ -122,6 +122,8 @@ impl IngestService {
         let kafka = data.place().kafka().unwrap();
         let group = GroupReader::open(kafka, data.topic_name(), &self.group).unwrap();
         wait_until("the group has committed all events", || {
+            // Each look costs several requests, and a member commits only once a second.
+            std::thread::sleep(std::time::Duration::from_millis(150));
             let positions = group.positions();
             positions.is_ok_and(|all| all.values().all(|it| it.next == it.end && it.missed == 0))
         });
