@@ -111,6 +111,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
             args.listen
         ))
     })?;
+    let first_areas = AreaSet::new(areas.clone());
     let map = Arc::new(LiveMap::new(LiveMapSettings {
         topic: topic.clone(),
         areas,
@@ -153,7 +154,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
         never = tail_letters(&map, &place, &letters, &is_stopped) => match never {},
         never = map.update_pages() => match never {},
         never = follow_group(&map, &place, &topic, args.group.as_deref()) => match never {},
-        never = reload_areas(&map, args.aoi.as_deref()) => match never {},
+        never = reload_areas(&map, args.aoi.as_deref(), first_areas) => match never {},
         () = stop.requested() => Ok(()),
     };
     is_stopped.store(true, Ordering::Relaxed);
@@ -304,11 +305,11 @@ fn only_group(place: &TopicPlace, topic: &str) -> Option<String> {
 }
 
 /// Reloads the areas when their file changes.
-async fn reload_areas(map: &LiveMap, aoi: Option<&str>) -> Infallible {
+async fn reload_areas(map: &LiveMap, aoi: Option<&str>, first: AreaSet) -> Infallible {
     let Some(file) = aoi.filter(|aoi| areas_file(aoi).is_some()) else {
         return std::future::pending().await;
     };
-    let areas = Arc::new(LiveAreas::new(AreaSet::default()));
+    let areas = Arc::new(LiveAreas::new(first));
     let reload = |reload| {
         if let Reload::Loaded(_) = reload
             && let Ok(areas) = read_areas(file)

@@ -2,6 +2,8 @@
 
 use std::{convert::Infallible, path::Path, sync::Arc, time::Duration};
 
+use tracing::subscriber::{NoSubscriber, with_default};
+
 use super::{Area, AreaSet, LiveAreas, parse_areas};
 
 /// Interval between two checks of the file.
@@ -32,7 +34,8 @@ pub enum Reload {
 /// Reloads the areas whenever the file changes, and passes each result to `report`.
 ///
 /// The file is read once it has stopped changing for about 100 ms, because a program may still be
-/// writing it. The areas are replaced only if all of them are valid.
+/// writing it. The areas are replaced only if all of them are valid. A file that has other areas
+/// than `areas` at the start counts as changed, so an edit before this call is not lost.
 pub async fn watch(path: &Path, areas: Arc<LiveAreas>, report: impl Fn(Reload)) -> Infallible {
     let file = path.to_owned();
     let load = move || {
@@ -62,6 +65,10 @@ pub async fn watch_set(
 ) -> Infallible {
     let mut loaded = stamp(path).await;
     let mut seen = (loaded.clone(), 0);
+    if loaded.is_some() && !has_areas(load.clone(), areas.now()).await {
+        loaded = None;
+    }
+
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let now = stamp(path).await;
@@ -86,6 +93,20 @@ pub async fn watch_set(
     }
 }
 
+/// Returns whether the file has the areas that are in use.
+async fn has_areas(
+    load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
+    used: Arc<AreaSet>,
+) -> bool {
+    let compare = move || {
+        // The caller has logged the warnings about this file, or the reload will.
+        let loaded = with_default(NoSubscriber::new(), load);
+        loaded.is_ok_and(|set| set.matching(used.filter()).digests() == used.digests())
+    };
+    let compared = geoclaim_common::task::spawn_blocking(compare).await;
+    compared.unwrap_or(false)
+}
+
 enum FileContent {
     Areas(Box<AreaSet>),
     NoGood(String),
@@ -107,8 +128,13 @@ async fn read(
     }
 }
 
+/// Returns `None` for a missing file, and for a pipe, which cannot be read again.
 async fn stamp(path: &Path) -> Option<FileStamp> {
     let facts = tokio::fs::metadata(path).await.ok()?;
+    if !facts.is_file() && !facts.is_dir() {
+        return None;
+    }
+
     let file = geoclaim_common::platform::file_number(path)?;
     Some(FileStamp {
         modified: format!("{:?}", facts.modified().ok()),

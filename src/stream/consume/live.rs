@@ -83,7 +83,7 @@ impl LiveSelection {
         let Some((file, chosen)) = &self.file else {
             return pending().await;
         };
-        let read = Arc::new(LiveAreas::new(AreaSet::default()));
+        let read = Arc::new(LiveAreas::sharing(self.handle.areas()));
         let report = |reload| {
             if matches!(reload, Reload::Loaded(_)) {
                 self.handle.share_areas(read.now());
