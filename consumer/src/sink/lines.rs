@@ -10,7 +10,8 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    io::{self, BufWriter, Write},
+    fs::{self, File},
+    io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write},
     sync::Arc,
 };
 
@@ -40,7 +41,7 @@ pub struct LineSink<W: Write> {
 }
 
 struct LineState<W: Write> {
-    out: BufWriter<W>,
+    out: BufWriter<OnNewLine<W>>,
     seen: HashSet<u64>,
     events: VecDeque<u64>,
     last_changes: HashMap<u64, LastChange>,
@@ -54,16 +55,71 @@ struct LineState<W: Write> {
     is_ordered: bool,
 }
 
+/// Writer that first ends the line that a killed process has left in the file of standard output.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OnNewLine<W> {
+    out: W,
+    must_check: bool,
+}
+
+impl<W> OnNewLine<W> {
+    /// Wraps a writer whose bytes go to standard output.
+    pub fn of_standard_output(out: W) -> Self {
+        Self {
+            out,
+            must_check: true,
+        }
+    }
+}
+
+impl<W: Write> Write for OnNewLine<W> {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        // A shell opens the file only for writing, so it is opened again. Only Linux allows that.
+        if self.must_check && ends_within_line("/dev/stdout").unwrap_or(false) {
+            self.out.write_all(b"\n")?;
+        }
+        self.must_check = false;
+        self.out.write(text)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+/// Returns whether a path names a regular file whose last line has no line break.
+fn ends_within_line(path: &str) -> io::Result<bool> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() == 0 {
+        return Ok(false);
+    }
+
+    let mut file = File::open(path)?;
+    let mut last = [0];
+    file.seek(SeekFrom::End(-1))?;
+    file.read_exact(&mut last)?;
+    Ok(last != *b"\n")
+}
+
 impl LineSink<io::Stdout> {
-    /// Returns a sink that writes to standard output.
+    /// Returns a sink that writes to standard output. On Linux, if that is a file that ends within
+    /// a line, the sink begins with a line break.
     pub fn stdout() -> Self {
-        Self::new(io::stdout())
+        Self::writing_to(OnNewLine::of_standard_output(io::stdout()))
     }
 }
 
 impl<W: Write + Send + 'static> LineSink<W> {
     /// Creates a sink that writes to `out`.
     pub fn new(out: W) -> Self {
+        Self::writing_to(OnNewLine {
+            out,
+            must_check: false,
+        })
+    }
+
+    fn writing_to(out: OnNewLine<W>) -> Self {
         let (seen, events, last_changes, features) = Default::default();
         let out = BufWriter::with_capacity(BUFFER, out);
         Self {

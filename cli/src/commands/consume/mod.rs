@@ -17,7 +17,7 @@ pub(crate) use args::{CacheArgs, ConsumeArgs};
 use report::ConsumeOutput;
 pub(crate) use status::Backlog;
 
-use geoclaim::common::platform::allocator::return_free_memory;
+use geoclaim::{common::platform::allocator::return_free_memory, consumer::sink::lines::OnNewLine};
 
 use crate::{
     args::Given as _,
@@ -114,7 +114,8 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
     let job = match &args.sink {
         SinkUrl::StandardOutput => {
             let is_patient = !args.until_end && !args.replay.is_given();
-            connection.consume_lines(Escaping::new(output::StandardOutput { is_patient }))
+            let out = OnNewLine::of_standard_output(output::StandardOutput { is_patient });
+            connection.consume_lines(Escaping::new(out))
         }
         sink => connection.consume(sink.clone()),
     };
