@@ -31,6 +31,9 @@ pub(super) enum KeepRule {
     /// The newest two, and those that were replaced less than a day before this time of the store.
     #[cfg(feature = "kafka")]
     Recent(Timestamp),
+    /// The recent ones, and all from this number on.
+    #[cfg(feature = "kafka")]
+    RecentAndFrom(Timestamp, u64),
     #[cfg(feature = "gpkg")]
     All,
 }
@@ -231,7 +234,9 @@ impl KeepRule {
             #[cfg(feature = "gpkg")]
             Self::NewestTwo => Ok(false),
             #[cfg(feature = "kafka")]
-            Self::Recent(now) => {
+            Self::RecentAndFrom(_, oldest) if oldest < next.number => Ok(true),
+            #[cfg(feature = "kafka")]
+            Self::Recent(now) | Self::RecentAndFrom(now, _) => {
                 let next = snapshots.store.head(&snapshots.key(next.number)).await?;
                 Ok(now.since(modified(&next)) < DAY)
             }

@@ -1,7 +1,7 @@
 //! A Kafka topic with a state, as the sweep reads and trims it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,17 +10,26 @@ use std::{
 };
 
 use geoclaim_common::{
-    Clock as _, Fault, Timestamp, clock::SystemClock, kafka, retention::LogRetention,
+    Clock as _, Fault, FaultKind, Timestamp,
+    clock::SystemClock,
+    kafka::{self, CommitReader, CommittedOffset},
+    retention::LogRetention,
     store::StoreClock,
 };
 use geoclaim_producer::sweep::{BodyReference, ReferenceLog, TopicLog};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::OnceCell};
 
 use super::kept::{KeepRule, KeptSnapshots, SnapshotClaim};
-use crate::{Connection, base::worker::StateProgress, parts::Snapshots, topics::LogSpan};
+use crate::{
+    Connection,
+    base::worker::StateProgress,
+    parts::{Manifest, Snapshots},
+    state::route::RouteRecord,
+    topics::LogSpan,
+};
 
-/// Progress of the work on states.
+/// What the work on all states shares: its progress, and the list of the routers.
 #[derive(Debug, Default)]
 pub(super) struct StateCounters {
     pub(super) progress: StateProgress,
@@ -29,6 +38,8 @@ pub(super) struct StateCounters {
     pub(super) records_deleted: AtomicU64,
     pub(super) releases_deleted: AtomicU64,
     pub(super) release_files_deleted: AtomicU64,
+    /// The source and the group of each router. The list costs a request for each topic.
+    routers: OnceCell<BTreeSet<(String, String)>>,
 }
 
 /// The kept snapshots of a topic, and its records.
@@ -59,6 +70,69 @@ impl StateLog {
         self.connection.place().span(&self.log.topic)
     }
 
+    /// Returns the offsets of each group of routers that reads the topic. Blocks.
+    fn router_offsets(&self) -> Result<Vec<BTreeMap<i32, CommittedOffset>>, Fault> {
+        let routers = self.counters.routers.get_or_try_init(|| async {
+            let records = RouteRecord::all(&self.snapshots.store).await?.into_iter();
+            let active = records.filter(|(_, record)| !record.is_retired);
+            Ok::<_, Fault>(
+                active
+                    .map(|(_, record)| (record.source, record.group))
+                    .collect(),
+            )
+        });
+        let routers = self.runtime.block_on(routers)?;
+
+        let mut all = Vec::new();
+        for (topic, group) in routers
+            .iter()
+            .filter(|(source, _)| *source == self.log.topic)
+        {
+            match CommitReader::new(&self.log.kafka, topic, group)?.offsets() {
+                // A sweep need not have the permission.
+                Err(fault) if fault.kind == FaultKind::Configuration => tracing::warn!(
+                    group,
+                    error = %fault.one_line(),
+                    "the sweep keeps no snapshot for a router whose offsets it cannot read"
+                ),
+                offsets => all.push(offsets?),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Chooses the snapshots that stay. To pass on each event, a router needs one before its
+    /// offsets. That stays until it has been replaced for `keep_events`.
+    async fn keep_rule(
+        &self,
+        mut routers: Vec<BTreeMap<i32, CommittedOffset>>,
+        now: Timestamp,
+    ) -> Result<KeepRule, Fault> {
+        let mut rule = KeepRule::Recent(now);
+        if routers.is_empty() {
+            return Ok(rule);
+        }
+
+        for number in self.snapshots.list().await?.numbers.into_iter().rev() {
+            let manifest = match self.snapshots.manifest(number).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => continue,
+                manifest => manifest?,
+            };
+            let waiting = routers.len();
+            routers.retain(|offsets| is_behind(offsets, &manifest));
+            if routers.len() < waiting {
+                rule = KeepRule::RecentAndFrom(now, number);
+            }
+
+            // A router that is still behind has unread records that are older than this snapshot.
+            let age = now.since(Timestamp::from_millis(manifest.written_ms));
+            if routers.is_empty() || age >= self.keep_events {
+                break;
+            }
+        }
+        Ok(rule)
+    }
+
     /// Returns the new first offsets.
     fn starts(&self, kept: &KeptSnapshots) -> Result<BTreeMap<i32, i64>, Fault> {
         let span = self.span()?;
@@ -72,6 +146,12 @@ impl StateLog {
         starts.retain(is_later);
         Ok(starts)
     }
+}
+
+/// Returns whether a snapshot has records that a group has not read.
+fn is_behind(offsets: &BTreeMap<i32, CommittedOffset>, manifest: &Manifest) -> bool {
+    let mut ends = manifest.offsets.iter();
+    ends.any(|(id, end)| offsets.get(id).map_or(0, |offset| offset.next) < *end)
 }
 
 impl ReferenceLog for StateLog {
@@ -95,9 +175,11 @@ impl ReferenceLog for StateLog {
         &self,
         visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
+        let routers = self.router_offsets()?;
         let (kept, now) = self.runtime.block_on(async {
             let now = StoreClock::new(self.snapshots.store.clone()).ask().await?;
-            let kept = KeptSnapshots::find(&self.snapshots, KeepRule::Recent(now)).await?;
+            let rule = self.keep_rule(routers, now).await?;
+            let kept = KeptSnapshots::find(&self.snapshots, rule).await?;
             let kept = kept.ok_or_else(|| {
                 let folder = &self.snapshots.folder;
                 Fault::unavailable(format!(

@@ -112,6 +112,7 @@ impl RouterRun {
         let source = &self.router.source;
         let mut all = OutdatedTopics::new();
         let mut has_foreign = false;
+        let mut has_missed = false;
         for (id, partition) in owned.iter_mut().filter(|(_, it)| !it.is_ready) {
             let offset = committed.get(id);
             let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
@@ -134,6 +135,9 @@ impl RouterRun {
                 has_other_selection: !outdated.is_empty(),
                 ..AssignmentFacts::default()
             };
+            let has_routed =
+                !is_foreign && usable.is_some_and(|checkpoint| checkpoint.from != LogPoint::Origin);
+            has_missed |= has_routed && (partition.has_gap || facts.committed < facts.log.start);
             let can_stay = usable.is_some_and(|it| it.can_stay(&self.regions));
             let topics = match plan(&facts) {
                 TakeoverPlan::ResyncFrom(_) => {
@@ -148,6 +152,12 @@ impl RouterRun {
         if has_foreign {
             source.warn(format!(
                 "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
+                source.group
+            ));
+        }
+        if has_missed {
+            source.warn(format!(
+                "the records or the snapshot at the offsets of the group {} are gone, so the router resyncs: the regions get the current features, but not each event; to allow a longer absence, raise --keep-events of the sweep",
                 source.group
             ));
         }
