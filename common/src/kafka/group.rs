@@ -107,7 +107,6 @@ impl CommitReader {
         let answer = committed(client, &self.topic, &self.group, &partitions)?;
         let mut offsets = BTreeMap::new();
         for element in answer.elements() {
-            element.error()?;
             if let Offset::Offset(next) = element.offset() {
                 let label = element.metadata().to_owned();
                 offsets.insert(element.partition(), CommittedOffset { next, label });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{Offset, TopicPartitionList, consumer::Consumer};
+use rdkafka::{Offset, TopicPartitionList, consumer::Consumer, error::KafkaResult};
 
 use super::{
     KafkaSettings,
@@ -100,7 +100,7 @@ pub(super) fn committed(
         timeout = (2 * timeout).min(REQUEST_TIMEOUT);
         let answer = client.committed_offsets(partitions.clone(), timeout);
         serve(client);
-        answer.map_err(|error| {
+        answer.and_then(answered).map_err(|error| {
             client
                 .context()
                 .group_refusal
@@ -109,4 +109,12 @@ pub(super) fn committed(
                 .unwrap_or(error)
         })
     })
+}
+
+/// Fails if the answer has an error for a partition, which would look as if it had no offset.
+pub(super) fn answered(offsets: TopicPartitionList) -> KafkaResult<TopicPartitionList> {
+    for element in offsets.elements() {
+        element.error()?;
+    }
+    Ok(offsets)
 }

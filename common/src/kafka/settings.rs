@@ -19,6 +19,9 @@ const DELIVERY_MS: &str = "120000";
 /// Default session timeout of a group member, in milliseconds.
 const SESSION_MS: &str = "45000";
 
+/// Default time that a group waits for a member that does not poll, in milliseconds.
+const POLL_INTERVAL_MS: &str = "300000";
+
 /// Least and greatest `message.max.bytes` that the client accepts. A topic can have any limit.
 const MESSAGE_BYTES: (usize, usize) = (1_000, 1_000_000_000);
 
@@ -91,8 +94,22 @@ impl KafkaSettings {
     /// Returns the time after which a consumer group removes a member that was killed
     /// (`session.timeout.ms`).
     pub fn session_timeout(&self) -> Duration {
-        let given = self.properties.get("session.timeout.ms");
-        Duration::from_millis(given.unwrap_or(SESSION_MS).trim().parse().unwrap_or(0))
+        self.duration("session.timeout.ms", SESSION_MS)
+    }
+
+    /// Returns the time for which a member can hold up a rebalance (`max.poll.interval.ms`).
+    pub(super) fn poll_interval(&self) -> Duration {
+        self.duration("max.poll.interval.ms", POLL_INTERVAL_MS)
+    }
+
+    /// Returns whether a member keeps its partitions through a restart (`group.instance.id`).
+    pub(super) fn is_static(&self) -> bool {
+        self.properties.get("group.instance.id").is_some()
+    }
+
+    fn duration(&self, name: &str, default_ms: &str) -> Duration {
+        let milliseconds = self.properties.get(name).unwrap_or(default_ms);
+        Duration::from_millis(milliseconds.trim().parse().unwrap_or(0))
     }
 
     /// Returns the maximum size of a broker's response, in bytes. The same limit applies to the
@@ -214,7 +231,7 @@ impl KafkaSettings {
             .set("session.timeout.ms", SESSION_MS)
             .set("statistics.interval.ms", statistics::INTERVAL_MS)
             .set("heartbeat.interval.ms", "3000")
-            .set("max.poll.interval.ms", "300000")
+            .set("max.poll.interval.ms", POLL_INTERVAL_MS)
             .set("partition.assignment.strategy", "cooperative-sticky");
         // Writers use an added partition within seconds, and its records would wait for minutes.
         refresh_often(&mut config);

@@ -1,5 +1,7 @@
 //! Positions that a consumer keeps beside its effects, so that they share the fate of these.
 
+use std::time::Duration;
+
 /// Keeps how far a consumer has applied each partition, independently of the consumer group.
 ///
 /// A source starts where the keeper says, and commits no offset that the keeper has not
@@ -14,7 +16,7 @@ pub trait PositionKeeper: Send + Sync {
     fn start(&self, partition: i32, committed: i64) -> i64;
 
     /// Does the same for a source whose commits have a label as their metadata. It is empty if the
-    /// group has no offset, and `None` if the broker has not answered.
+    /// group has no offset, and `None` if the source has no labels.
     #[doc(hidden)]
     fn start_labelled(&self, partition: i32, committed: i64, _label: Option<&str>) -> i64 {
         self.start(partition, committed)
@@ -55,6 +57,24 @@ pub trait PositionKeeper: Send + Sync {
     /// Stores the reported positions. Blocks for a few seconds at most.
     fn flush(&self);
 
+    /// Returns whether the records go to calls that the next owner of a partition cannot fence. A
+    /// revocation then waits for the running calls, instead of all records in flight.
+    #[doc(hidden)]
+    fn makes_calls(&self) -> bool {
+        false
+    }
+
+    /// Starts no further call for these partitions, and waits for the running ones for up to
+    /// `longest`. After a stop of the job, it waits only until `drain_timeout` has passed since then.
+    #[doc(hidden)]
+    fn end_calls(&self, _partitions: &[i32], _longest: Duration, _drain_timeout: Duration) {}
+
     /// Ends the assignment of a partition.
     fn release(&self, partition: i32);
+
+    /// Does the same for a partition that another member can have had for some time already.
+    #[doc(hidden)]
+    fn release_lost(&self, partition: i32, _since: Duration) {
+        self.release(partition);
+    }
 }

@@ -32,7 +32,15 @@ impl PolledSource {
         events: mpsc::UnboundedReceiver<SourceItem>,
         poll: impl FnOnce(&AtomicBool) + Send + 'static,
     ) -> Result<Self, Fault> {
-        let stop = Arc::new(AtomicBool::new(false));
+        Self::start_with(Arc::default(), events, poll)
+    }
+
+    /// Does the same with a flag that the polling thread can also set, to end by itself.
+    pub(crate) fn start_with(
+        stop: Arc<AtomicBool>,
+        events: mpsc::UnboundedReceiver<SourceItem>,
+        poll: impl FnOnce(&AtomicBool) + Send + 'static,
+    ) -> Result<Self, Fault> {
         let (closing, closed) = oneshot::channel();
         let stopping = Arc::clone(&stop);
         std::thread::Builder::new()

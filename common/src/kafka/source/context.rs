@@ -24,6 +24,7 @@ use crate::{
     kafka::{
         KafkaSettings, client::SignalledEnd, iam::signs_tokens, native, statistics, unreadable,
     },
+    stream::SourceItem,
     telemetry,
 };
 
@@ -42,7 +43,9 @@ const LEAVING_POLL: Duration = Duration::from_millis(20);
 pub(super) struct GroupContext {
     state: Mutex<PartitionTable>,
     pub(super) membership: Membership,
-    kafka: KafkaSettings,
+    pub(super) kafka: KafkaSettings,
+    /// Whether the source must end, for its consumer or for a failure.
+    pub(super) stop: Arc<AtomicBool>,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
     /// Whether the source has ended. It then ignores new assignments.
@@ -62,6 +65,7 @@ impl GroupContext {
             state: Mutex::new(state),
             membership,
             kafka,
+            stop: Arc::default(),
             end: SignalledEnd::default(),
             is_leaving: AtomicBool::new(false),
         }
@@ -154,26 +158,6 @@ impl GroupContext {
         }
     }
 
-    /// Waits until these partitions have no records in flight, up to the drain deadline.
-    pub(super) fn drain(&self, consumer: &BaseConsumer<Self>, partitions: &[i32]) {
-        let deadline = self.state().settings.drain_timeout;
-        self.state().end_soon(partitions);
-        let waiting = Stopwatch::start();
-        loop {
-            // Finished records return their tickets here, so that their offsets are committed.
-            self.store_offsets(consumer);
-            let out = self.state().in_flight_of(partitions);
-            if out == 0 {
-                return;
-            }
-            if waiting.elapsed() > deadline {
-                telemetry::work_left_behind(out);
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(2));
-        }
-    }
-
     /// Waits until the source can take more records, for up to [`BEFORE_PAUSE`].
     pub(super) fn wait_for_room(&self, consumer: &BaseConsumer<Self>, stop: &AtomicBool) {
         let waiting = Stopwatch::start();
@@ -253,14 +237,37 @@ impl GroupContext {
     /// then stall the whole group until the session has timed out.
     pub(super) fn leave(&self, consumer: &BaseConsumer<Self>) {
         // A static member keeps its place for its next start.
-        if self.kafka.properties.get("group.instance.id").is_some() {
+        if self.kafka.is_static() {
             return;
         }
         self.is_leaving.store(true, Ordering::Relaxed);
         consumer.unsubscribe();
         let waiting = Stopwatch::start();
-        while native::is_member(consumer) && waiting.elapsed() < self.kafka.session_timeout() {
+        while native::member_id(consumer).is_some()
+            && waiting.elapsed() < self.kafka.session_timeout()
+        {
             drop(consumer.poll(LEAVING_POLL));
+        }
+    }
+
+    /// Begins to read new partitions. Without their offsets, the source ignores them, and ends.
+    fn take_on(&self, consumer: &BaseConsumer<Self>, assigned: &TopicPartitionList) {
+        let partitions = ids(assigned);
+        telemetry::rebalanced("assigned", &partitions);
+
+        let mut state = self.state();
+        match start::group_offsets(consumer, assigned, &state, &self.stop) {
+            Ok(Some(offsets)) => {
+                self.membership.assigned();
+                state.assign(&partitions);
+                start::note_ends(consumer, &partitions, &mut state);
+                start::choose(assigned, &offsets, &mut state);
+            }
+            Ok(None) => {}
+            Err(fault) => {
+                state.send(SourceItem::Failed(fault));
+                self.stop.store(true, Ordering::Release);
+            }
         }
     }
 
@@ -316,30 +323,16 @@ impl ConsumerContext for GroupContext {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
             _ if self.is_leaving.load(Ordering::Relaxed) => {}
-            Rebalance::Assign(assigned) => {
-                let partitions = ids(assigned);
-                telemetry::rebalanced("assigned", &partitions);
-                self.membership.assigned();
-                self.state().assign(&partitions);
-                start::note_ends(consumer, &partitions, &mut self.state());
-                start::choose(consumer, assigned, &mut self.state());
-            }
+            Rebalance::Assign(assigned) => self.take_on(consumer, assigned),
             Rebalance::Revoke(partitions) => {
                 let partitions = ids(partitions);
                 if !partitions.is_empty() {
-                    // The new owner starts at the committed offsets once this callback returns.
-                    // Finish the work in flight and commit first, so that few records are repeated.
                     telemetry::rebalanced("revoked", &partitions);
-                    // After a lost session, the new owner works already.
-                    if !consumer.assignment_lost() {
-                        self.drain(consumer, &partitions);
-                        self.commit(consumer, &partitions);
-                    }
+                    let paused = self.state().paused_of(&partitions);
+                    self.hand_over(consumer, &partitions);
                     // The client keeps a pause across assignments. Resume the partitions now, or
                     // they would still be paused when they are assigned again.
-                    let paused = self.state().paused_of(&partitions);
                     self.resume(consumer, paused);
-                    self.state().revoke(&partitions);
                 }
             }
             Rebalance::Error(error) => telemetry::minor_failure("rebalance", error),

@@ -7,12 +7,12 @@
 //! The thread stores offsets only up to the watermark, so a committed offset never passes an
 //! unfinished record. The client commits the stored offsets, and only forward.
 //!
-//! When partitions are revoked, the thread waits for their records in flight, up to the drain
-//! timeout. It then commits the offsets, and marks the partitions as revoked. The consumer drops
-//! the remaining work of revoked partitions.
+//! `handover.rs` has what the thread does before it gives partitions up.
 
 mod context;
+mod handover;
 mod membership;
+mod owners;
 mod partition;
 mod partitions;
 mod poll_loop;
@@ -61,7 +61,8 @@ pub(super) fn open(
     let consumer: Arc<BaseConsumer<GroupContext>> = Arc::new(config.create_with_context(group)?);
     membership.join(&consumer);
     consumer.subscribe(&[topic])?;
-    PolledSource::start(received, move |stop| {
+    let stop = Arc::clone(&consumer.context().stop);
+    PolledSource::start_with(stop, received, move |stop| {
         poll_loop::poll_until_ended(&consumer, stop);
     })
 }

@@ -99,21 +99,27 @@ impl PartitionTable {
         partitions.iter().filter(is_paused).copied().collect()
     }
 
-    /// Removes partitions and fences their work in flight.
-    pub(super) fn revoke(&mut self, partitions: &[i32]) {
-        // All are fenced first, because the keeper can block.
-        for gone in partitions.iter().filter_map(|id| self.partitions.get(id)) {
-            gone.assignment.revoke();
+    /// Lets the consumer drop the work in flight of some partitions. What it still finishes counts.
+    pub(super) fn fence(&self, partitions: &[i32]) {
+        for partition in partitions.iter().filter_map(|id| self.partitions.get(id)) {
+            partition.assignment.revoke();
         }
-        for partition in partitions {
-            if self.partitions.remove(partition).is_some() {
-                self.gone.push(*partition);
-                if let Some(keeper) = self.prefilter.keeper() {
-                    keeper.release(*partition);
-                }
+    }
+
+    /// Removes a partition. After a lost session, `lost_since` is the time for which another
+    /// member can have had it.
+    pub(super) fn revoke(&mut self, partition: i32, lost_since: Option<Duration>) {
+        self.last_assignment = None;
+        if self.partitions.remove(&partition).is_none() {
+            return;
+        }
+        self.gone.push(partition);
+        if let Some(keeper) = self.prefilter.keeper() {
+            match lost_since {
+                Some(since) => keeper.release_lost(partition, since),
+                None => keeper.release(partition),
             }
         }
-        self.last_assignment = None;
     }
 
     /// Filters the records of a burst in order. Skips a record, or sends it to the consumer with a
@@ -356,6 +362,15 @@ impl PartitionTable {
         self.partitions.keys().copied().collect()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Returns the time since the last assignment, unless a revocation has followed.
+    pub(super) fn since_assignment(&self) -> Option<Duration> {
+        self.last_assignment.as_ref().map(Stopwatch::elapsed)
+    }
+
     /// Returns the number of records in flight of these partitions.
     pub(super) fn in_flight_of(&self, partitions: &[i32]) -> usize {
         partitions
@@ -391,8 +406,8 @@ impl PartitionTable {
     /// If none follow, the group has more members than partitions. A member that has lost its
     /// partitions begins in the same way, because nobody else may be there to read them.
     pub(super) fn is_finished(&self) -> bool {
-        let is_spare = |since: &Stopwatch| since.elapsed() > self.settings.drain_timeout + HANDOVER;
-        (!self.partitions.is_empty() || self.last_assignment.as_ref().is_some_and(is_spare))
+        let is_spare = self.since_assignment() > Some(self.settings.drain_timeout + HANDOVER);
+        (!self.is_empty() || is_spare)
             && self.partitions.values().all(Partition::is_finished)
             && !self.prefilter.keeper().is_some_and(|it| it.is_busy())
     }

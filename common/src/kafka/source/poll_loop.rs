@@ -10,14 +10,13 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer},
 };
 
-use super::{context::GroupContext, partitions::PartitionTable, start::confirm_ends};
+use super::{context::GroupContext, owners::OwnerCheck, start::confirm_ends};
 use crate::{
     Fault,
     clock::Stopwatch,
     kafka::{
-        client::{PollResult, gone, is_absent, poll},
+        client::{PollResult, poll},
         fault::TopicAccess,
-        offsets::partition_count,
     },
     stream::{SourceEnd, SourceItem},
     telemetry,
@@ -30,7 +29,7 @@ const IDLE: Duration = Duration::from_millis(50);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Interval at which the leader is asked about a partition whose end signal has come early, and
-/// the brokers about the topic of a member without partitions.
+/// the brokers about the owners of the partitions.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum records and bytes in one burst. Tickets are processed between bursts.
@@ -48,6 +47,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     let mut finished: Option<Stopwatch> = None;
     let mut committed = Stopwatch::start();
     let mut confirmed = Stopwatch::start();
+    let mut owners = OwnerCheck::new();
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
         group.store_offsets(consumer);
@@ -67,7 +67,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
             committed = Stopwatch::start();
         }
         // Stop once the end has lasted for the linger time. A new record restarts that time.
-        let is_finished = until_end && group.state().is_finished();
+        let is_finished = until_end && owners.is_settled(group) && group.state().is_finished();
         finished = is_finished.then(|| finished.take().unwrap_or_else(Stopwatch::start));
         if finished
             .as_ref()
@@ -77,9 +77,8 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
         }
         let mut polled = poll_burst(consumer, group, access);
         if polled.is_ok() && confirmed.elapsed() >= CONFIRM_INTERVAL {
-            let mut state = group.state();
-            polled =
-                confirm_ends(consumer, &mut state).and_then(|()| check_waiting(consumer, &state));
+            polled = confirm_ends(consumer, &mut group.state());
+            polled = polled.and_then(|()| owners.check(consumer));
             confirmed = Stopwatch::start();
         }
         if let Err(fault) = polled {
@@ -87,31 +86,11 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
             break;
         }
     }
-    // As on revocation: drain, commit, then fence the remaining work.
     let all: Vec<i32> = group.state().partitions();
-    group.drain(consumer, &all);
-    group.commit(consumer, &all);
-    let mut state = group.state();
-    state.revoke(&all);
-    state.close();
-    drop(state);
+    group.finish(consumer, &all);
+    group.state().close();
     if all.is_empty() {
         group.leave(consumer);
-    }
-}
-
-/// Fails if a member without partitions would wait for them in vain. The client reports a deleted
-/// topic only once, and the brokers may not have confirmed it then.
-fn check_waiting(
-    consumer: &BaseConsumer<GroupContext>,
-    table: &PartitionTable,
-) -> Result<(), Fault> {
-    match table.settings.end {
-        _ if !table.partitions().is_empty() => Ok(()),
-        // A job with an end also gives up if the brokers stay away.
-        SourceEnd::EndOfTopic => partition_count(consumer, &table.topic).map(drop),
-        _ if is_absent(consumer, &table.topic) => Err(gone(&table.topic)),
-        _ => Ok(()),
     }
 }
 

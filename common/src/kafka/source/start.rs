@@ -1,6 +1,9 @@
 //! Chooses where assigned partitions start, and where they end.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -9,18 +12,18 @@ use rdkafka::{
 
 use super::{partition::Partition, partitions::PartitionTable};
 use crate::{
-    Fault,
+    Fault, FaultKind,
+    clock::Stopwatch,
     kafka::{
-        client::{PATIENCE, REQUEST_TIMEOUT, ask, behind},
+        client::{PATIENCE, ask, behind},
+        contact::ONE_BROKER,
         fault::TopicAccess,
         offsets::offsets_at,
+        progress::answered,
     },
     stream::{SourceEnd, SourceItem},
     telemetry,
 };
-
-/// Number of requests for the offsets of the group.
-const ATTEMPTS: usize = 3;
 
 /// Asks the leaders for the ends of partitions, if the source stops at the end of the topic. A known
 /// end only moves back, as after a truncation.
@@ -78,41 +81,75 @@ pub(super) fn confirm_ends<C: ConsumerContext>(
     Ok(())
 }
 
-/// Sets the offsets in `assigned` at which the keeper of the positions differs from the group. The
-/// client then starts there.
-pub(super) fn choose<C: ConsumerContext>(
+/// Asks for the offsets of the group until it has an answer. Returns `None` if the source is
+/// stopped first.
+///
+/// # Errors
+/// Returns an error that no retry can cure. A source with an end also gives up after [`PATIENCE`],
+/// which outlasts the open transaction of a crashed member.
+pub(super) fn group_offsets<C: ConsumerContext>(
     consumer: &BaseConsumer<C>,
     assigned: &TopicPartitionList,
+    table: &PartitionTable,
+    stop: &AtomicBool,
+) -> Result<Option<TopicPartitionList>, Fault> {
+    // Without a keeper, the client asks by itself.
+    if table.prefilter.keeper().is_none() || assigned.count() == 0 {
+        return Ok(Some(TopicPartitionList::new()));
+    }
+
+    let group = &table.settings.group;
+    let access = TopicAccess::to("Read", &table.topic).in_group(group);
+    let request = || {
+        if stop.load(Ordering::Acquire) {
+            return Ok(None);
+        }
+        let offsets = consumer.committed_offsets(assigned.clone(), ONE_BROKER)?;
+        answered(offsets).map(Some)
+    };
+
+    let waiting = Stopwatch::start();
+    loop {
+        let cause = match ask(consumer, access, request) {
+            Err(fault) if fault.kind == FaultKind::Unavailable => fault.one_line(),
+            answer => return answer,
+        };
+        let fault = Fault::unavailable(format!(
+            "cannot read the offsets of the group {group}: its coordinator does not answer, or waits for the open transaction of a crashed member ({cause}); hint: if that lasts more than a minute, check the brokers"
+        ));
+        if table.settings.end == SourceEnd::EndOfTopic && waiting.elapsed() > PATIENCE {
+            return Err(fault);
+        }
+        telemetry::kafka_retried(&fault);
+    }
+}
+
+/// Sets the offsets in `assigned` at which the keeper of the positions differs from the `group`. The
+/// client then starts there.
+pub(super) fn choose(
+    assigned: &TopicPartitionList,
+    group: &TopicPartitionList,
     table: &mut PartitionTable,
 ) {
     let prefilter = Arc::clone(&table.prefilter);
-    let Some(keeper) = prefilter.keeper().filter(|_| assigned.count() > 0) else {
+    let Some(keeper) = prefilter.keeper() else {
         return;
     };
-    let access = TopicAccess::to("Read", &table.topic).in_group(&table.settings.group);
-    let request = || consumer.committed_offsets(assigned.clone(), REQUEST_TIMEOUT);
-    let attempt = |_| {
-        ask(consumer, access, request)
-            .inspect_err(telemetry::kafka_retried)
-            .ok()
-    };
-    let group = (0..ATTEMPTS).find_map(attempt);
-    for mut element in assigned.elements() {
-        let id = element.partition();
-        let of_group = group
-            .as_ref()
-            .and_then(|group| group.find_partition(element.topic(), id));
-        let committed = match of_group.as_ref().map(|found| found.offset()) {
-            Some(Offset::Offset(next)) => next,
+    for of_group in group.elements() {
+        let id = of_group.partition();
+        let committed = match of_group.offset() {
+            Offset::Offset(next) => next,
             _ => 0,
         };
-        let label = of_group.as_ref().map(|found| found.metadata());
-        let start = keeper.start_labelled(id, committed, label);
+        let start = keeper.start_labelled(id, committed, Some(of_group.metadata()));
         // Without an offset, the client would begin at the first record, and not report earlier ones
         // as deleted.
         if start != committed || committed == 0 {
             table.start_at(id, start);
-            if let Err(error) = element.set_offset(Offset::Offset(start)) {
+            let element = assigned.find_partition(&table.topic, id);
+            if let Some(Err(error)) =
+                element.map(|mut element| element.set_offset(Offset::Offset(start)))
+            {
                 table.send(SourceItem::Failed(error.into()));
             }
         }

@@ -1,0 +1,96 @@
+//! Gives partitions up, at a revocation and at the end of the source.
+//!
+//! The next owner starts at the committed offsets as soon as this member has let go. So the member
+//! first waits for its work and commits, and few records are repeated. The consumer drops the rest.
+
+use std::{sync::Arc, time::Duration};
+
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+
+use super::context::GroupContext;
+use crate::{clock::Stopwatch, kafka::native, telemetry};
+
+/// Time in which the tickets of a call return after its end. Later ones are repeated.
+const LAST_TICKETS: Duration = Duration::from_secs(1);
+
+impl GroupContext {
+    /// Gives up partitions that the group has revoked.
+    pub(super) fn hand_over(&self, consumer: &BaseConsumer<Self>, partitions: &[i32]) {
+        let revoked = Stopwatch::start();
+        if !self.end_calls(consumer, partitions) {
+            self.drain(consumer, partitions);
+        }
+        self.let_go(consumer, partitions, revoked);
+    }
+
+    /// Gives up the partitions of a source that ends. Its records in flight may start further calls.
+    pub(super) fn finish(&self, consumer: &BaseConsumer<Self>, partitions: &[i32]) {
+        let stopped = Stopwatch::start();
+        self.drain(consumer, partitions);
+        self.end_calls(consumer, partitions);
+        self.let_go(consumer, partitions, stopped);
+    }
+
+    /// Waits until these partitions have no records in flight, up to the drain timeout.
+    fn drain(&self, consumer: &BaseConsumer<Self>, partitions: &[i32]) {
+        let timeout = self.state().settings.drain_timeout;
+        self.state().end_soon(partitions);
+        if let Some(records) = self.wait_for_tickets(consumer, partitions, timeout) {
+            telemetry::work_left_behind(records);
+        }
+    }
+
+    /// Waits for the running calls, and lets no further one start. Returns whether the consumer makes calls.
+    fn end_calls(&self, consumer: &BaseConsumer<Self>, partitions: &[i32]) -> bool {
+        let prefilter = Arc::clone(&self.state().prefilter);
+        let Some(keeper) = prefilter.keeper().filter(|keeper| keeper.makes_calls()) else {
+            return false;
+        };
+        self.state().fence(partitions);
+        self.store_offsets(consumer);
+
+        let drain_timeout = self.state().settings.drain_timeout;
+        keeper.end_calls(partitions, self.kafka.poll_interval(), drain_timeout);
+        self.wait_for_tickets(consumer, partitions, LAST_TICKETS);
+        true
+    }
+
+    /// Stores the offsets of finished records while it waits. Returns the number of the others, if
+    /// the time has run out.
+    fn wait_for_tickets(
+        &self,
+        consumer: &BaseConsumer<Self>,
+        partitions: &[i32],
+        longest: Duration,
+    ) -> Option<usize> {
+        let waiting = Stopwatch::start();
+        // After a lost session, the next owner works already.
+        while !consumer.assignment_lost() {
+            self.store_offsets(consumer);
+            match self.state().in_flight_of(partitions) {
+                0 => break,
+                records if waiting.elapsed() > longest => return Some(records),
+                _ => std::thread::sleep(Duration::from_millis(2)),
+            }
+        }
+        None
+    }
+
+    /// Commits the offsets, and ends the assignments. Their end has `begun` before the waits.
+    fn let_go(&self, consumer: &BaseConsumer<Self>, partitions: &[i32], begun: Stopwatch) {
+        if !consumer.assignment_lost() {
+            self.commit(consumer, partitions);
+        }
+        // In a rebalance, the client shows a lost session only by dropping its member id.
+        let is_lost = consumer.assignment_lost() || native::member_id(consumer).is_none();
+
+        let mut state = self.state();
+        // All are fenced first, because the keeper can block.
+        state.fence(partitions);
+        for id in partitions {
+            // A process that wakes from a pause notices its loss within a session timeout.
+            let lost_since = is_lost.then(|| begun.elapsed() + self.kafka.session_timeout());
+            state.revoke(*id, lost_since);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Makes sure that each partition of the topic has a member that reads it.
+//!
+//! Two kinds of member cannot rely on their assignment for that. A static member that returns gets
+//! its old partitions without a rebalance, even if the topic has more by now. And a member that gets
+//! none can be a spare one, or the successor of one that still waits for its calls.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use rdkafka::{
+    consumer::{BaseConsumer, Consumer as _},
+    types::RDKafkaErrorCode as Code,
+};
+
+use super::context::GroupContext;
+use crate::{
+    Fault,
+    clock::Stopwatch,
+    kafka::{
+        client::{PATIENCE, gone, is_absent},
+        contact::ONE_BROKER,
+        native,
+        offsets::partition_count,
+    },
+    stream::SourceEnd,
+    telemetry,
+};
+
+/// Time after an assignment from which on a static member forces a rebalance. Between the two
+/// rounds of an ordinary one, the partitions that move have no owner either.
+const SECOND_ROUND: Duration = Duration::from_secs(4);
+
+/// What a member knows about the owners of all partitions.
+pub(super) struct OwnerCheck {
+    /// Number of the last assignment after which each partition has had an owner.
+    confirmed: Option<u64>,
+    /// Time since the coordinator has last answered, or has not been needed.
+    answered: Stopwatch,
+}
+
+impl OwnerCheck {
+    pub(super) fn new() -> Self {
+        Self {
+            confirmed: None,
+            answered: Stopwatch::start(),
+        }
+    }
+
+    /// Returns whether the member can leave all partitions that it lacks to the others.
+    pub(super) fn is_settled(&self, group: &GroupContext) -> bool {
+        let relies_on_assignment = !group.kafka.is_static() && !group.state().is_empty();
+        relies_on_assignment || self.confirmed == Some(group.membership.assignments())
+    }
+
+    /// Asks the brokers, if this member is in doubt. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if a member without partitions would wait for them in vain. The client
+    /// reports a deleted topic only once, and the brokers may not have confirmed it then. A source
+    /// with an end also gives up if the brokers or its coordinator stay away.
+    pub(super) fn check(&mut self, consumer: &BaseConsumer<GroupContext>) -> Result<(), Fault> {
+        let group = consumer.context();
+        let topic = group.state().topic.clone();
+        let has_end = group.state().settings.end == SourceEnd::EndOfTopic;
+        let is_waiting = group.state().is_empty();
+        if is_waiting && has_end {
+            partition_count(consumer, &topic)?;
+        } else if is_waiting && is_absent(consumer, &topic) {
+            return Err(gone(&topic));
+        }
+
+        let is_assigned = group.state().since_assignment().is_some();
+        let must_ask = (is_waiting && has_end)
+            || (group.kafka.is_static() && is_assigned && !self.is_settled(group));
+        if must_ask && let Err(fault) = self.ask(consumer, &topic) {
+            if has_end && self.answered.elapsed() > PATIENCE {
+                return Err(fault);
+            }
+            telemetry::minor_failure("ask for the members of the group", &fault);
+        } else {
+            self.answered = Stopwatch::start();
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, consumer: &BaseConsumer<GroupContext>, topic: &str) -> Result<(), Fault> {
+        let group = consumer.context();
+        let name = group.state().settings.group.clone();
+        let cannot = |cause: &str| {
+            Fault::unavailable(format!(
+                "cannot join the group {name}: {cause}; hint: check that the broker runs which is its coordinator"
+            ))
+        };
+
+        self.confirmed = None;
+        let mut members = match native::group_members(consumer.client(), &name, ONE_BROKER) {
+            Ok(Some(members)) => members,
+            Ok(None) => return Ok(()),
+            // An embedded broker cannot tell.
+            Err(Code::UnsupportedFeature) => {
+                self.confirmed = Some(group.membership.assignments());
+                return Ok(());
+            }
+            Err(code) => return Err(cannot(&code.to_string())),
+        };
+        // The partitions of this member count only once it has begun to read them.
+        let own = native::member_id(consumer).and_then(|id| members.remove(&id));
+        own.ok_or_else(|| cannot("it has not accepted this member"))?;
+        let mut owned: BTreeSet<i32> = members.into_values().flatten().collect();
+        owned.extend(group.state().partitions());
+
+        let since_assignment = group.state().since_assignment();
+        if owned.len() >= partition_count(consumer, topic)? {
+            self.confirmed = Some(group.membership.assignments());
+        } else if group.kafka.is_static() && since_assignment > Some(SECOND_ROUND) {
+            tracing::warn!("the group {name} has partitions without an owner; joining it again");
+            // Unlike the end of a client, this lets a static member leave for real.
+            consumer.unsubscribe();
+            consumer.subscribe(&[topic])?;
+        }
+        Ok(())
+    }
+}
