@@ -344,6 +344,12 @@ pub enum Notice {
         /// The last error of the handler or the sink.
         cause: String,
     },
+    /// Calls of a handler have ended after another member had got their partition.
+    #[non_exhaustive]
+    LateCalls {
+        /// Ids of the features whose later changes they can have overwritten.
+        features: Vec<String>,
+    },
     /// A push has made the first release of a dataset.
     #[non_exhaustive]
     NewDataset {

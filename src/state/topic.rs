@@ -221,6 +221,11 @@ impl CurrentState {
         next: &BTreeMap<i32, i64>,
         passed: &mut Vec<Manifest>,
     ) -> Result<Option<Self>, Fault> {
+        // After a recreation or a truncation, the log would look whole from an earlier point.
+        if !self.is_complete() {
+            return Ok(None);
+        }
+
         let mut earlier = self.clone().without_snapshot();
         for (id, range) in &mut earlier.span.offsets {
             range.end = next.get(id).map_or(0, |next| range.end.min(*next));
@@ -235,7 +240,7 @@ impl CurrentState {
             }
             passed.push(manifest);
         }
-        // After a recreation, the log alone lacks the features from before it.
+        // After a repair, the log alone lacks the features from before it.
         let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
         // Nor does it tell when deletions were forgotten, once a sweep has deleted those snapshots.
         let oldest = passed.last().unwrap_or(&self.manifest);
@@ -398,13 +403,17 @@ impl CurrentState {
         self.manifest.epoch_before_partitions.or(of_tail)
     }
 
+    /// Returns a number that changes when an incomplete state is repaired, but not with added partitions.
+    pub(crate) fn repair_epoch(&self) -> u64 {
+        self.epoch_before_partitions()
+            .unwrap_or(self.manifest.epoch)
+    }
+
     /// Returns a [basis](Self::basis) that added partitions change only once, and not again with the
     /// next snapshot. It is for a job that resyncs after all writers have noticed them.
     #[cfg(feature = "kafka")]
     pub(crate) fn resync_basis(&self) -> String {
-        let epoch = self
-            .epoch_before_partitions()
-            .unwrap_or(self.manifest.epoch);
+        let epoch = self.repair_epoch();
         format!("{} {epoch}/{}", self.span.id, self.span.offsets.len())
     }
 

@@ -49,6 +49,8 @@ pub(super) struct AssignmentFacts {
     /// Whether the output was written for another number of partitions, and all writers have had
     /// the time to notice the present one.
     pub(super) has_other_partitions: bool,
+    /// Whether the state was repaired since the output has followed it.
+    pub(super) has_other_state: bool,
     /// Whether the checkpoint cannot say what the output has.
     pub(super) is_output_unknown: bool,
     /// Whether the output is empty, and the snapshot can have features that no record has.
@@ -79,7 +81,8 @@ pub(super) enum TakeoverPlan {
 pub(super) fn plan(facts: &AssignmentFacts) -> TakeoverPlan {
     // An offset beyond the end is one of another log, as after a restore.
     let is_foreign = facts.is_offset_foreign || facts.committed > facts.log.end;
-    if is_foreign || facts.has_other_partitions || facts.is_output_unknown {
+    let has_other_basis = facts.has_other_partitions || facts.has_other_state;
+    if is_foreign || has_other_basis || facts.is_output_unknown {
         return TakeoverPlan::ResyncFrom(LogPoint::Origin);
     }
     // The group is at 40, and the log begins at 70: only the state has the results of 40..70.
@@ -100,7 +103,7 @@ mod tests {
     type Cause = fn(&mut AssignmentFacts);
 
     /// Each cause with its plan, from the smallest to the largest.
-    const CAUSES: [(Cause, TakeoverPlan); 12] = [
+    const CAUSES: [(Cause, TakeoverPlan); 13] = [
         (|facts| facts.log.start = 40, Continue),
         (|facts| facts.log.end = 40, Continue),
         (|facts| facts.has_failures = true, ResyncFailures),
@@ -115,6 +118,7 @@ mod tests {
             |facts| facts.has_other_partitions = true,
             ResyncFrom(Origin),
         ),
+        (|facts| facts.has_other_state = true, ResyncFrom(Origin)),
         (|facts| facts.is_output_unknown = true, ResyncFrom(Origin)),
     ];
 

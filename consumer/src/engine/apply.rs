@@ -373,6 +373,10 @@ fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionP
 
 /// Ends the record of a change, with a log event.
 fn end(context: &EngineContext, change: &Change, in_flight: InFlightRecord, effect: &Effect) {
+    // An ordered sink withholds the changes of a revoked partition so. The next owner needs them.
+    if *effect == Effect::Stale && in_flight.ticket.is_fenced() {
+        return;
+    }
     if let Effect::Rejected(why) = effect {
         telemetry::rejected(&change.feature_id, &change.event_id, why);
     }

@@ -7,7 +7,11 @@ mod checkpoint;
 mod token;
 mod tracker;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    num::NonZeroUsize,
+    sync::{Arc, Weak},
+};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Spool, Timestamp};
@@ -17,10 +21,16 @@ use geoclaim_consumer::{
 };
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use crate::{Connection, ConsumeJob, RegionFeature, topics::blocking};
+use crate::{Connection, ConsumeJob, RegionFeature, stream::order::OrderedRun, topics::blocking};
 
 pub(crate) use token::check_token;
 pub(crate) use tracker::GroupTracker;
+
+/// Maximum number of changes in a batch of [`Connection::changes`].
+const BATCH_SIZE: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
+
+/// The engine reserves room for a whole batch, and no larger one could fill.
+const MAX_BATCH_SIZE: NonZeroUsize = NonZeroUsize::new(1_000_000).unwrap();
 
 /// Changes of a region: the last one of each feature. The next batch comes after the
 /// [commit](Self::commit) of this one. A batch that is dropped without it comes again.
@@ -31,6 +41,7 @@ pub struct ChangeBatch {
     events: Vec<ChangeEvent>,
     token: String,
     commit: oneshot::Sender<()>,
+    run: Weak<OrderedRun>,
 }
 
 /// The event that has made a change in a [`ChangeBatch`].
@@ -66,6 +77,22 @@ impl ChangeBatch {
     pub fn commit(self) {
         let _ = self.commit.send(());
     }
+
+    /// Does the same, and checks that this member has still had the partitions of the batch. In a
+    /// rebalance, the group waits for an open batch up to `max.poll.interval.ms`.
+    ///
+    /// # Errors
+    /// [`FaultKind::Missing`] if another member has begun meanwhile, whose changes the caller can have
+    /// overwritten. The error names the features, and the job has [`CopyGap::LateCalls`](crate::CopyGap::LateCalls).
+    /// If the job notices its loss only after this commit, the next one fails.
+    pub async fn try_commit(self) -> Result<(), Fault> {
+        let run = self.run.upgrade();
+        self.commit();
+        match run {
+            Some(run) => Box::pin(run.check_calls()).await,
+            None => Ok(()),
+        }
+    }
 }
 
 /// The batches of a job. Made by [`Connection::changes`].
@@ -95,11 +122,23 @@ impl Connection {
     /// The job records a new group in the store. It refuses that group for other areas, other clipping, or a
     /// recreated topic.
     pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
+        self.changes_in_batches_of(group, areas, BATCH_SIZE)
+    }
+
+    /// Does the same with at most `batch_size` changes in a batch, instead of 10,000. A rebalance
+    /// waits for the open batch, so a slow caller should take small ones.
+    pub fn changes_in_batches_of(
+        &self,
+        group: &str,
+        areas: AreaSet,
+        batch_size: NonZeroUsize,
+    ) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
         let shared = Arc::new(Mutex::new(GroupTracker::new(self.clone(), group)));
         let sink = BatchSink {
             batches,
             group: Arc::clone(&shared),
+            batch_size,
         };
         let job = self.consume_into(sink).group(group).areas(areas);
         (
@@ -113,6 +152,7 @@ impl Connection {
 struct BatchSink {
     batches: mpsc::Sender<ChangeBatch>,
     group: Arc<Mutex<GroupTracker>>,
+    batch_size: NonZeroUsize,
 }
 
 /// Returns the last change of each feature, and its event.
@@ -144,6 +184,7 @@ impl Sink for BatchSink {
         let mut group = self.group.lock().await;
         let token = token::token_of(&group.topic_id, &batch);
         let spool = group.spool.clone();
+        let run = group.run.clone();
         group.save_first_batch().await;
         drop(group);
         let (features, events) = blocking(move || last_changes(&batch, &spool)).await?;
@@ -155,6 +196,7 @@ impl Sink for BatchSink {
                 events,
                 token,
                 commit,
+                run,
             })
             .await;
         let is_committed = tokio::select! {
@@ -177,6 +219,6 @@ impl Sink for BatchSink {
     }
 
     fn max_events(&self) -> Option<usize> {
-        Some(10_000)
+        Some(self.batch_size.min(MAX_BATCH_SIZE).get())
     }
 }

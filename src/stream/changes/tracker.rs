@@ -1,7 +1,7 @@
 //! Keeps the [checkpoint](GroupCheckpoint) of a group up to date, for a sink that cannot be compared
 //! with the state. All members of the group write it.
 
-use std::time::Duration;
+use std::{sync::Weak, time::Duration};
 
 use geoclaim_common::{
     Digest, Fault, FaultKind, Spool,
@@ -14,7 +14,11 @@ use crate::{
     Connection, Notice,
     notice::NoticeList,
     state::{CurrentState, positions},
-    stream::{copy::CopyContext, order::GroupPast, stored_json::StoredJson},
+    stream::{
+        copy::CopyContext,
+        order::{GroupPast, OrderedRun},
+        stored_json::StoredJson,
+    },
 };
 
 /// Time for which the first batch waits for its checkpoint.
@@ -37,6 +41,8 @@ pub(crate) struct GroupTracker {
     /// The topic and the temporary files of a run of `changes`, for its batches.
     pub(super) topic_id: String,
     pub(super) spool: Spool,
+    /// The run that the batches come from.
+    pub(crate) run: Weak<OrderedRun>,
 }
 
 impl GroupTracker {

@@ -225,7 +225,7 @@ impl<'a> EngineRun<'a> {
             .watched_by(order.clone(), self.start.gaps.clone());
         let running = Box::pin(engine.run_until(source, stop));
         let ended = match &order {
-            Some(order) => Box::pin(order.accompany(running)).await,
+            Some(order) => Box::pin(order.accompany(running, control.stopped())).await,
             None => running.await,
         };
         status.copy.is_paused.store(true, Ordering::Relaxed);
@@ -248,7 +248,8 @@ impl<'a> EngineRun<'a> {
             // An outage between two runs must not end a service that outlives all others.
             Err(fault)
                 if fault.kind == FaultKind::Unavailable
-                    && (interruption.is_some() || is_restarted && consumed() == before) =>
+                    && (interruption.is_some()
+                        || (is_restarted && !self.parts.has_end() && consumed() == before)) =>
             {
                 telemetry::retried("start the consumer again", &fault, 1);
                 tokio::time::sleep(RESTART_PAUSE).await;

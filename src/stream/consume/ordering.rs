@@ -116,7 +116,11 @@ impl JobParts {
             ..self.group_past().await
         };
         let context = self.context.clone();
-        Some(OrderedRun::new(context, checkpoints, past, has_state))
+        let run = OrderedRun::new(context, checkpoints, past, has_state);
+        if let Some(changes) = &self.job.changes {
+            changes.lock().await.run = Arc::downgrade(&run);
+        }
+        Some(run)
     }
 
     /// Returns what the checkpoint of the whole group knows.

@@ -10,6 +10,7 @@ use geoclaim_producer::identity::new_run;
 use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
     group_topic::{GroupPositions, GroupTopic},
+    own_offset::OwnOffset,
     partition::{AssignedOffset, MemberPartition, PlannedPartition},
     repeats::RepeatedRange,
     run::OrderedRun,
@@ -17,7 +18,7 @@ use super::{
 use crate::{
     Notice,
     state::CurrentState,
-    stream::takeover_plan::{AssignmentFacts, TakeoverPlan, plan},
+    stream::takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
 };
 
 impl OrderedRun {
@@ -56,10 +57,12 @@ impl OrderedRun {
                 has_other_partitions: was_outdated && partitions.is_some(),
                 ..AssignmentFacts::default()
             };
-            lacks_checkpoint |= stored.is_none() && assigned.committed > 0;
+            let is_unknown = stored.is_none() && assigned.committed > 0;
 
             let (mut planned, repeated) = self.acquire_one(*id, assigned, stored, known, now);
             planned.checkpoint.partitions = partitions;
+            lacks_checkpoint |=
+                is_unknown && planned.plan != TakeoverPlan::ResyncFrom(LogPoint::Origin);
             state.acquired(*id, planned, repeated);
         }
 
@@ -85,7 +88,18 @@ impl OrderedRun {
         let found = partition.committed;
         let group = &self.checkpoints.group;
         if let Some(label) = &assigned.label {
-            known.is_offset_foreign = partition.check_offset(id, group, label, log.start, now);
+            // A reset to the earliest offset before the first run skips the features of the snapshot.
+            let is_reset = self.has_state
+                && !partition.checkpoint.has_owner()
+                && (1..=log.start).contains(&found)
+                && !OwnOffset::default().leads_to(group, found, label);
+            known.is_offset_foreign =
+                is_reset || partition.check_offset(id, group, label, log.start, now);
+        }
+        if self.has_state && now.is_complete() {
+            known.has_other_state = partition.checkpoint.follow(now.repair_epoch());
+        } else if self.has_state {
+            partition.checkpoint.epoch.get_or_insert(now.repair_epoch());
         }
 
         let checkpoint = &mut partition.checkpoint;
@@ -131,7 +145,7 @@ impl OrderedRun {
         let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
         let mut checkpoint = stored.unwrap_or_else(first);
         if let Some(lost) = lost {
-            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || !lost.delivered.is_empty();
+            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || lost.has_delivered();
             checkpoint.predecessor = lost.predecessor;
         }
         // Without a checkpoint, the offset alone shows that the group has passed records that are gone.

@@ -6,15 +6,17 @@ use std::{
 };
 
 use geoclaim_common::{
+    clock::Stopwatch,
     stream::{Decide, Decision, PositionKeeper, Prefilter, RecordView},
-    telemetry,
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::{partition::AssignedOffset, run::OrderedRun, state::Halt};
-
-/// Time for which a partition that is given up waits for the sink and for its checkpoint.
-const RELEASE_TIME: Duration = Duration::from_secs(10);
+use super::{
+    partition::AssignedOffset,
+    release::{CALL_INTERVAL, RELEASE_TIME},
+    run::OrderedRun,
+    state::Halt,
+};
 
 /// The prefilter of an engine, and the keeper of its positions. The bookmarks of a sink still have the last word.
 struct AssignmentListener {
@@ -60,40 +62,6 @@ impl OrderedRun {
             runtime: Handle::current(),
             resumption,
         })
-    }
-
-    /// Gives up the partitions that the source has not released.
-    pub(super) async fn close(&self) {
-        let partitions: Vec<i32> = self.state.lock().partitions().keys().copied().collect();
-        for partition in partitions {
-            self.release(partition).await;
-        }
-    }
-
-    /// Gives up a partition. Waits for the batch in the sink, which must not overwrite changes of the next owner.
-    async fn release(&self, id: i32) {
-        let Some(partition) = self.state.lock().released(id) else {
-            return;
-        };
-        let mut checkpoint = partition.checkpoint;
-        let end = partition.delivered_to.max(partition.done);
-        // This write lists all failures.
-        checkpoint.gaps.failed_from = None;
-        let release = async {
-            drop(self.applying.lock().await);
-            let applied = self.state.lock().drained(id);
-            checkpoint.delivered.release(end, applied);
-            let _saving = self.saving.lock().await;
-            if let Err(fault) = self.checkpoints.write(id, &checkpoint).await {
-                telemetry::minor_failure("save the end of a partition", &fault);
-            }
-        };
-        // Without the checkpoint, the next owner acts as after a kill. An outage must not cost this
-        // time for each partition.
-        let is_stalled = self.state.lock().is_stalled();
-        if !is_stalled && tokio::time::timeout(RELEASE_TIME, release).await.is_err() {
-            self.state.lock().stalled();
-        }
     }
 }
 
@@ -143,7 +111,7 @@ impl PositionKeeper for AssignmentListener {
 
     fn label(&self, id: i32, next: i64) -> Option<String> {
         let state = self.run.state.lock();
-        let own = state.ready(id)?.checkpoint().offset.as_ref()?;
+        let own = state.committing(id)?.checkpoint().offset.as_ref()?;
         Some(own.label(&self.run.checkpoints.group, next))
     }
 
@@ -152,7 +120,7 @@ impl PositionKeeper for AssignmentListener {
         if state.holds_records() {
             return None;
         }
-        state.ready(id)?.due_commit()
+        state.committing(id)?.due_commit()
     }
 
     fn committed(&self, id: i32, next: i64) {
@@ -180,11 +148,34 @@ impl PositionKeeper for AssignmentListener {
         }
     }
 
+    fn makes_calls(&self) -> bool {
+        true
+    }
+
+    fn end_calls(&self, partitions: &[i32], longest: Duration, drain_timeout: Duration) {
+        let state = &self.run.state;
+        for id in partitions {
+            state.lock().revoked(*id);
+        }
+
+        let waiting = Stopwatch::start();
+        while state.lock().has_revoked_call()
+            && waiting.elapsed() < longest
+            && state.lock().since_stop() < Some(drain_timeout)
+        {
+            std::thread::sleep(CALL_INTERVAL);
+        }
+    }
+
     fn release(&self, id: i32) {
+        self.release_lost(id, Duration::ZERO);
+    }
+
+    fn release_lost(&self, id: i32, since: Duration) {
         let run = Arc::clone(&self.run);
         let (done, wait) = mpsc::channel();
         self.runtime.spawn(async move {
-            run.release(id).await;
+            run.release(id, since).await;
             let _ = done.send(());
         });
         let _ = wait.recv_timeout(2 * RELEASE_TIME);

@@ -52,6 +52,10 @@ pub(super) struct PartitionCheckpoint {
     /// Number of partitions for which this one has resynced, after some were added.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) partitions: Option<usize>,
+    /// The [epoch](crate::state::CurrentState::repair_epoch) of the state that the sink has followed.
+    /// `None` for a plain topic, and in a checkpoint of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) epoch: Option<u64>,
     #[serde(flatten)]
     pub(super) selection: SelectionHistory,
     #[serde(flatten)]
@@ -153,6 +157,23 @@ impl PartitionCheckpoint {
     /// Returns whether a member has ever acquired it.
     pub(super) fn has_owner(&self) -> bool {
         self.owner != StoredName::Unknown
+    }
+
+    /// Returns whether the sink can have got a feature, from a record or from the state.
+    pub(super) fn has_delivered(&self) -> bool {
+        !self.delivered.is_empty() || self.offset.as_ref().is_some_and(OwnOffset::has_resynced)
+    }
+
+    /// Enters the epoch of a complete state. Returns whether the sink has followed another one.
+    ///
+    /// That state has lost records, so it cannot delete the features that the sink has got from them.
+    pub(super) fn follow(&mut self, epoch: u64) -> bool {
+        let is_other = self
+            .epoch
+            .replace(epoch)
+            .is_some_and(|before| before != epoch);
+        self.gaps.has_lost_log |= is_other && self.has_delivered();
+        is_other
     }
 
     /// Begins a move, unless the checkpoint has this selection.
@@ -279,6 +300,25 @@ mod tests {
         assert_eq!(checkpoint.gaps.missed_from, Some(LogPoint::Origin));
         let empty: PartitionCheckpoint = serde_json::from_str("{}").unwrap();
         assert_eq!(empty, PartitionCheckpoint::default());
+    }
+
+    #[test]
+    fn another_epoch_leaves_a_gap_only_in_a_sink_that_has_got_something() {
+        let after = |epoch: Option<u64>, end: Option<i64>| {
+            let mut checkpoint = PartitionCheckpoint {
+                epoch,
+                ..PartitionCheckpoint::default()
+            };
+            checkpoint.delivered.end = end;
+            let resyncs = checkpoint.follow(7);
+            assert_eq!(checkpoint.epoch, Some(7));
+            (resyncs, checkpoint.gaps.has_lost_log)
+        };
+        assert_eq!(after(None, Some(40)), (false, false));
+        assert_eq!(after(Some(7), Some(40)), (false, false));
+        assert_eq!(after(Some(0), Some(0)), (true, false));
+        assert_eq!(after(Some(0), Some(40)), (true, true));
+        assert_eq!(after(Some(0), None), (true, true));
     }
 
     #[test]

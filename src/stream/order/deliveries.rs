@@ -3,9 +3,10 @@
 //! The histories know only envelopes. A feature whose envelope is near can still miss the areas or the filter,
 //! and its change can wait or fail.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use geoclaim_common::{
+    clock::Stopwatch,
     order::{EventHash, event_hash},
     stream::LogPosition,
 };
@@ -30,11 +31,21 @@ pub(super) struct AwaitedChange {
     pub(super) was_held: bool,
 }
 
+/// The last call of the sink for a feature.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LastCall {
+    None,
+    Running,
+    /// With the time since its end. Also one that has failed can have changed the sink.
+    Ended(Stopwatch),
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FeatureDelivery {
     pub(super) awaited: AwaitedChange,
     /// Whether the sink may have the feature.
     pub(super) is_held: bool,
+    pub(super) call: LastCall,
     /// The last change that is done.
     done: Option<(EventHash, LogPosition)>,
 }
@@ -83,6 +94,7 @@ impl Deliveries {
         let first = FeatureDelivery {
             awaited,
             is_held: awaited.was_held,
+            call: LastCall::None,
             done: None,
         };
         self.features.entry(id.into()).or_insert(first).awaited = awaited;
@@ -110,9 +122,21 @@ impl Deliveries {
         self.kept = self.features.len();
     }
 
-    /// Forgets the features of a partition, which another member can change from now on.
-    pub(super) fn release(&mut self, partition: i32) {
-        self.features
-            .retain(|_, it| it.awaited.partition != partition);
+    /// Forgets the features of a partition, which another member can change from now on. Returns
+    /// those with a call that runs, or has ended within some time.
+    pub(super) fn release(&mut self, partition: i32, within: Duration) -> Vec<String> {
+        let mut called = Vec::new();
+        let released = self
+            .features
+            .extract_if(|_, known| known.awaited.partition == partition);
+        for (id, known) in released {
+            match known.call {
+                LastCall::None => {}
+                LastCall::Ended(since) if since.elapsed() >= within => {}
+                LastCall::Running | LastCall::Ended(_) => called.push(id.into()),
+            }
+        }
+        called.sort_unstable();
+        called
     }
 }

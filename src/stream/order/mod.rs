@@ -10,6 +10,8 @@
 //! 3. Only the member that has a partition passes on its features. It first *takes the partition
 //!    over*: it acquires the checkpoint, which fences the last owner, and *resyncs* what trimmed
 //!    records, dead letters, a moved border, a reset or added partitions have left out.
+//! 4. A member starts no call for a revoked partition. If one has ended after another member has
+//!    acquired the partition, the run is incomplete.
 //!
 //! `docs/internals/takeovers.md` follows one partition through these files:
 //!
@@ -23,8 +25,8 @@
 //! - `state.rs`, `partition.rs`, `lookups.rs`: all that changes during a run, and the events that change it.
 //! - `run.rs`: what the threads of a run share. The source reports its events through `assignment.rs`,
 //!   and the engine through `filter.rs` and `sink.rs`.
-//! - `takeover.rs`, `topic_check.rs`, `acquire.rs`, `resync.rs`, `upkeep.rs`: the work beside the
-//!   engine.
+//! - `takeover.rs`, `topic_check.rs`, `acquire.rs`, `resync.rs`, `release.rs`, `upkeep.rs`: the work
+//!   beside the engine.
 //! - `from_state.rs`, `uncommitted.rs`: the offsets of a start from the state, and of a job without a group.
 
 mod acquire;
@@ -44,6 +46,7 @@ mod other_topics;
 mod outline;
 mod own_offset;
 mod partition;
+mod release;
 mod repeats;
 mod resync;
 mod run;

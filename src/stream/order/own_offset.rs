@@ -32,6 +32,10 @@ fn resyncs_in(label: &str, group: &str, next: i64) -> Option<u64> {
 }
 
 impl OwnOffset {
+    pub(super) fn has_resynced(&self) -> bool {
+        self.resyncs > 0
+    }
+
     pub(super) fn label(&self, group: &str, next: i64) -> String {
         format!("{}{}", prefix_of(group, next), self.resyncs)
     }

@@ -23,6 +23,10 @@ pub(super) enum MemberPartition {
     Acquired(OwnedPartition),
     /// Its records are judged, and its offset advances.
     Ready(OwnedPartition),
+    /// The group takes it away. No call starts, but the running ones still advance its offset.
+    Revoked(OwnedPartition),
+    /// The group takes it away before the end of its takeover, so its offset stays.
+    Interrupted(OwnedPartition),
 }
 
 /// Where the group has left a partition.
@@ -69,31 +73,55 @@ pub(super) struct OwnedPartition {
     unknown_before: i64,
 }
 
+/// A partition that the source has given up, until the store has answered its last checkpoint.
+#[derive(Debug)]
+pub(super) struct ReleasedPartition {
+    pub(super) last: PlannedPartition,
+    /// The features with a [late](super::release) call.
+    pub(super) late: Vec<String>,
+}
+
 impl MemberPartition {
     pub(super) fn owned(&self) -> Option<&OwnedPartition> {
         match self {
             Self::Assigned(_) | Self::Acquiring(_) => None,
-            Self::Acquired(owned) | Self::Ready(owned) => Some(owned),
+            Self::Acquired(owned)
+            | Self::Ready(owned)
+            | Self::Revoked(owned)
+            | Self::Interrupted(owned) => Some(owned),
         }
     }
 
     pub(super) fn owned_mut(&mut self) -> Option<&mut OwnedPartition> {
         match self {
             Self::Assigned(_) | Self::Acquiring(_) => None,
-            Self::Acquired(owned) | Self::Ready(owned) => Some(owned),
+            Self::Acquired(owned)
+            | Self::Ready(owned)
+            | Self::Revoked(owned)
+            | Self::Interrupted(owned) => Some(owned),
         }
     }
 
     /// Returns whether its records wait for a takeover.
     pub(super) fn awaits_takeover(&self) -> bool {
-        !matches!(self, Self::Ready(_))
+        matches!(
+            self,
+            Self::Assigned(_) | Self::Acquiring(_) | Self::Acquired(_)
+        )
+    }
+
+    pub(super) fn is_revoked(&self) -> bool {
+        matches!(self, Self::Revoked(_) | Self::Interrupted(_))
     }
 
     /// Returns the offset of the first unfinished record.
     pub(super) fn done(&self) -> i64 {
         match self {
             Self::Assigned(offset) | Self::Acquiring(offset) => offset.start,
-            Self::Acquired(owned) | Self::Ready(owned) => owned.now.done,
+            Self::Acquired(owned)
+            | Self::Ready(owned)
+            | Self::Revoked(owned)
+            | Self::Interrupted(owned) => owned.now.done,
         }
     }
 }

@@ -60,9 +60,13 @@ impl RepeatedRanges {
     }
 
     /// Returns what the next owner must know.
-    pub(super) fn release(&mut self, partition: i32) -> AppliedOffsets {
-        let range = self.0.remove(&partition);
-        range.map(|it| it.applied).unwrap_or_default()
+    pub(super) fn applied(&self, partition: i32) -> AppliedOffsets {
+        let range = self.0.get(&partition);
+        range.map(|range| range.applied.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn release(&mut self, partition: i32) {
+        self.0.remove(&partition);
     }
 
     pub(super) fn mark_applied(&mut self, change: &Change) {

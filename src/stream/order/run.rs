@@ -63,8 +63,11 @@ impl OrderedRun {
 
     /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
     pub(crate) fn gap(&self) -> Option<CopyGap> {
-        if self.has_state {
-            self.state.lock().gap()
+        let state = self.state.lock();
+        if state.has_overwritten() {
+            Some(CopyGap::LateCalls)
+        } else if self.has_state {
+            state.gap()
         } else {
             None
         }
@@ -80,9 +83,10 @@ impl OrderedRun {
         self.state.lock().is_busy()
     }
 
-    /// Returns whether [`Self::gap`] rests on the state of the topic.
+    /// Returns whether [`Self::gap`] is known: it rests on the state of the topic, or on a late call.
     pub(crate) fn has_taken_over(&self) -> bool {
-        self.state.lock().lookups().baseline().is_some()
+        let state = self.state.lock();
+        state.lookups().baseline().is_some() || state.has_overwritten()
     }
 
     /// Returns the offsets before which this member has finished its partitions.

@@ -18,6 +18,18 @@ pub(super) struct OrderedSink {
     pub(super) sink: Arc<dyn Sink>,
 }
 
+/// Reports the end of the calls for some changes when it is dropped, so also after a cancellation.
+struct RunningCalls<'a> {
+    run: &'a OrderedRun,
+    changes: Arc<Vec<Change>>,
+}
+
+impl Drop for RunningCalls<'_> {
+    fn drop(&mut self) {
+        self.run.state.lock().calls_ended(&self.changes);
+    }
+}
+
 impl OrderedRun {
     /// Returns the engine that writes to the wrapped sink. `referee` sets its ordering filter.
     pub(crate) fn engine(self: &Arc<Self>) -> ConsumerBuilder {
@@ -66,8 +78,13 @@ impl Sink for OrderedSink {
     ) -> Result<Vec<Effect>, Fault> {
         let _applying = self.run.applying.lock().await;
         let (withheld, passed) = self.run.state.lock().batch_began(&batch);
-        let applied = self.pass_on(Arc::new(passed), progress).await;
+        let calls = RunningCalls {
+            run: &self.run,
+            changes: Arc::new(passed),
+        };
+        let applied = self.pass_on(Arc::clone(&calls.changes), progress).await;
 
+        // This lock is dropped before `calls`, so a release sees the results of the batch.
         let mut state = self.run.state.lock();
         let applied = applied.inspect_err(|_| state.batch_failed(&batch))?;
         Ok(state.batch_ended(&batch, withheld, applied))

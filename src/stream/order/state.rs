@@ -5,12 +5,13 @@
 //! then does nothing.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use geoclaim_common::{Fault, clock::Stopwatch, order::Ruling, stream::LogPosition};
@@ -24,14 +25,16 @@ use super::{
     Offsets,
     baseline::Baseline,
     checkpoint::PartitionCheckpoint,
-    deliveries::{AwaitedChange, Deliveries},
+    deliveries::{AwaitedChange, Deliveries, FeatureDelivery, LastCall},
     group_topic::GroupTopic,
     histories::Judgement,
     journal::{JournalEntry, fresh_since},
     lookups::HistoryLookups,
     offset_of,
-    partition::{AssignedOffset, MemberPartition, OwnedPartition, PlannedPartition},
-    repeats::{AppliedOffsets, RepeatedRange, RepeatedRanges},
+    partition::{
+        AssignedOffset, MemberPartition, OwnedPartition, PlannedPartition, ReleasedPartition,
+    },
+    repeats::{RepeatedRange, RepeatedRanges},
 };
 use crate::{CopyGap, parts::StateEntry, state::CurrentState};
 
@@ -53,11 +56,16 @@ pub(super) struct OrderState {
     partitions: BTreeMap<i32, MemberPartition>,
     /// Offset after the last record of each partition that was polled.
     polled: Offsets,
+    releasing: BTreeMap<i32, ReleasedPartition>,
     /// Why the sink may be wrong in each partition that this run has given up.
     released: BTreeMap<i32, Option<CopyGap>>,
     lookups: HistoryLookups,
     deliveries: Deliveries,
     repeats: RepeatedRanges,
+    /// Partitions of the batch that the sink applies.
+    calling: BTreeSet<i32>,
+    /// Is set once a late call has met a successor. Has its features until a commit reports them.
+    overwritten: Option<Vec<String>>,
     topic: GroupTopic,
     /// A record that waits until a takeover has counted the partitions, with its feature.
     unexpected: Option<(String, LogPosition)>,
@@ -66,8 +74,8 @@ pub(super) struct OrderState {
     /// Whether the last takeover has found the state of the topic incomplete.
     is_incomplete: bool,
     halt: Option<Halt>,
-    /// Whether the last release of a partition has run out of time.
-    is_stalled: bool,
+    /// Time since the job was stopped.
+    stopped: Option<Stopwatch>,
     /// Time since the last rebalance, until the selections of the members are compared.
     rebalanced: Option<Stopwatch>,
 }
@@ -99,8 +107,8 @@ impl OrderState {
         self.halt
     }
 
-    pub(super) fn is_stalled(&self) -> bool {
-        self.is_stalled
+    pub(super) fn since_stop(&self) -> Option<Duration> {
+        self.stopped.as_ref().map(Stopwatch::elapsed)
     }
 
     pub(super) fn since_rebalance(&self) -> Option<Stopwatch> {
@@ -122,6 +130,51 @@ impl OrderState {
             MemberPartition::Ready(owned) => Some(owned),
             _ => None,
         }
+    }
+
+    /// Returns a partition whose offset can advance.
+    pub(super) fn committing(&self, id: i32) -> Option<&OwnedPartition> {
+        match self.partitions.get(&id)? {
+            MemberPartition::Ready(owned) | MemberPartition::Revoked(owned) => Some(owned),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the source has yet to release a revoked partition.
+    pub(super) fn has_revoked(&self) -> bool {
+        self.partitions.values().any(MemberPartition::is_revoked)
+    }
+
+    /// Returns whether the sink applies a change of a partition that is revoked or released.
+    pub(super) fn has_revoked_call(&self) -> bool {
+        let mut calling = self.calling.iter();
+        calling.any(|id| self.is_revoked(*id) || self.releasing.contains_key(id))
+    }
+
+    /// Returns a released partition whose last checkpoint is not written.
+    pub(super) fn next_release(&self) -> Option<i32> {
+        self.releasing.keys().next().copied()
+    }
+
+    /// Returns that partition with that checkpoint.
+    pub(super) fn last_checkpoint(&self) -> Option<(i32, PartitionCheckpoint)> {
+        let (id, ReleasedPartition { last, .. }) = self.releasing.first_key_value()?;
+        let mut checkpoint = last.checkpoint.clone();
+        let end = last.delivered_to.max(last.done);
+        checkpoint.delivered.release(end, self.repeats.applied(*id));
+        // This write lists all failures.
+        checkpoint.gaps.failed_from = None;
+        Some((*id, checkpoint))
+    }
+
+    /// Returns whether only such a checkpoint can tell if the sink is right.
+    pub(super) fn has_late_calls(&self) -> bool {
+        let mut releasing = self.releasing.values();
+        releasing.any(|partition| !partition.late.is_empty())
+    }
+
+    pub(super) fn has_overwritten(&self) -> bool {
+        self.overwritten.is_some()
     }
 
     /// Returns whether all records and offsets wait for the next run.
@@ -163,17 +216,23 @@ impl OrderState {
     /// Returns the offset before which the histories must have the records of a partition. That
     /// includes those which were skipped beyond an unfinished one.
     pub(super) fn passed(&self, id: i32) -> Option<i64> {
-        let done = self.ready(id)?.planned().done;
+        let done = self.committing(id)?.planned().done;
         Some(done.max(offset_of(&self.polled, id)))
     }
 
     /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
     pub(super) fn gap(&self) -> Option<CopyGap> {
         let owned = self.all_owned().filter_map(|(_, owned)| owned.gap());
-        let released = self.released.values().flatten().copied();
-        let other_topic = self.topic.follows_other.then_some(CopyGap::OtherTopic);
-        let incomplete = self.is_incomplete.then_some(CopyGap::IncompleteState);
-        other_topic.or(incomplete).or(owned.chain(released).next())
+        let mut gaps: Vec<CopyGap> = owned
+            .chain(self.released.values().flatten().copied())
+            .collect();
+        gaps.extend(self.is_incomplete.then_some(CopyGap::IncompleteState));
+        if self.topic.follows_other {
+            return Some(CopyGap::OtherTopic);
+        }
+        // The remedy for any other gap also covers the failed features.
+        gaps.into_iter()
+            .min_by_key(|gap| *gap == CopyGap::FailedFeatures)
     }
 
     /// Returns whether the sink may have a feature whose record has passed.
@@ -184,8 +243,20 @@ impl OrderState {
 
     /// Returns whether this member still has the partition of a change that has passed.
     pub(super) fn owns(&self, change: &Change) -> bool {
-        self.deliveries.get(&change.feature_id).is_some()
+        self.delivery(&change.feature_id).is_some()
             || self.ready(change.position.partition).is_some()
+    }
+
+    /// Returns what the sink has got of a feature, unless the partition of its latest change is revoked.
+    fn delivery(&self, id: &str) -> Option<&FeatureDelivery> {
+        let known = self.deliveries.get(id);
+        known.filter(|known| !self.is_revoked(known.awaited.partition))
+    }
+
+    fn is_revoked(&self, id: i32) -> bool {
+        self.partitions
+            .get(&id)
+            .is_some_and(MemberPartition::is_revoked)
     }
 
     /// Returns whether a record must wait until a takeover has counted the partitions.
@@ -213,9 +284,9 @@ impl OrderState {
         self.partitions.get_mut(&id)?.owned_mut()
     }
 
-    fn ready_mut(&mut self, id: i32) -> Option<&mut OwnedPartition> {
+    fn committing_mut(&mut self, id: i32) -> Option<&mut OwnedPartition> {
         match self.partitions.get_mut(&id)? {
-            MemberPartition::Ready(owned) => Some(owned),
+            MemberPartition::Ready(owned) | MemberPartition::Revoked(owned) => Some(owned),
             _ => None,
         }
     }
@@ -242,7 +313,6 @@ impl OrderState {
             .insert(id, MemberPartition::Assigned(offset));
         self.polled.remove(&id);
         self.released.remove(&id);
-        self.is_stalled = false;
         self.rebalanced = Some(Stopwatch::start());
         self.lookups.wake();
     }
@@ -284,7 +354,7 @@ impl OrderState {
         if self.holds_records() {
             return false;
         }
-        let Some(owned) = self.ready_mut(id) else {
+        let Some(owned) = self.committing_mut(id) else {
             return false;
         };
         owned.advanced(next);
@@ -295,7 +365,7 @@ impl OrderState {
     }
 
     pub(super) fn committed(&mut self, id: i32, next: i64) {
-        if let Some(owned) = self.ready_mut(id) {
+        if let Some(owned) = self.committing_mut(id) {
             owned.committed(next);
         }
     }
@@ -304,25 +374,63 @@ impl OrderState {
         self.halt = self.halt.max(Some(cause));
     }
 
-    /// The source has given a partition up. Returns it, if the store has a checkpoint of this member.
-    pub(super) fn released(&mut self, id: i32) -> Option<PlannedPartition> {
-        let partition = self.partitions.remove(&id)?;
-        let owned = partition.owned();
-        self.deliveries.release(id);
+    /// The job was stopped, so it waits for a call only up to the drain timeout.
+    pub(super) fn stopped(&mut self) {
+        self.stopped = Some(Stopwatch::start());
+    }
+
+    /// The group takes a partition away, or the source ends.
+    pub(super) fn revoked(&mut self, id: i32) {
+        let revoked = match self.partitions.remove(&id) {
+            None | Some(MemberPartition::Assigned(_) | MemberPartition::Acquiring(_)) => return,
+            Some(MemberPartition::Acquired(owned)) => MemberPartition::Interrupted(owned),
+            Some(MemberPartition::Ready(owned)) => MemberPartition::Revoked(owned),
+            Some(revoked) => revoked,
+        };
+        self.partitions.insert(id, revoked);
+    }
+
+    /// The source has given a partition up, which another member can have had for some time.
+    pub(super) fn released(&mut self, id: i32, lost_since: Duration) {
         self.rebalanced = Some(Stopwatch::start());
-        self.released
-            .insert(id, owned.and_then(OwnedPartition::gap));
-        let planned = owned?.planned();
-        (!planned.is_new).then(|| planned.clone())
+        let partition = self.partitions.remove(&id);
+        let Some(owned) = partition.as_ref().and_then(MemberPartition::owned) else {
+            return;
+        };
+        self.released.insert(id, owned.gap());
+        let late = self.deliveries.release(id, lost_since);
+        // Otherwise the store has no checkpoint of this member yet.
+        if !owned.planned().is_new {
+            let last = owned.planned().clone();
+            self.releasing.insert(id, ReleasedPartition { last, late });
+        }
     }
 
-    /// The last batch of a released partition has left the sink. Returns what the next owner must know.
-    pub(super) fn drained(&mut self, id: i32) -> AppliedOffsets {
-        self.repeats.release(id)
+    /// The store has refused the last checkpoint of a partition. Returns the features with a late call.
+    pub(super) fn successor_found(&mut self, id: i32) -> Vec<String> {
+        let partition = self.releasing.remove(&id);
+        let late = partition
+            .map(|partition| partition.late)
+            .unwrap_or_default();
+        if !late.is_empty() {
+            self.overwritten
+                .get_or_insert_default()
+                .extend_from_slice(&late);
+        }
+        late
     }
 
-    pub(super) fn stalled(&mut self) {
-        self.is_stalled = true;
+    pub(super) fn release_saved(&mut self, id: i32) {
+        self.releasing.remove(&id);
+        self.repeats.release(id);
+    }
+
+    /// A commit reports the features whose late calls have met a successor since the last one.
+    pub(super) fn overwritten_reported(&mut self) -> Vec<String> {
+        self.overwritten
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
     }
 
     /// Other members have the released partitions now, and report their gaps.
@@ -529,7 +637,7 @@ impl OrderState {
         let mut passed = Vec::new();
         for change in batch {
             let id = change.feature_id.as_str();
-            let effect = match self.deliveries.get(id) {
+            let effect = match self.delivery(id) {
                 Some(known) => {
                     let plan = planned.entry(id).or_insert(*known);
                     let effect = plan.withholds(change);
@@ -548,6 +656,11 @@ impl OrderState {
                 if let Some(number) = self.move_of(id, change.position.offset) {
                     change.event_id = format!("{}@move-{number}", change.event_id);
                 }
+                self.calling.insert(change.position.partition);
+                if let Some(known) = self.deliveries.get_mut(id) {
+                    known.call = LastCall::Running;
+                    self.calling.insert(known.awaited.partition);
+                }
                 passed.push(change);
             }
             withheld.push(effect);
@@ -562,6 +675,17 @@ impl OrderState {
 
     pub(super) fn applied_again(&mut self, change: &Change) {
         self.repeats.mark_applied(change);
+    }
+
+    /// The sink has returned from the changes of a batch, or their task was cancelled.
+    pub(super) fn calls_ended(&mut self, changes: &[Change]) {
+        self.calling.clear();
+        let ended = LastCall::Ended(Stopwatch::start());
+        for change in changes {
+            if let Some(known) = self.deliveries.get_mut(&change.feature_id) {
+                known.call = ended;
+            }
+        }
     }
 
     /// A sink without transactions can keep a part of a batch that has failed.

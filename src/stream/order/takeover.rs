@@ -1,6 +1,6 @@
 //! The work beside the engine: takes assigned partitions over, and reads the parts of the index that records need.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Fault, FaultKind,
@@ -34,12 +34,22 @@ type DamagedSnapshots = BTreeMap<u64, Fault>;
 
 impl OrderedRun {
     /// Works beside an engine until that has ended. The engine must stop at a [failure](Self::failure).
+    /// `stopped` completes when the whole job is stopped.
     pub(crate) async fn accompany<T>(
         self: &Arc<Self>,
         engine: impl Future<Output = Result<T, Fault>>,
+        stopped: impl Future<Output = ()>,
     ) -> Result<T, Fault> {
+        let stopping = async {
+            stopped.await;
+            self.state.lock().stopped();
+            pending::<Infallible>().await
+        };
         let mut running = std::pin::pin!(async {
-            let ended = engine.await;
+            let ended = tokio::select! {
+                ended = engine => ended,
+                never = stopping => match never {},
+            };
             self.close().await;
             ended
         });
@@ -142,6 +152,8 @@ impl OrderedRun {
     /// Brings the histories and the sink to the offsets at which the new partitions start.
     async fn take_over(self: &Arc<Self>, damaged: &mut DamagedSnapshots) -> Result<(), Fault> {
         tokio::time::sleep(ASSIGNMENT_TIME).await;
+        // A new name in such a checkpoint would look like a successor.
+        self.save_releases().await?;
         let (earlier, taken) = self.state.lock().takeover_began();
         let context = &self.context;
         let (group, mut now) = self.check_topic().await?;

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use geoclaim_common::{
@@ -430,4 +431,100 @@ async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() 
         reader.run.context.notices.all()[..],
         [Notice::UnnotedGroup { .. }]
     ));
+}
+
+/// A sink whose calls wait for a permit.
+#[derive(Debug)]
+struct SlowSink(tokio::sync::Semaphore);
+
+#[async_trait::async_trait]
+impl Sink for SlowSink {
+    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
+        self.0.acquire().await.unwrap().forget();
+        Ok(vec![Effect::Applied; batch.len()])
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_outlasts_its_release_is_a_gap_only_if_another_member_has_begun() {
+    for has_successor in [false, true] {
+        let log = two_features();
+        let store = &log.now.snapshots.store;
+        let start = BTreeMap::from([(0, 0)]);
+        let slow = member(&log, store.clone());
+        slow.take_over(&log, &start).await.unwrap();
+        let mut changes = slow.admit(&log, 0, 2).await;
+        let later = Arc::new(changes.split_off(1));
+        let gate = Arc::new(SlowSink(tokio::sync::Semaphore::new(0)));
+        let sink = OrderedSink {
+            run: Arc::clone(&slow.run),
+            sink: gate.clone(),
+        };
+
+        let lose = async {
+            slow.run.state.lock().revoked(0);
+            assert!(slow.run.state.lock().has_revoked_call());
+            slow.run.state.lock().released(0, Duration::ZERO);
+            if has_successor {
+                member(&log, store.clone())
+                    .take_over(&log, &start)
+                    .await
+                    .unwrap();
+            }
+            gate.0.add_permits(2);
+        };
+        let (effects, ()) = tokio::join!(biased; sink.apply(Arc::new(changes)), lose);
+        assert_eq!(effects.unwrap(), [Effect::Applied]);
+        assert_eq!(sink.apply(later).await.unwrap(), [Effect::Stale]);
+
+        let checked = slow.run.check_calls().await;
+        assert_eq!(slow.gap(), has_successor.then_some(CopyGap::LateCalls));
+        assert_eq!(
+            checked.is_err_and(|fault| fault.detail.contains(r#"["f0"]"#)),
+            has_successor
+        );
+        assert_eq!(slow.run.check_calls().await, Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn calls_before_a_revocation_are_late_only_after_a_lost_session() {
+    for (lost_since, gap) in [(0, None), (3_600, Some(CopyGap::LateCalls))] {
+        let log = two_features();
+        let store = &log.now.snapshots.store;
+        let start = BTreeMap::from([(0, 0)]);
+        let former = member(&log, store.clone());
+        former.take_over(&log, &start).await.unwrap();
+        former.read(&log, 0, 2).await;
+        member(&log, store.clone())
+            .take_over(&log, &start)
+            .await
+            .unwrap();
+        former.run.release(0, Duration::from_secs(lost_since)).await;
+        assert_eq!(former.gap(), gap);
+    }
+}
+
+#[tokio::test]
+async fn a_revoked_partition_commits_what_has_ended_unless_its_takeover_has_not() {
+    let log = two_features();
+    let owner = member(&log, log.now.snapshots.store.clone());
+    let keeper = owner.listener.keeper().unwrap();
+    owner
+        .take_over(&log, &BTreeMap::from([(0, 0)]))
+        .await
+        .unwrap();
+    keeper.end_calls(&[0], Duration::ZERO, Duration::ZERO);
+    assert_eq!(keeper.advance(0, 1), Some(1));
+    owner.release().await;
+
+    keeper.start(0, 1);
+    let (_, taken) = owner.run.state.lock().takeover_began();
+    owner
+        .run
+        .acquire(&taken, &BTreeMap::new(), &log.now)
+        .await
+        .unwrap();
+    keeper.end_calls(&[0], Duration::ZERO, Duration::ZERO);
+    assert_eq!(keeper.advance(0, 2), None);
 }

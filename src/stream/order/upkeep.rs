@@ -23,6 +23,8 @@ impl OrderedRun {
     }
 
     async fn do_due_work(&self) -> Result<(), Fault> {
+        self.save_releases().await?;
+
         let mut unsaved = Vec::new();
         for (id, owned) in self.state.lock().all_owned() {
             if owned.has_unsaved_commit() {

@@ -9,12 +9,12 @@ use std::{
 use geoclaim::{ConsumeSettings, CopyGap, Fault, FaultKind, NewFeature, Notice, RegionEvent};
 use geoclaim_tests::random::Random;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::table::{HandlerTable, send};
 use crate::support::{
     release::{Line, Release, WEST, id},
-    site::Site,
+    site::{Site, wait_until},
 };
 
 /// With these, a batch ends only when it is full, also on a slow machine.
@@ -146,6 +146,51 @@ async fn no_call_begins_after_its_partition_is_given_up() {
     let consumed = job.open().await.unwrap().run_until(begun.notified()).await;
     assert_eq!(consumed.unwrap().notices, []);
     assert_eq!(*calls.lock(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebalance_waits_for_the_running_call_and_leaves_the_others_to_the_successor() {
+    let Some(site) = Site::kafka("handler-revoked-calls") else {
+        return;
+    };
+    site.publish(&Release::of(40)).await;
+    let (gate, is_open) = watch::channel(false);
+    let (stop, is_stopped) = watch::channel(false);
+    let calls = Arc::new(Mutex::new(Vec::new()));
+    let start = async |member: &'static str| {
+        let calls = Arc::clone(&calls);
+        let is_open = is_open.clone();
+        let job = site.data.consume_with(async move |event: RegionEvent| {
+            calls.lock().push((member, event.feature.id));
+            is_open.clone().wait_for(|is_open| *is_open).await.unwrap();
+            Ok(())
+        });
+        let job = job.group("handler-revoked-calls").open().await.unwrap();
+        let status = job.status();
+        let mut is_stopped = is_stopped.clone();
+        let stopped = async move { drop(is_stopped.wait_for(|is_stopped| *is_stopped).await) };
+        (status, tokio::spawn(job.run_until(stopped)))
+    };
+
+    let (_, first) = start("first").await;
+    wait_until("the first call", || !calls.lock().is_empty());
+    let (status, second) = start("second").await;
+    wait_until("the first round of the rebalance", || status.has_joined());
+    // The first member has got its revocation in the same round. The time is the length of its call.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    gate.send_replace(true);
+    status.caught_up().await.unwrap();
+    stop.send_replace(true);
+    for member in [first, second] {
+        member.await.unwrap().unwrap().check().unwrap();
+    }
+
+    let calls = calls.lock();
+    let features: HashSet<_> = calls.iter().map(|(_, id)| id).collect();
+    assert_eq!((calls.len(), features.len()), (40, 40));
+    let of_second = calls.iter().filter(|(member, _)| *member == "second");
+    let smaller_partition = site.ends().into_values().min().unwrap();
+    assert!(of_second.count() as i64 >= smaller_partition - 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
