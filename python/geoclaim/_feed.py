@@ -185,6 +185,8 @@ class Feed:
     async def _aqueue(self, content: bytes | str, *metadata: object) -> Receipt:
         import asyncio
 
+        # While the feed has room, nothing else here lets other tasks run, or a cancellation arrive.
+        await asyncio.sleep(0)
         receipt = Receipt(self._failures)
         async with self._task_turns.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
             await _await_until(lambda: self._offer(content, metadata, receipt))

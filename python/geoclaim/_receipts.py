@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generator
 
 from ._jobs import logger
 
 if TYPE_CHECKING:
+    import asyncio
+
     _Future = Future[None]
 else:
     # It takes no type argument before Python 3.9.
@@ -43,6 +47,7 @@ class Receipt(_Future):
         self.set_running_or_notify_cancel()
         self._failures = failures
         self._is_checked = False
+        self._waits: dict[Callable[[Future[None]], object], asyncio.AbstractEventLoop] = {}
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Waits for the event, and returns its error, or None if it is durable."""
@@ -59,6 +64,23 @@ class Receipt(_Future):
         self.exception(timeout)
         super().result()
 
+    def add_done_callback(self, fn: Callable[[Future[None]], object]) -> None:
+        """Calls `fn` with the receipt when that has its result: on the thread of the feed, or at once."""
+        # `asyncio.wait` takes a receipt for a future of its loop, and its callback is safe only there.
+        if getattr(fn, "__module__", None) != "asyncio.tasks":
+            super().add_done_callback(fn)
+            return
+
+        import asyncio
+
+        self._waits[fn] = asyncio.get_running_loop()
+        if self.done():
+            self._end_waits()
+
+    def remove_done_callback(self, fn: Callable[[Future[None]], object]) -> int:
+        """Removes a callback of `asyncio.wait`, and returns the number of removed ones. Other callbacks stay."""
+        return 0 if self._waits.pop(fn, None) is None else 1
+
     def __await__(self) -> Generator[Any, None, None]:
         import asyncio
 
@@ -70,3 +92,10 @@ class Receipt(_Future):
         else:
             self._failures.add(str(error))
             self.set_exception(error)
+        self._end_waits()
+
+    def _end_waits(self) -> None:
+        for callback in list(self._waits):
+            # Another thread can have taken the callback, and its loop can be closed.
+            with contextlib.suppress(KeyError, RuntimeError):
+                self._waits.pop(callback).call_soon_threadsafe(callback, self)

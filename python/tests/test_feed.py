@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import json
 import os
 import pickle
@@ -134,6 +135,52 @@ def test_threads_share_a_feed(topic: geoclaim.Connection) -> None:
         sent = list(threads.map(lambda name: [feed.send(bus(0, name=name, step=it)) for it in range(400)], "abcd"))
     assert all(receipt.done() for receipts in sent for receipt in receipts)
     assert {it["id"]: it["properties"]["step"] for it in topic.read()} == dict.fromkeys("abcd", 399)
+
+
+@pytest.mark.parametrize("call", ["asend", "adelete"])
+def test_a_feed_with_room_lets_other_tasks_and_a_cancellation_through(topic: geoclaim.Connection, call: str) -> None:
+    async def send() -> None:
+        async with topic.feed() as feed:
+            receipts = []
+
+            async def repeat() -> None:
+                for number in range(100):
+                    receipts.append(await getattr(feed, call)(bus(number) if call == "asend" else number))
+
+            task = asyncio.create_task(repeat())
+            while len(receipts) < 3:
+                await asyncio.sleep(0)
+            # Ctrl-C does the same to the main task.
+            task.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await task
+            assert len(receipts) == 3
+
+    asyncio.run(send())
+
+
+@on_kafka
+def test_receipts_work_with_each_way_to_wait(place: dict[str, str], store: Store) -> None:
+    async def send() -> None:
+        async with geoclaim.connect(**place).feed(partitions=1) as feed:
+            receipts = [await feed.asend(bus(number, text=LARGE)) for number in range(3)]
+            threads = []
+            receipts[0].add_done_callback(lambda _: threads.append(threading.current_thread().name))
+            asyncio.get_running_loop().call_later(0.2, store.is_open.set)
+            assert await asyncio.wait(receipts, timeout=0) == (set(), set(receipts))
+
+            in_thread = asyncio.to_thread(concurrent.futures.wait, receipts, PATIENCE)
+            waits = [asyncio.wait(receipts), in_thread, asyncio.wait_for(receipts[0], PATIENCE), *asyncio.as_completed(receipts)]
+            assert (await asyncio.gather(*waits))[:2] == [(set(receipts), set())] * 2
+            assert await asyncio.wait(receipts) == (set(receipts), set())
+            assert threads == ["geoclaim-receipts"]
+
+            astray = await feed.asend(bus("astray", x=8_000))
+            await asyncio.wait([astray], return_when=asyncio.FIRST_EXCEPTION)
+            assert isinstance(astray.exception(0), geoclaim.InputError)
+
+    # In this mode, the loop refuses calls from other threads.
+    asyncio.run(send(), debug=True)
 
 
 @on_kafka
