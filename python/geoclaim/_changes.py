@@ -42,12 +42,18 @@ class Changes(Generator[Batch, None, None]):
     """
 
     def __init__(self, group: str | None, start: Callable[[], tuple[_native.Job, _native.Changes]]) -> None:
+        # `begin` must not refer to the iterator, which leaves its group when its last reference is dropped.
+        jobs: list[_native.Job] = []
+
         def begin() -> Generator[Batch | None, int, None]:
-            steps = _steps(*start())
+            job, changes = start()
+            jobs.append(job)
+            steps = _steps(job, changes)
             next(steps)
             return steps
 
         self._group = group
+        self._jobs = jobs
         self._begin = begin
         self._beginning: asyncio.Future[Generator[Batch | None, int, None]] | None = None
         self._steps: Generator[Batch | None, int, None] | None = None
@@ -55,6 +61,14 @@ class Changes(Generator[Batch, None, None]):
 
     def __repr__(self) -> str:
         return f"<geoclaim.Changes of the group {self._group!r}>"
+
+    @property
+    def gap(self) -> str | None:
+        """Why your features can differ from the published ones, and what to do; None while no cause is known.
+
+        Any thread or task can read it while the loop waits. After the loop, it keeps its last value.
+        """
+        return self._jobs[-1].gap() if self._jobs else None
 
     def send(self, value: None) -> Batch:
         """Waits for the next batch, as `next` does."""

@@ -997,6 +997,7 @@ class Connection:
         token: str | None = None,
         cache: FilePath | None = None,
         cache_size: int = CACHE_BYTES,
+        batch_size: int = 500,
     ) -> Changes:
         """Follows the changes in some areas, from the last commit of a group on. Use it with `for` or `async for`.
 
@@ -1014,6 +1015,8 @@ class Connection:
                 or restored is noticed, too.
             cache: Directory that keeps downloaded bodies, and so the bases of patches. Default: `GEOCLAIM_BODY_CACHE`, or none.
             cache_size: Maximum size of the cache, in bytes. Default: 4 GiB.
+            batch_size: Maximum number of changes in a batch. In a rebalance, the group waits for your `commit`, up to
+                `max.poll.interval.ms`.
 
         Raises:
             ConfigurationError: If the group has followed other areas or another `clip`, if the topic was recreated, or
@@ -1023,5 +1026,11 @@ class Connection:
         """
         if group is None and not from_state:
             raise ConfigurationError("cannot follow changes: no group keeps the position; name one, or give from_state=True")
+        if isinstance(batch_size, bool) or not isinstance(batch_size, numbers.Integral) or not 0 < int(batch_size) < 2**31:
+            raise ConfigurationError(f"cannot use batch_size={batch_size!r}: it is no size of a batch; give an integer from 1 on")
         kept = _cache_of(cache, cache_size)
-        return Changes(group, lambda: self._topic.changes(group, area_of(aoi, clip=clip), until_end, from_state, token, kept))
+
+        def start() -> tuple[_native.Job, _native.Changes]:
+            return self._topic.changes(group, area_of(aoi, clip=clip), until_end, from_state, token, kept, int(batch_size))
+
+        return Changes(group, start)

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _display, _native
-from ._errors import Error
+from ._errors import Error, IncompleteError
 from ._events import Event, EventRow, time_of
 from ._packages import require
 from ._reports import ReadReport
@@ -140,6 +140,9 @@ class Batch(Rows):
     `token` is a string to keep with the features, and to pass to `changes` in the next run.
     """
 
+    # A default of the class, because the pickles of earlier releases lack it.
+    _refusal: str | None = None
+
     def __init__(
         self,
         table: _native.Table,
@@ -167,14 +170,23 @@ class Batch(Rows):
         return {id: Event(event_id, version, time_of(millis)) for id, event_id, version, millis in self._events}
 
     def commit(self) -> None:
-        """Lets the group move past this batch. Call it before you take the next one, or the batch comes again."""
-        if self._is_committed:
-            return
+        """Lets the group move past this batch. Call it before you take the next one, or the batch comes again.
+
+        Raises:
+            IncompleteError: If another member has taken the partitions over while the batch was open. You can then have
+                overwritten its newer changes. The message names the features, and says what to do.
+        """
+        if not self._is_committed:
+            self._commit_once()
+        if self._refusal is not None:
+            raise IncompleteError(self._refusal)
+
+    def _commit_once(self) -> None:
         if self._process != os.getpid():
             raise Error("cannot commit the batch: it is a copy, or belongs to another process; commit it in its loop")
         if self._changes is None:
             raise Error("cannot commit the batch: its loop has moved on or ended, so it comes again; commit it earlier")
-        self._changes.commit()
+        self._refusal = self._changes.commit()
         self._is_committed = True
 
     def _expire(self) -> None:

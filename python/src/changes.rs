@@ -1,6 +1,9 @@
 //! Hands the batches of a consume job to Python.
 
-use std::{sync::mpsc, time::Duration};
+use std::{
+    sync::mpsc::{self, RecvTimeoutError},
+    time::Duration,
+};
 
 use geoclaim::{
     ChangeBatch, ChangeBatches, Fault, FeatureChange, RowOrder, Spool, TableBuilder, Timestamp,
@@ -8,8 +11,15 @@ use geoclaim::{
 };
 use parking_lot::Mutex;
 use pyo3::prelude::*;
+use tokio::sync::oneshot;
 
-use crate::{fork::has_lost_threads, table::PythonTable};
+use crate::{error::with_arguments, fork::has_lost_threads, table::PythonTable};
+
+/// Time for which a commit waits between two looks at the signals.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Asks the job to commit a batch, and to send the result. Dropping it gives the batch up.
+type CommitRequest = oneshot::Sender<mpsc::Sender<Result<(), Fault>>>;
 
 /// Table of a batch, the ids of the features that have left and that were deleted, its token, and its events.
 type BatchContent = (PythonTable, Vec<String>, Vec<String>, String, Vec<EventRow>);
@@ -20,24 +30,31 @@ type EventRow = (String, String, Option<i64>, Option<i64>);
 /// Receiver of batches.
 #[pyclass(name = "Changes", module = "geoclaim._native", frozen)]
 pub(crate) struct PythonChanges {
-    ready: Mutex<mpsc::Receiver<(ChangeBatch, BatchContent)>>,
+    ready: Mutex<mpsc::Receiver<(CommitRequest, BatchContent)>>,
     /// Batch that Python has taken, and has not committed.
-    open: Mutex<Option<ChangeBatch>>,
+    open: Mutex<Option<CommitRequest>>,
 }
 
 impl PythonChanges {
-    /// Returns the receiver, and the work that converts the batches for it.
+    /// Returns the receiver, and the work that converts and commits the batches for it.
     pub(crate) fn new(
         mut batches: ChangeBatches,
         spool: Spool,
     ) -> (Self, impl Future<Output = Result<(), Fault>> + Send) {
-        let (sender, ready) = mpsc::channel();
+        let (sender, ready) = mpsc::channel::<(CommitRequest, BatchContent)>();
         let convert = async move {
             while let Some(batch) = batches.next_batch().await {
                 let spool = spool.clone();
                 let converted =
                     blocking(move || content(&batch, &spool).map(|content| (batch, content)));
-                let _ = sender.send(converted.await?);
+                let (batch, content) = converted.await?;
+
+                // A commit can need the runtime of the job, which must not end before the answer.
+                let (request, requested) = oneshot::channel();
+                let _ = sender.send((request, content));
+                if let Ok(answer) = requested.await {
+                    let _ = answer.send(batch.try_commit().await);
+                }
             }
             Ok(())
         };
@@ -87,18 +104,29 @@ impl PythonChanges {
         python.detach(|| {
             self.open.lock().take();
             let patience = Duration::from_millis(milliseconds);
-            let (batch, content) = self.ready.lock().recv_timeout(patience).ok()?;
-            *self.open.lock() = Some(batch);
+            let (request, content) = self.ready.lock().recv_timeout(patience).ok()?;
+            *self.open.lock() = Some(request);
             Some(content)
         })
     }
 
-    /// Commits the open batch.
-    fn commit(&self) {
-        self.open
-            .lock()
-            .take()
-            .into_iter()
-            .for_each(ChangeBatch::commit);
+    /// Commits the open batch. Returns why the caller's table can be wrong, if the commit is late.
+    fn commit(&self, python: Python<'_>) -> PyResult<Option<String>> {
+        let Some(request) = self.open.lock().take() else {
+            return Ok(None);
+        };
+        let (answer, mut answered) = mpsc::channel();
+        let _ = request.send(answer);
+
+        loop {
+            // Only a unique reference to a receiver may leave the GIL.
+            let answered = &mut answered;
+            match python.detach(move || answered.recv_timeout(SIGNAL_INTERVAL)) {
+                Ok(Err(fault)) => return Ok(Some(with_arguments(&fault.detail))),
+                // After a stop of the job, the batch comes again in the next run.
+                Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => return Ok(None),
+                Err(RecvTimeoutError::Timeout) => python.check_signals()?,
+            }
+        }
     }
 }

@@ -27,12 +27,21 @@ pub(crate) fn outcome(report: &impl Serialize, gap: Option<String>) -> PyResult<
 
 type DescribeProgress = Box<dyn Fn() -> String + Send>;
 
+type DescribeGap = Box<dyn Fn() -> Option<String> + Send>;
+
 #[derive(Default)]
 struct JobState {
     /// `Some(None)` once Python has taken the result.
     result: Mutex<Option<Option<PyResult<JobOutcome>>>>,
     has_ended: Condvar,
     progress: Mutex<Option<DescribeProgress>>,
+    gap: Mutex<Option<DescribeGap>>,
+}
+
+impl JobState {
+    fn gap(&self) -> Option<String> {
+        self.gap.lock().as_ref().and_then(|describe| describe())
+    }
 }
 
 /// What the work of a job gets from its caller.
@@ -46,6 +55,11 @@ impl JobControl {
     /// Sets the function that describes the progress.
     pub(crate) fn show(&self, progress: impl Fn() -> String + Send + 'static) {
         *self.state.progress.lock() = Some(Box::new(progress));
+    }
+
+    /// Sets the function that says why the job is incomplete.
+    pub(crate) fn show_gap(&self, gap: impl Fn() -> Option<String> + Send + 'static) {
+        *self.state.gap.lock() = Some(Box::new(gap));
     }
 
     /// Describes the progress by the steps of a job.
@@ -122,7 +136,10 @@ impl PythonJob {
                 runtime.shutdown_timeout(Duration::from_millis(500));
                 result
             });
+            // Both functions hold the clients of the job.
             control.state.progress.lock().take();
+            let gap = control.state.gap();
+            control.show_gap(move || gap.clone());
             drop(counted);
             *control.state.result.lock() = Some(Some(result));
             control.state.has_ended.notify_all();
@@ -166,6 +183,11 @@ impl PythonJob {
             .as_ref()
             .map(|describe| describe())
             .unwrap_or_default()
+    }
+
+    /// Returns why the job is incomplete now, or was at its end.
+    fn gap(&self) -> Option<String> {
+        self.state.gap()
     }
 
     /// Returns the result of a job that has ended, once.

@@ -1,6 +1,10 @@
 //! A topic with its store, and the jobs that read it.
 
-use std::{collections::BTreeMap, num::NonZeroU64, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    num::{NonZeroU64, NonZeroUsize},
+    path::PathBuf,
+};
 
 use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, ConsumedLayer, ExportFormat,
@@ -436,12 +440,14 @@ impl PythonTopic {
         from_state: bool,
         token: Option<String>,
         cache: CacheArguments,
+        batch_size: NonZeroUsize,
     ) -> PyResult<(PythonJob, PythonChanges)> {
         let _counted = crate::fork::CountedJob::begin()?;
         let set = python.detach(|| crate::error::guarded(|| areas.read()))?;
-        let (job, batches) = self.connection()?.changes(
+        let (job, batches) = self.connection()?.changes_in_batches_of(
             group.unwrap_or("geoclaim"),
             set.unwrap_or_else(AreaSet::world),
+            batch_size,
         );
         let job = cache.applied_to(job.settings(self.settings()))?;
         let job = if areas.clip { job.clip() } else { job };
@@ -487,6 +493,8 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
         }
         opened => opened?,
     };
+    let health = job.status();
+    control.show_gap(move || health.now().gap.map(|gap| with_arguments(&gap.to_string())));
     let status = job.status();
     control.show(move || match status.state().is_busy() {
         true => status.state().to_string(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import pickle
 from collections.abc import Iterator
@@ -92,6 +93,32 @@ def test_a_damaged_body_is_logged_and_raised_with_the_other_features(
     assert any(record.name == "geoclaim" and record.levelno >= logging.WARNING for record in caplog.records)
     with pytest.raises(geoclaim.IncompleteError, match="cannot apply all changes"):
         topic.consume("a.gpkg", until_end=True)
+
+
+def test_a_live_loop_shows_its_gap_while_it_lasts(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
+    parcels.loc[3, "owner"] = "x" * 300_000
+    topic.publish(parcels, id="parcel_id")
+    (body,) = (path for path in Path("data/bodies/geom").rglob("*") if path.is_file())
+    body.write_bytes(body.read_bytes().replace(b"xx", b"yy"))
+
+    async def follow_until(batches: geoclaim.Changes, has_gap: bool) -> None:
+        async def follow() -> None:
+            async for batch in batches:
+                batch.commit()
+
+        following = asyncio.create_task(follow())
+        while (batches.gap is not None) != has_gap:
+            await asyncio.wait([following], timeout=0.05)
+            assert not following.done()
+        following.cancel()
+
+    with topic.changes(group="a") as batches:
+        assert batches.gap is None
+        asyncio.run(asyncio.wait_for(follow_until(batches, True), 300))
+        assert "damaged body" in batches.gap
+        topic.delete(3)
+        asyncio.run(asyncio.wait_for(follow_until(batches, False), 300))
+    assert batches.gap is None
 
 
 def test_only_ids_are_deleted(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
