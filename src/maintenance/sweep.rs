@@ -10,8 +10,8 @@ use geoclaim_common::{
     Fault, Setting,
     clock::Stopwatch,
     message::{FURTHER_CAUSE, without_advice},
-    retention::{LogRetention, states},
-    store::{self, StoreClock},
+    retention::{self, LogRetention, states},
+    store::{self, Store, StoreClock},
 };
 use geoclaim_producer::sweep::{
     ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, SweptPatches,
@@ -90,11 +90,29 @@ impl SweepStatus {
     }
 }
 
+/// The topics that a store names.
+#[derive(Debug, PartialEq)]
+struct StoreTopics {
+    registered: BTreeSet<String>,
+    with_state: BTreeSet<String>,
+}
+
+impl StoreTopics {
+    async fn read(store: &Store) -> Result<Self, Fault> {
+        Ok(Self {
+            registered: retention::topics(store).await?,
+            with_state: states(store).await?,
+        })
+    }
+}
+
 /// Sweep whose store and topics are known. Made by [`Connection::sweep`].
 #[derive(Debug)]
 #[must_use = "a sweep does nothing until `run` is called"]
 pub struct OpenSweep {
     sweep: Sweep,
+    /// What the store had before the sweep has chosen its topics.
+    known: StoreTopics,
     /// Connection to each topic with a state.
     states: Vec<Connection>,
     connection: Connection,
@@ -134,13 +152,13 @@ impl Connection {
         store::check_creates(&store).await?;
         referrers.forget(self, kafka, &store).await?;
         let lifecycle = referrers.lifecycle(self).await?;
+        let known = StoreTopics::read(&store).await?;
         let (topics, _) = referrers.topics(self, kafka, &store).await?;
         let status = SweepStatus {
             started: Stopwatch::start(),
             bodies: Arc::default(),
             states: Arc::default(),
         };
-        let with_state = states(&store).await?;
         let (mut logs, mut states) = (Vec::<Arc<dyn ReferenceLog>>::new(), Vec::new());
         let request = match referrers.keep_releases {
             rule if rule == KeepReleases::default() && !referrers.overrules_datasets => {
@@ -152,7 +170,7 @@ impl Connection {
         for topic in topics {
             let kafka = kafka.clone();
             let log = TopicLog { kafka, topic };
-            if !with_state.contains(&log.topic) {
+            if !known.with_state.contains(&log.topic) {
                 logs.push(Arc::new(log));
                 continue;
             }
@@ -181,6 +199,7 @@ impl Connection {
         };
         Ok(OpenSweep {
             connection: of_job,
+            known,
             releases,
             sweep,
             states,
@@ -306,9 +325,21 @@ impl OpenSweep {
         for log in &logs {
             self.sweep.logs.push(log.clone());
         }
+        let store = Arc::clone(&self.sweep.store);
         let report = self.sweep.run(shutdown).await;
         crate::topics::blocking(move || trim_beside_damage(&logs)).await?;
         let mut report = report?;
+        // The advice to name or to forget topics is wrong for those that a router has just added.
+        if let Some(refusal) = &mut report.refused
+            && Setting::split(refusal)
+                .1
+                .contains(&Setting::ForgottenTopics)
+            && StoreTopics::read(&store)
+                .await
+                .is_ok_and(|now| now != self.known)
+        {
+            *refusal = "cannot sweep: the store has got further topics since the sweep began; hint: run it again".to_owned();
+        }
         let refusals = report.refused.take().into_iter().chain(context.spared());
         report.refused = refusals.reduce(|all, next| {
             let (causes, hints) = all.split_at(without_advice(&all).len());
