@@ -70,7 +70,7 @@ impl OutputOptions {
                 |bytes: usize| bytes.max(bytes.min(kafka.receive_bytes()) + LEDGER_HEADER_BYTES);
             let wanted = WantedTopic {
                 name: &name,
-                source: Some(&of_input),
+                source: Some((&input.topic, &of_input)),
                 record_bytes: of_input.max_message_bytes.map(with_header),
                 retention: TopicRetention::Like(&input.topic),
             };

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use geoclaim_common::{
     Fault,
-    kafka::{KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic, settings_of_topic},
+    kafka::{
+        KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic, own_settings_of_topic,
+        settings_of_topic,
+    },
 };
 
 /// Settings with which only geoclaim deletes records.
@@ -29,8 +32,8 @@ pub(crate) enum TopicRetention<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedTopic<'a> {
     pub(crate) name: &'a str,
-    /// The topic from which its records come. A new topic is as durable as that one.
-    pub(crate) source: Option<&'a TopicFacts>,
+    /// Name and facts of the topic from which its records come. A new topic is as durable as that one.
+    pub(crate) source: Option<(&'a str, &'a TopicFacts)>,
     /// `max.message.bytes`; `None` for the default of the broker.
     pub(crate) record_bytes: Option<usize>,
     pub(crate) retention: TopicRetention<'a>,
@@ -44,7 +47,7 @@ impl WantedTopic<'_> {
         kafka: &KafkaSettings,
         partitions: impl FnOnce() -> Result<usize, Fault>,
     ) -> Result<TopicFacts, Fault> {
-        let replicas = self.source.map_or(1, |source| source.replicas);
+        let replicas = self.source.map_or(1, |(_, facts)| facts.replicas);
         ensure_replicated_topic(kafka, self.name, replicas, || {
             Ok(NewTopic {
                 partitions: partitions()?,
@@ -70,8 +73,10 @@ impl WantedTopic<'_> {
         if let Some(bytes) = self.record_bytes {
             settings.insert("max.message.bytes".to_owned(), bytes.to_string());
         }
-        if let Some(count) = self.source.and_then(|source| source.min_insync_replicas) {
-            settings.insert("min.insync.replicas".to_owned(), count.to_string());
+        // A new topic gets a default of the brokers anyway, and some providers refuse this setting.
+        if let Some((source, _)) = self.source {
+            settings
+                .extend(own_settings_of_topic(kafka, source)?.remove_entry("min.insync.replicas"));
         }
         Ok(settings)
     }

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig, ClientContext,
     consumer::{BaseConsumer, Consumer as _, ConsumerContext},
@@ -22,7 +23,7 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    fault::{TopicAccess, code_of, is_unreadable},
+    fault::{TopicAccess, code_of, is_unknown_topic, is_unreadable},
     iam::signs_tokens,
     pool::LastingClient,
 };
@@ -40,6 +41,24 @@ const ABSENCE: Duration = Duration::from_secs(3);
 
 /// Maximum time without progress. On a slow line, one fetch can take the client's timeout of 60 s.
 pub(super) const PATIENCE: Duration = Duration::from_secs(75);
+
+/// The topics that this process has just created, with the time since then.
+static NEW_TOPICS: Mutex<Vec<(String, Stopwatch)>> = Mutex::new(Vec::new());
+
+/// Notes that the controller has created a topic.
+pub(super) fn note_created(topic: &str) {
+    NEW_TOPICS
+        .lock()
+        .push((topic.to_owned(), Stopwatch::start()));
+}
+
+/// Returns whether this process has created a topic within [`REQUEST_TIMEOUT`]. A broker that denies
+/// such a topic has not learned of it yet, even if an earlier answer has had it.
+pub(super) fn is_new(topic: &str) -> bool {
+    let mut topics = NEW_TOPICS.lock();
+    topics.retain(|(_, created)| created.elapsed() < REQUEST_TIMEOUT);
+    topics.iter().any(|(name, _)| name == topic)
+}
 
 /// Offset of the latest end signal. The binding drops it from the result of a poll, but first gives
 /// the context a text that has it.
@@ -214,20 +233,22 @@ fn passing<C: ConsumerContext>(
 ) -> Result<Fault, Fault> {
     let fault = access.fault(error);
     let detail = format!("cannot use topic {}: {}", access.topic, fault.detail);
-    match code_of(error) {
-        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition) => {
-            match is_absent(client, access.topic) {
-                true => Err(gone(access.topic)),
-                false => Ok(Fault::unavailable(detail)),
-            }
+    if is_unknown_topic(error) {
+        if is_absent(client, access.topic) {
+            return Err(gone(access.topic));
         }
-        _ if fault.kind == FaultKind::Configuration => Err(Fault::configuration(detail)),
-        _ => Ok(Fault::unavailable(detail)),
+    } else if fault.kind == FaultKind::Configuration {
+        return Err(Fault::configuration(detail));
     }
+    Ok(Fault::unavailable(detail))
 }
 
 /// Returns whether the brokers keep saying that a topic does not exist.
 pub(super) fn is_absent<C: ConsumerContext>(client: &BaseConsumer<C>, topic: &str) -> bool {
+    if is_new(topic) {
+        return false;
+    }
+
     let waiting = Stopwatch::start();
     while waiting.elapsed() < ABSENCE {
         let metadata = client.fetch_metadata(Some(topic), ABSENCE);

@@ -24,7 +24,7 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{REQUEST_TIMEOUT, RETRY_PAUSE, described, serve},
+    client::{REQUEST_TIMEOUT, RETRY_PAUSE, described, is_new, serve},
     fault::fault_of,
     iam::signs_tokens,
     native, security,
@@ -145,7 +145,9 @@ pub(super) fn contact<T>(
         let is_unsettled = match described(&metadata, topic) {
             Ok(Some(_)) => false,
             // The brokers learn of a new topic one after the other.
-            Ok(None) => known_by_brokers(&client, &metadata, topic).contains(&true),
+            Ok(None) => {
+                is_new(topic) || known_by_brokers(&client, &metadata, topic).contains(&true)
+            }
             // Such as a topic whose leaders are not elected yet.
             Err(fault) => fault.kind == FaultKind::Unavailable,
         };

@@ -71,7 +71,7 @@ fn read_extent(
             let topic_id = id_of(client, metadata, topic)?;
             let offsets = offset_ranges(client, topic, partition_ids(found.partitions().len()))?;
             let settings = with_settings.then(|| topic_settings(client, metadata, topic));
-            let settings = settings.transpose()?.unwrap_or_default();
+            let settings = settings.transpose()?.unwrap_or_default().all;
             // The offsets must not be those of a topic that has replaced this one meanwhile.
             if id_of(client, metadata, topic)? != topic_id {
                 return Ok(None);
@@ -146,6 +146,12 @@ impl RecreationWatch {
             topic: topic.to_owned(),
             settings,
         })
+    }
+
+    /// Returns the newest id of the topic; `None` if the broker has no ids for topics.
+    #[doc(hidden)]
+    pub fn id(&self) -> Option<u128> {
+        self.ids.last().copied()
     }
 
     /// Returns whether the topic was recreated since the last call. Blocks.

@@ -157,6 +157,14 @@ fn kind_of(code: Code) -> FaultKind {
     }
 }
 
+/// Returns whether an error says that a topic, or one of its partitions, does not exist.
+pub(super) fn is_unknown_topic(error: &KafkaError) -> bool {
+    matches!(
+        code_of(error),
+        Some(Code::UnknownTopicOrPartition | Code::UnknownTopic | Code::UnknownPartition)
+    )
+}
+
 /// Returns whether an error can mean that a batch is unreadable.
 pub(super) fn is_unreadable(error: &KafkaError) -> bool {
     matches!(error, KafkaError::MessageConsumption(code) if is_damage(*code))

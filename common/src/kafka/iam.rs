@@ -82,16 +82,6 @@ pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut
     }
 }
 
-/// Returns an error if the settings need tokens: the admin client of `rdkafka` never asks for one.
-pub(super) fn refuse_administration(properties: &KafkaProperties) -> Result<(), Fault> {
-    match is_used(properties) {
-        true => Err(Fault::configuration(format!(
-            "the Kafka client cannot do this with {MECHANISM}; hint: use the tools of MSK"
-        ))),
-        false => Ok(()),
-    }
-}
-
 /// Returns a token for a client with this `sasl.oauthbearer.config`. Blocks.
 pub(super) fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
     let region = config.and_then(|config| config.strip_prefix(REGION));

@@ -69,7 +69,7 @@ pub use tail::{read_record, tail_topic};
 pub use topic::{DEFAULT_MESSAGE_BYTES, KafkaTopic};
 pub use topics::{
     Cleanup, NewTopic, TimestampType, TopicFacts, ensure_replicated_topic, ensure_topic,
-    facts_of_existing, settings_of_topic, topic_facts,
+    facts_of_existing, own_settings_of_topic, settings_of_topic, topic_facts,
 };
 pub use transactions::{DeliveredPosition, InputTopic, TransactionRecord, TransactionalWriter};
 pub use trim::{delete_records, offsets_before};

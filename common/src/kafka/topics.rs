@@ -1,10 +1,8 @@
 //! Reads the configuration of topics and creates topics.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use rdkafka::{
-    admin::{AdminClient, AdminOptions, NewTopic as AdminTopic, TopicReplication},
-    client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::KafkaError,
     metadata::{Metadata, MetadataTopic},
@@ -13,13 +11,12 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    client::{REQUEST_TIMEOUT, RETRY_PAUSE, ask, described, gone},
-    contact::{ONE_BROKER, QuestionClient, contact, known_by_brokers},
+    client::{REQUEST_TIMEOUT, RETRY_PAUSE, ask, described, gone, note_created},
+    contact::{ONE_BROKER, QuestionClient, contact, known_by_brokers, question_client},
     fault::TopicAccess,
-    iam, native,
-    pool::LastingClient,
+    native::{self, TopicSettings},
 };
-use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
+use crate::{Fault, FaultKind, clock::Stopwatch, message::unmarked, telemetry};
 
 /// Time in which all brokers learn of a new topic, as librdkafka assumes it.
 const PROPAGATION_TIME: Duration = Duration::from_secs(30);
@@ -123,7 +120,7 @@ fn facts_in(
     let partitions = found.partitions();
     let facts = match topic_settings(client, metadata, topic) {
         Err(fault) if fault == gone(topic) => return Ok(None),
-        found => configured(&found?),
+        found => configured(&found?.all),
     };
     let replicas = partitions
         .iter()
@@ -154,7 +151,21 @@ pub fn settings_of_topic(
     topic: &str,
 ) -> Result<BTreeMap<String, String>, Fault> {
     contact(settings, topic, |client, metadata| {
-        topic_settings(client, metadata, topic)
+        Ok(topic_settings(client, metadata, topic)?.all)
+    })
+}
+
+/// Returns those [settings](settings_of_topic) that are set on the topic itself. Blocks.
+///
+/// # Errors
+/// Returns the errors of [`facts_of_existing`].
+#[doc(hidden)]
+pub fn own_settings_of_topic(
+    settings: &KafkaSettings,
+    topic: &str,
+) -> Result<BTreeMap<String, String>, Fault> {
+    contact(settings, topic, |client, metadata| {
+        Ok(topic_settings(client, metadata, topic)?.own)
     })
 }
 
@@ -184,16 +195,16 @@ pub(super) fn topic_settings<C: ConsumerContext>(
     client: &BaseConsumer<C>,
     metadata: &Metadata,
     topic: &str,
-) -> Result<BTreeMap<String, String>, Fault> {
+) -> Result<TopicSettings, Fault> {
     let request =
         |broker, timeout| match native::topic_settings(client.client(), broker, topic, timeout) {
             Err(code @ (Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed)) => {
                 let access = TopicAccess::to("DescribeConfigs", topic);
                 telemetry::topic_settings_denied(topic, &access.fault(&KafkaError::AdminOp(code)));
-                Ok(BTreeMap::new())
+                Ok(TopicSettings::default())
             }
             Err(Code::UnsupportedFeature | Code::UnsupportedVersion | Code::InvalidRequest) => {
-                Ok(BTreeMap::new())
+                Ok(TopicSettings::default())
             }
             answer => answer,
         };
@@ -255,6 +266,7 @@ pub fn ensure_replicated_topic(
         return Ok(facts);
     }
     create_topic(settings, name, replicas, &new()?)?;
+    note_created(name);
     let waiting = Stopwatch::start();
     while waiting.elapsed() < PROPAGATION_TIME {
         let facts = contact(settings, name, |client, metadata| {
@@ -297,46 +309,31 @@ fn create_topic(
         let pairs = Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value}")));
         fault.adding(&format!("the topic needs {}", pairs.join(", ")))
     };
-    let admin = admin(settings).map_err(cannot)?;
-    let partitions = i32::try_from(topic.partitions).map_err(|_| {
-        Fault::configuration(format!(
-            "cannot create topic {name}: it has too many partitions; hint: use fewer"
-        ))
-    })?;
+    let client = question_client(settings)?;
+    let partitions = i32::try_from(topic.partitions).unwrap_or(i32::MAX);
     let replicas = i32::try_from(replicas).ok().filter(|count| *count > 1);
-    let replication = TopicReplication::Fixed(replicas.unwrap_or(-1));
-    let mut wanted = AdminTopic::new(name, partitions, replication);
-    for (name, value) in &topic.settings {
-        wanted = wanted.set(name, value);
-    }
-    let options = AdminOptions::new()
-        .operation_timeout(Some(REQUEST_TIMEOUT))
-        .request_timeout(Some(REQUEST_TIMEOUT));
-    let answers = futures_executor::block_on(admin.create_topics([&wanted], &options));
-    let error = match answers.map(|answers| answers.into_iter().next()) {
-        Ok(Some(Err((_, code)))) if code != Code::TopicAlreadyExists => KafkaError::AdminOp(code),
-        Ok(_) => return Ok(()),
-        Err(error) => error,
+    let mut reason = None;
+    let code = match native::create_topic(
+        client.client(),
+        name,
+        partitions,
+        replicas.unwrap_or(-1),
+        &topic.settings,
+        REQUEST_TIMEOUT,
+        &mut reason,
+    ) {
+        Ok(()) | Err(Code::TopicAlreadyExists) => return Ok(()),
+        Err(code) => code,
     };
-    settings.discard(&admin);
-    let fault = TopicAccess::to("Create", name).fault(&error);
-    Err(cannot(match error {
+
+    let mut fault = TopicAccess::to("Create", name).fault(&KafkaError::AdminOp(code));
+    if let Some(reason) = reason {
+        fault.detail = format!("the broker says {:?}: {}", unmarked(&reason), fault.detail);
+    }
+    Err(cannot(match code {
         // Another topic has as many replicas, so brokers are down.
-        KafkaError::AdminOp(Code::InvalidReplicationFactor) if replicas.is_some() => {
-            Fault::unavailable(fault.detail)
-        }
-        KafkaError::AdminOp(Code::InvalidRequest) => Fault::configuration(fault.detail),
+        Code::InvalidReplicationFactor if replicas.is_some() => Fault::unavailable(fault.detail),
+        Code::InvalidRequest => Fault::configuration(fault.detail),
         _ => fault,
     }))
-}
-
-impl LastingClient for AdminClient<DefaultClientContext> {}
-
-pub(super) fn admin(
-    settings: &KafkaSettings,
-) -> Result<Arc<AdminClient<DefaultClientContext>>, Fault> {
-    iam::refuse_administration(&settings.properties)?;
-    settings.lasting("administration", || {
-        Ok(settings.finish(settings.client()).create()?)
-    })
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{Offset, TopicPartitionList, admin::AdminOptions};
+use rdkafka::{Offset, TopicPartitionList, consumer::Consumer as _, error::KafkaError};
 
 use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, ask, with_client},
     fault::TopicAccess,
+    native,
     replay::at_time,
-    topics::admin,
 };
 use crate::{Fault, Timestamp};
 
@@ -51,24 +51,16 @@ pub fn delete_records(
     if before.is_empty() {
         return Ok(());
     }
-    let delete = |admin: &rdkafka::admin::AdminClient<_>| {
-        let mut list = TopicPartitionList::new();
-        for (partition, offset) in before {
-            list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
-        }
-        let options = AdminOptions::new()
-            .operation_timeout(Some(REQUEST_TIMEOUT))
-            .request_timeout(Some(REQUEST_TIMEOUT));
-        let answer = futures_executor::block_on(admin.delete_records(&list, &options))?;
-        let partitions = answer.elements();
-        partitions.iter().try_for_each(|found| found.error())
-    };
-    let access = TopicAccess::to("Delete", topic);
-    let deleted = admin(settings).and_then(|admin| {
-        with_client(settings, &[], |client| {
-            ask(client, access, || delete(&*admin))
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in before {
+        list.add_partition_offset(topic, *partition, Offset::Offset(*offset))?;
+    }
+
+    let deleted = with_client(settings, &[], |client| {
+        ask(client, TopicAccess::to("Delete", topic), || {
+            native::delete_records(client.client(), &list, REQUEST_TIMEOUT)
+                .map_err(KafkaError::AdminOp)
         })
-        .inspect_err(|_| settings.discard(&admin))
     });
     deleted.map_err(|fault| {
         let detail = format!(

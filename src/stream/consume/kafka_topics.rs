@@ -48,7 +48,7 @@ impl KafkaTopics {
             let wanted_bytes = record_bytes + LETTER_OVERHEAD_BYTES;
             let wanted = WantedTopic {
                 name: &letters,
-                source: Some(&facts),
+                source: Some((&topic, &facts)),
                 record_bytes: Some(wanted_bytes),
                 retention: TopicRetention::Millis(LETTER_RETENTION_MS),
             };

@@ -34,6 +34,9 @@ const TOPICS_AT_ONCE: usize = 16;
 /// Additional record size of a new topic, for the longer ids of a resync.
 const ADDED_BYTES: usize = 4 << 10;
 
+/// Least record size of a regional topic. A batch of small records can be nearly this large.
+const LEAST_BYTES: usize = 1 << 20;
+
 /// Number of areas up to which a new topic gets the partitions of the source. Each partition costs
 /// a request and a marker in each transaction.
 const FEW_AREAS: usize = 10;
@@ -324,9 +327,12 @@ impl RouteSource {
 
     /// Returns the size of the largest record of the source.
     fn record_bytes(&self) -> usize {
-        let of_input = self.facts.max_message_bytes.unwrap_or(0);
+        let of_input = self
+            .facts
+            .max_message_bytes
+            .unwrap_or(DEFAULT_MESSAGE_BYTES);
         let readable = of_input.min(self.kafka.receive_bytes());
-        readable.max(DEFAULT_MESSAGE_BYTES)
+        readable.max(LEAST_BYTES)
     }
 
     /// Returns whether the topic was missing.
@@ -336,7 +342,7 @@ impl RouteSource {
         blocking(move || {
             let wanted = WantedTopic {
                 name: &topic,
-                source: Some(&source.facts),
+                source: Some((source.connection.topic_name(), &source.facts)),
                 record_bytes: Some(source.record_bytes() + ADDED_BYTES),
                 retention: TopicRetention::Forever,
             };

@@ -129,8 +129,6 @@ fn commands_pass_with_tokens_that_are_signed_for_msk() {
         refused.stderr
     );
     set(&mut site, "AWS_SECRET_ACCESS_KEY", SECRET);
-    let unable = site.run(2, CONSUME, "");
-    assert!(unable.stderr.contains("tools of MSK"), "{}", unable.stderr);
-    kafka.create_topic("like-msk.dead-letters", 1, &[]).unwrap();
+    // The consumer creates its topic for dead letters.
     run_commands(&site, kafka);
 }

@@ -1,5 +1,5 @@
-//! Admin requests through an existing client. The binding lacks `DescribeTopics`, and its admin
-//! client needs connections of its own and up to 100 ms to close.
+//! Admin requests through an existing client. The binding lacks `DescribeTopics`. Its admin client
+//! drops the broker's reason for a refusal, never asks for a token, and needs connections of its own.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 };
 
 use rdkafka::{
-    ClientContext,
+    ClientContext, TopicPartitionList,
     bindings::{self, rd_kafka_admin_op_t as Operation},
     client::Client,
     error::IsError as _,
@@ -20,7 +20,7 @@ use rdkafka::{
 use super::milliseconds;
 
 /// Object of librdkafka, with the function that destroys it.
-struct NativeObject<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
+pub(super) struct NativeObject<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
 
 impl<T> NativeObject<T> {
     /// # Safety
@@ -29,7 +29,7 @@ impl<T> NativeObject<T> {
         NonNull::new(object).map(|object| Self(object, destroy))
     }
 
-    fn get(&self) -> *mut T {
+    pub(super) fn get(&self) -> *mut T {
         self.0.as_ptr()
     }
 }
@@ -41,18 +41,19 @@ impl<T> Drop for NativeObject<T> {
     }
 }
 
-fn check(error: RDKafkaRespErr) -> Result<(), Code> {
+pub(super) fn check(error: RDKafkaRespErr) -> Result<(), Code> {
     match error.is_error() {
         true => Err(error.into()),
         false => Ok(()),
     }
 }
 
-/// Sends a request to a broker with `send`, and returns the event with a successful answer.
-fn ask<C: ClientContext>(
+/// Sends a request with `send`, and returns the event with a successful answer. A question names
+/// its `broker`. For a change, the client finds the controller or the leaders.
+pub(super) fn ask<C: ClientContext>(
     client: &Client<C>,
     operation: Operation,
-    broker: i32,
+    broker: Option<i32>,
     timeout: Duration,
     send: impl FnOnce(*const bindings::rd_kafka_AdminOptions_t, *mut bindings::rd_kafka_queue_t),
 ) -> Result<NativeObject<bindings::rd_kafka_event_t>, Code> {
@@ -69,9 +70,12 @@ fn ask<C: ClientContext>(
         check(bindings::rd_kafka_AdminOptions_set_request_timeout(
             options, wait, text, length,
         ))?;
-        check(bindings::rd_kafka_AdminOptions_set_broker(
-            options, broker, text, length,
-        ))?;
+        check(match broker {
+            Some(id) => bindings::rd_kafka_AdminOptions_set_broker(options, id, text, length),
+            None => {
+                bindings::rd_kafka_AdminOptions_set_operation_timeout(options, wait, text, length)
+            }
+        })?;
         let queue = bindings::rd_kafka_queue_new(client);
         let queue = NativeObject::new(queue, bindings::rd_kafka_queue_destroy).ok_or(Code::Fail)?;
         send(options, queue.get());
@@ -86,7 +90,7 @@ fn ask<C: ClientContext>(
 ///
 /// # Safety
 /// The array is null or has that length, and outlives the result.
-unsafe fn items<'a, T>(list: impl FnOnce(*mut usize) -> *mut *const T) -> &'a [*const T] {
+pub(super) unsafe fn items<'a, T>(list: impl FnOnce(*mut usize) -> *mut *const T) -> &'a [*const T] {
     let mut count = 0;
     let items = list(&mut count);
     match items.is_null() {
@@ -100,7 +104,7 @@ unsafe fn items<'a, T>(list: impl FnOnce(*mut usize) -> *mut *const T) -> &'a [*
 ///
 /// # Safety
 /// `text` is null or a C string.
-unsafe fn copy(text: *const c_char) -> Option<String> {
+pub(super) unsafe fn copy(text: *const c_char) -> Option<String> {
     // SAFETY: the condition of this function.
     (!text.is_null()).then(|| {
         unsafe { CStr::from_ptr(text) }
@@ -124,9 +128,20 @@ pub(in crate::kafka) fn topic_id<C: ClientContext>(
         let topics = bindings::rd_kafka_TopicCollection_of_topic_names(&mut name.as_ptr(), 1);
         let topics = NativeObject::new(topics, bindings::rd_kafka_TopicCollection_destroy)
             .ok_or(Code::Fail)?;
-        let event = ask(client, operation, broker, timeout, |options, queue| {
-            bindings::rd_kafka_DescribeTopics(client.native_ptr(), topics.get(), options, queue);
-        })?;
+        let event = ask(
+            client,
+            operation,
+            Some(broker),
+            timeout,
+            |options, queue| {
+                bindings::rd_kafka_DescribeTopics(
+                    client.native_ptr(),
+                    topics.get(),
+                    options,
+                    queue,
+                );
+            },
+        )?;
         let result = bindings::rd_kafka_event_DescribeTopics_result(event.get());
         let found = items(|count| bindings::rd_kafka_DescribeTopics_result_topics(result, count));
         let found = *found.first().ok_or(Code::BadMessage)?;
@@ -141,13 +156,21 @@ pub(in crate::kafka) fn topic_id<C: ClientContext>(
     }
 }
 
-/// Asks a broker for the settings of a topic, by name.
+/// Settings of a topic, by name.
+#[derive(Default)]
+pub(in crate::kafka) struct TopicSettings {
+    pub(in crate::kafka) all: BTreeMap<String, String>,
+    /// Those that are set on the topic itself, and are no default of the brokers.
+    pub(in crate::kafka) own: BTreeMap<String, String>,
+}
+
+/// Asks a broker for the settings of a topic.
 pub(in crate::kafka) fn topic_settings<C: ClientContext>(
     client: &Client<C>,
     broker: i32,
     topic: &str,
     timeout: Duration,
-) -> Result<BTreeMap<String, String>, Code> {
+) -> Result<TopicSettings, Code> {
     let name = CString::new(topic).map_err(|_| Code::InvalidTopic)?;
     let operation = Operation::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS;
     let kind = bindings::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC;
@@ -157,21 +180,118 @@ pub(in crate::kafka) fn topic_settings<C: ClientContext>(
         let resource = bindings::rd_kafka_ConfigResource_new(kind, name.as_ptr());
         let resource = NativeObject::new(resource, bindings::rd_kafka_ConfigResource_destroy)
             .ok_or(Code::InvalidTopic)?;
-        let event = ask(client, operation, broker, timeout, |options, queue| {
-            let mut resource = resource.get();
-            let list = ptr::from_mut(&mut resource);
-            bindings::rd_kafka_DescribeConfigs(client.native_ptr(), list, 1, options, queue);
-        })?;
+        let event = ask(
+            client,
+            operation,
+            Some(broker),
+            timeout,
+            |options, queue| {
+                let mut resource = resource.get();
+                let list = ptr::from_mut(&mut resource);
+                bindings::rd_kafka_DescribeConfigs(client.native_ptr(), list, 1, options, queue);
+            },
+        )?;
         let result = bindings::rd_kafka_event_DescribeConfigs_result(event.get());
         let found =
             items(|count| bindings::rd_kafka_DescribeConfigs_result_resources(result, count));
         let found = *found.first().ok_or(Code::BadMessage)?;
         check(bindings::rd_kafka_ConfigResource_error(found))?;
-        let entries = items(|count| bindings::rd_kafka_ConfigResource_configs(found, count));
-        let setting = |entry: &*const bindings::rd_kafka_ConfigEntry_t| {
-            let name = copy(bindings::rd_kafka_ConfigEntry_name(*entry))?;
-            Some((name, copy(bindings::rd_kafka_ConfigEntry_value(*entry))?))
-        };
-        Ok(entries.iter().filter_map(setting).collect())
+
+        let mut settings = TopicSettings::default();
+        for &entry in items(|count| bindings::rd_kafka_ConfigResource_configs(found, count)) {
+            if let Some(name) = copy(bindings::rd_kafka_ConfigEntry_name(entry))
+                && let Some(value) = copy(bindings::rd_kafka_ConfigEntry_value(entry))
+            {
+                if bindings::rd_kafka_ConfigEntry_source(entry)
+                    == bindings::rd_kafka_ConfigSource_t::RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG
+                {
+                    settings.own.insert(name.clone(), value.clone());
+                }
+                settings.all.insert(name, value);
+            }
+        }
+        Ok(settings)
+    }
+}
+
+/// Asks the controller to create a topic. With -1 `replicas`, the broker chooses their number.
+/// Writes the broker's own words for a refusal to `reason`.
+pub(in crate::kafka) fn create_topic<C: ClientContext>(
+    client: &Client<C>,
+    name: &str,
+    partitions: i32,
+    replicas: i32,
+    settings: &[(String, String)],
+    timeout: Duration,
+    reason: &mut Option<String>,
+) -> Result<(), Code> {
+    let name = CString::new(name).map_err(|_| Code::InvalidTopic)?;
+    let text = |text: &str| CString::new(text).map_err(|_| Code::InvalidConfig);
+    let operation = Operation::RD_KAFKA_ADMIN_OP_CREATETOPICS;
+    // SAFETY: the topic copies its texts, and the request copies the topic. A buffer of length 0 is
+    // not written. The event is the answer to this request, and owns everything that is read from it.
+    unsafe {
+        let topic = bindings::rd_kafka_NewTopic_new(
+            name.as_ptr(),
+            partitions,
+            replicas,
+            ptr::null_mut(),
+            0,
+        );
+        let topic = NativeObject::new(topic, bindings::rd_kafka_NewTopic_destroy)
+            .ok_or(Code::InvalidPartitions)?;
+        for (name, value) in settings {
+            check(bindings::rd_kafka_NewTopic_set_config(
+                topic.get(),
+                text(name)?.as_ptr(),
+                text(value)?.as_ptr(),
+            ))?;
+        }
+
+        let event = ask(client, operation, None, timeout, |options, queue| {
+            bindings::rd_kafka_CreateTopics(
+                client.native_ptr(),
+                &mut topic.get(),
+                1,
+                options,
+                queue,
+            );
+        })?;
+        let result = bindings::rd_kafka_event_CreateTopics_result(event.get());
+        let found = items(|count| bindings::rd_kafka_CreateTopics_result_topics(result, count));
+        let found = *found.first().ok_or(Code::BadMessage)?;
+        *reason = copy(bindings::rd_kafka_topic_result_error_string(found));
+        check(bindings::rd_kafka_topic_result_error(found))
+    }
+}
+
+/// Asks the leaders to delete the records before these offsets. The protocol has no words for their
+/// refusal.
+pub(in crate::kafka) fn delete_records<C: ClientContext>(
+    client: &Client<C>,
+    before: &TopicPartitionList,
+    timeout: Duration,
+) -> Result<(), Code> {
+    let operation = Operation::RD_KAFKA_ADMIN_OP_DELETERECORDS;
+    // SAFETY: the deletion copies the list, and the request copies the deletion. The event is the
+    // answer to this request, and owns a list of `cnt` partitions.
+    unsafe {
+        let deletion = bindings::rd_kafka_DeleteRecords_new(before.ptr());
+        let deletion = NativeObject::new(deletion, bindings::rd_kafka_DeleteRecords_destroy)
+            .ok_or(Code::Fail)?;
+        let event = ask(client, operation, None, timeout, |options, queue| {
+            bindings::rd_kafka_DeleteRecords(
+                client.native_ptr(),
+                &mut deletion.get(),
+                1,
+                options,
+                queue,
+            );
+        })?;
+
+        let result = bindings::rd_kafka_event_DeleteRecords_result(event.get());
+        let found = bindings::rd_kafka_DeleteRecords_result_offsets(result).as_ref();
+        let found = found.ok_or(Code::BadMessage)?;
+        (0..found.cnt as isize).try_for_each(|index| check((*found.elems.offset(index)).err))
     }
 }

@@ -7,6 +7,7 @@
 )]
 
 mod admin;
+mod group;
 mod gzip;
 
 use std::{
@@ -26,7 +27,8 @@ use rdkafka::{
 };
 
 use crate::stream::Header;
-pub(super) use admin::{topic_id, topic_settings};
+pub(super) use admin::{TopicSettings, create_topic, delete_records, topic_id, topic_settings};
+pub(super) use group::group_members;
 pub(super) use gzip::allow_unpacked;
 
 /// Converts a timeout for librdkafka.
@@ -66,19 +68,16 @@ pub(super) fn headers(message: &BorrowedMessage<'_>) -> Vec<Header> {
     (0..count).filter_map(header).collect()
 }
 
-/// Returns whether a consumer has an id in its group. It gets one when it begins to join, and loses it when
+/// Returns the id of a consumer in its group. It gets one when it begins to join, and loses it when
 /// it leaves.
-pub(super) fn is_member<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> bool {
+pub(super) fn member_id<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> Option<String> {
     let client = consumer.client().native_ptr();
     // SAFETY: the client is alive for the whole call. The id is null, or a C string that the caller must free.
     unsafe {
         let id = bindings::rd_kafka_memberid(client);
-        if id.is_null() {
-            return false;
-        }
-        let is_member = !CStr::from_ptr(id).is_empty();
+        let copied = admin::copy(id)?;
         bindings::rd_kafka_mem_free(client, id.cast());
-        is_member
+        (!copied.is_empty()).then_some(copied)
     }
 }
 
