@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import threading
 import time
 
 import pytest
@@ -20,6 +21,8 @@ IS_FULL = "GEOCLAIM_FULL_BROKERS" in os.environ
 AREAS = 200 if IS_FULL else 24
 IDLE_SECONDS = 180 if IS_FULL else 25
 PARTITION_NOTICE_SECONDS = 10
+JOIN_GROUP, API_VERSIONS, INIT_PRODUCER_ID, END_TXN = 11, 18, 22, 26
+INVALID_TXN_STATE = 48
 WEST = {"west": shapely.box(0, 0, 4, 4)}
 
 
@@ -75,6 +78,7 @@ def test_idle_consumers_keep_their_connections(program):
 def test_new_topics_get_both_retentions_and_the_error_for_another_names_its_settings(program):
     world = RoutedTopic(program, WEST | {"east": shapely.box(5, 0, 9, 4)}).create()
     world.send(upsert("a", "first", shapely.Point(6, 1)))
+    configure(world, world.name, {"min.insync.replicas": "1"})
     world.create_plain(world.topic_of("east"), {"retention.bytes": "1000000000"})
     world.route(code=2).says(world.topic_of("east"), "retention.bytes=1000000000", "set retention.ms=-1 and retention.bytes=-1")
     forever = {"retention.ms": "-1", "retention.bytes": "-1"}
@@ -88,6 +92,54 @@ def test_new_topics_get_both_retentions_and_the_error_for_another_names_its_sett
     letters = durable | {"retention.ms": str(30 * 86_400_000)}
     for topic, wanted in {world.topic_of("west"): durable, output: durable, f"{world.name}.dead-letters": letters}.items():
         assert wanted.items() <= settings_of(world, topic).items(), topic
+
+
+def test_a_new_topic_does_not_get_a_mere_default_of_its_source(program):
+    world = RoutedTopic(program, WEST).create()
+    world.route()
+    for topic in [world.topic_of("west"), f"{world.name}.dead-letters"]:
+        assert set(settings_of(world, topic)) == {"retention.ms", "retention.bytes", "cleanup.policy", "max.message.bytes"}
+
+
+class RefusingProxy(CountingProxy):
+    """Refuses the first commit of a transaction, which so stays open. Notes the kinds of the later requests."""
+
+    refused = None
+    later = None
+
+    def passed(self, frame, is_request):
+        kind = int.from_bytes(frame[4:6])
+        if not is_request:
+            if self.refused == (threading.current_thread().name, frame[4:8]):
+                self.refused = None
+                answer = frame[4:8] + bytes(4) + INVALID_TXN_STATE.to_bytes(2)
+                return len(answer).to_bytes(4) + answer
+        elif self.later is not None:
+            self.later.append(kind)
+        elif kind == END_TXN:
+            self.later = []
+            self.refused = (threading.current_thread().name, frame[8:12])
+            # The broker gets a harmless request with the same correlation id, whose answer is then replaced.
+            request = API_VERSIONS.to_bytes(2) + bytes(2) + frame[8:12] + bytes(2)
+            return len(request).to_bytes(4) + request
+        return frame
+
+    def forward(self, source, target, sizes):
+        # Both directions of a connection get the same name.
+        threading.current_thread().name = str(sorted([source.fileno(), target.fileno()]))
+        super().forward(source, target, sizes)
+
+
+def test_a_publisher_aborts_its_failed_transaction_before_it_reads_again(program):
+    world = RoutedTopic(program, WEST).create()
+    source = f"{world.name}.source"
+    world.create_plain(source)
+    world.send_bytes("a", json.dumps(feature("a", shapely.Point(1, 1))), source)
+    with RefusingProxy(world.brokers) as proxy:
+        program.run("publish", "--from", source, "--until-end", proxy.option)
+    # Otherwise the new member waits until the broker aborts the transaction, after a minute.
+    assert proxy.later.index(INIT_PRODUCER_ID) < proxy.later.index(JOIN_GROUP)
+    assert sorted(record.key() for record in world.records(world.name)) == [b"a", b"pole"]
 
 
 def test_running_writers_use_an_added_partition_within_seconds(program):

@@ -8,6 +8,7 @@ use rdkafka::{Message as _, Offset, consumer::Consumer as _};
 use super::{
     DeliveredPosition, KafkaSettings,
     client::{BareClient, REQUEST_TIMEOUT, connect, serve},
+    extent::layout_of,
     follower_offsets::{Fences, FollowerOffsets},
     offsets::{offsets_at, partition_count, partition_ids},
     reader::stored,
@@ -28,6 +29,8 @@ pub struct Follower {
     /// Finds the end of each partition, including uncommitted records.
     end_reader: BareClient,
     position: FollowerOffsets,
+    /// Id of the topic that has these offsets. `None` until a broker has named one.
+    topic_id: Option<u128>,
 }
 
 impl Follower {
@@ -44,7 +47,7 @@ impl Follower {
                     .set("isolation.level", isolation),
             )
         };
-        let settings = settings.clone();
+        let settings = settings.for_job();
         let topic = topic.to_owned();
         Ok(Self {
             reader: client("read_committed")?,
@@ -52,7 +55,24 @@ impl Follower {
             settings,
             topic,
             position: FollowerOffsets::new(partition_ids(partitions)),
+            topic_id: None,
         })
+    }
+
+    /// Begins anew, with new clients, if the topic was recreated since the last call. Returns whether
+    /// it was. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the topic does not exist, or no broker answers.
+    #[doc(hidden)]
+    pub fn renew_if_recreated(&mut self) -> Result<bool, Fault> {
+        let (id, partitions) = layout_of(&self.settings, &self.topic)?;
+        let is_recreated = self.topic_id.is_some() && self.topic_id != id;
+        if is_recreated {
+            *self = Self::open(&self.settings, &self.topic, partitions)?;
+        }
+        self.topic_id = id;
+        Ok(is_recreated)
     }
 
     /// Skips the records that the caller has just written in one transaction, so that

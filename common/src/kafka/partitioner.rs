@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use rdkafka::{ClientConfig, ClientContext, client::Client};
+use rdkafka::{ClientConfig, ClientContext, client::Client, metadata::MetadataPartition};
 
+use super::native;
 use crate::clock::Moment;
 
 /// Time after which each writer of geoclaim that reaches its brokers uses the added partitions of
@@ -22,7 +23,7 @@ pub(super) fn refresh_often(config: &mut ClientConfig) {
     config.set("metadata.max.age.ms", "900000");
 }
 
-/// Lets a producer learn of added partitions between two records.
+/// Lets a producer learn of added partitions, or of a recreated topic, between two records.
 ///
 /// The state orders the records of a key in two partitions by their timestamps. A producer that
 /// learned of a partition in the background could give two such records the same millisecond.
@@ -30,6 +31,8 @@ pub(super) fn refresh_often(config: &mut ClientConfig) {
 pub(super) struct PartitionCheck {
     asked: Option<Moment>,
     pub(super) partitions: Option<usize>,
+    /// `None` until a broker has named one.
+    pub(super) topic_id: Option<u128>,
 }
 
 impl PartitionCheck {
@@ -47,11 +50,29 @@ impl PartitionCheck {
         timeout: Duration,
     ) -> Self {
         let metadata = client.fetch_metadata(Some(topic), timeout).ok();
-        let found = metadata.and_then(|it| Some(it.topics().first()?.partitions().len()));
-        Self {
+        let mut check = Self {
             asked: Some(Moment::now()),
-            partitions: found.or(self.partitions),
+            ..self
+        };
+        if let Some(metadata) = metadata
+            && let Some(found) = metadata.topics().first()
+        {
+            check.partitions = Some(found.partitions().len());
+            let mut leaders = found.partitions().iter().map(MetadataPartition::leader);
+            if let Some(leader) = leaders.find(|id| *id >= 0)
+                && let Ok(id) = native::topic_id(client, leader, topic, timeout)
+            {
+                check.topic_id = id.or(self.topic_id);
+            }
         }
+        check
+    }
+
+    /// Returns whether the topic has another id than at an `earlier` check. The producer must then be
+    /// replaced: librdkafka keeps the leader epochs of the deleted topic, ignores the lower ones of
+    /// its successor, and so never finds the new leaders.
+    pub(super) fn is_recreated_since(&self, earlier: &Self) -> bool {
+        earlier.topic_id.is_some() && self.topic_id != earlier.topic_id
     }
 }
 

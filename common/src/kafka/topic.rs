@@ -66,6 +66,14 @@ impl KafkaTopic {
         self
     }
 
+    /// Returns the topic for another member, whose offsets can have another label.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_new_membership(mut self) -> Self {
+        self.membership = Membership::default();
+        self
+    }
+
     /// Returns the name of the topic.
     pub fn name(&self) -> &str {
         &self.name

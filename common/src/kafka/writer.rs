@@ -3,11 +3,12 @@
 //!
 //! One task owns the client and keeps the records in flight in their order. After a fatal client
 //! error, such as sequence numbers that differ from the broker's, the task creates a new client. It
-//! sends the undelivered records again, in the same order and with the same bytes, so that every
-//! event keeps its identity.
+//! also does that if the topic was recreated. It sends the undelivered records again, in the same
+//! order and with the same bytes, so that every event keeps its identity.
 
 use std::{
     collections::VecDeque,
+    fmt::Display,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,13 +17,17 @@ use std::{
 };
 
 use async_trait::async_trait;
-use rdkafka::{error::KafkaError, producer::Producer, types::RDKafkaErrorCode as Code};
+use rdkafka::{
+    error::KafkaError,
+    producer::{Producer, PurgeConfig},
+    types::RDKafkaErrorCode as Code,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     KafkaSettings,
     enqueue::{Delivery, MeasuredProducer, enqueue},
-    fault::TopicAccess,
+    fault::{TopicAccess, is_unknown_topic},
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
     statistics::StatisticsExporter,
 };
@@ -104,6 +109,7 @@ impl KafkaWriter {
             client,
             producer,
             check: PartitionCheck::default(),
+            partitions: None,
             in_flight: VecDeque::new(),
             rebuilds: 0,
             rebuilt: Arc::clone(&rebuilt),
@@ -137,7 +143,8 @@ impl KafkaWriter {
         self
     }
 
-    /// Returns the number of fatal client errors after which the writer created a new client.
+    /// Returns how often the writer created a new client, after a fatal client error or for a
+    /// recreated topic.
     pub fn rebuilt(&self) -> u64 {
         self.rebuilt.load(Ordering::Relaxed)
     }
@@ -202,6 +209,8 @@ struct ProducerTask {
     client: ProducerFactory,
     producer: Arc<MeasuredProducer>,
     check: PartitionCheck,
+    /// Number of partitions when the last record was sent.
+    partitions: Option<usize>,
     in_flight: VecDeque<UnacknowledgedRecord>,
     /// Number of consecutive new clients without a delivery in between.
     rebuilds: u32,
@@ -212,8 +221,8 @@ impl ProducerTask {
     async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>) {
         loop {
             let has_room = self.in_flight.len() < IN_FLIGHT_RECORDS;
-            // An idle writer also looks, so that its next record does not depend on one answer.
-            let is_idle = self.in_flight.is_empty() && self.check.partitions.is_some();
+            // A waiting writer also looks, so that its next record does not depend on one answer.
+            let has_sent = self.check.partitions.is_some() || !self.in_flight.is_empty();
             let next_check = async { tokio::time::sleep(PARTITION_CHECK_INTERVAL).await };
             tokio::select! {
                 biased;
@@ -228,7 +237,7 @@ impl ProducerTask {
                     None => break,
                 },
                 () = first_settles(&mut self.in_flight), if !self.in_flight.is_empty() => self.settle_first().await,
-                () = next_check, if is_idle => self.check_partitions().await,
+                () = next_check, if has_sent => self.check_topic().await,
             }
         }
         while !self.in_flight.is_empty() {
@@ -238,9 +247,8 @@ impl ProducerTask {
         tokio::task::spawn_blocking(move || drop(self.producer));
     }
 
-    /// Looks for added partitions. A key moves to another one only after its earlier records have
-    /// arrived, and with a later timestamp.
-    async fn check_partitions(&mut self) {
+    /// Looks for added partitions, and replaces the client if the topic was recreated.
+    async fn check_topic(&mut self) {
         let before = self.check;
         let producer = Arc::clone(&self.producer);
         let topic = self.client.topic.clone();
@@ -248,18 +256,28 @@ impl ProducerTask {
             before.repeat(producer.client(), &topic, CHECK_TIMEOUT)
         });
         self.check = asking.await.unwrap_or(before);
-        if before.partitions.is_some() && self.check.partitions != before.partitions {
-            while !self.in_flight.is_empty() {
-                self.settle_first().await;
-            }
-            tokio::time::sleep(Duration::from_millis(2)).await;
+        if self.check.is_recreated_since(&before) {
+            self.rebuilds = 0;
+            // The records in flight have got the error.
+            let _ = self.rebuild(&"the topic was recreated").await;
         }
     }
 
     async fn send(&mut self, record: OutgoingRecord, sender: AcknowledgementSender) {
         if self.check.is_due() {
-            self.check_partitions().await;
+            self.check_topic().await;
         }
+
+        // A key moves to another partition only after its earlier records have arrived, and with a
+        // later timestamp.
+        if self.partitions != self.check.partitions {
+            while !self.in_flight.is_empty() {
+                self.settle_first().await;
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+            self.partitions = self.check.partitions;
+        }
+
         loop {
             match enqueue(&self.producer, &self.client.topic, &record) {
                 Ok(delivery) => {
@@ -277,7 +295,7 @@ impl ProducerTask {
                         self.settle_first().await;
                     }
                 }
-                Err(error) if self.is_fatal() => {
+                Err(error) if self.needs_new_client(&error) => {
                     if let Err(fault) = self.rebuild(&error).await {
                         let _ = sender.send(Err(fault));
                         return;
@@ -291,9 +309,18 @@ impl ProducerTask {
         }
     }
 
-    /// Waits for the oldest record and completes its pending write. After a fatal error, creates a
-    /// new client and sends undelivered records again.
+    /// Waits for the oldest record and completes its pending write. If the client cannot deliver
+    /// it, creates a new one and sends undelivered records again. Looks at the topic and returns if
+    /// the record takes long.
     async fn settle_first(&mut self) {
+        let settling = first_settles(&mut self.in_flight);
+        if tokio::time::timeout(PARTITION_CHECK_INTERVAL, settling)
+            .await
+            .is_err()
+        {
+            return self.check_topic().await;
+        }
+
         let Some(mut first) = self.in_flight.pop_front() else {
             return;
         };
@@ -303,13 +330,10 @@ impl ProducerTask {
                 self.rebuilds = 0;
                 let _ = first.sender.send(Ok(()));
             }
-            Err(error) if self.is_fatal() => {
+            Err(error) if self.needs_new_client(&error) => {
                 self.in_flight.push_front(first);
-                if let Err(fault) = self.rebuild(&error).await {
-                    for record in self.in_flight.drain(..) {
-                        let _ = record.sender.send(Err(fault.clone()));
-                    }
-                }
+                // The records in flight have got the error.
+                let _ = self.rebuild(&error).await;
             }
             Err(error) => {
                 let _ = first.sender.send(Err(self.client.fault(&error)));
@@ -317,12 +341,26 @@ impl ProducerTask {
         }
     }
 
-    fn is_fatal(&self) -> bool {
-        self.producer.client().fatal_error().is_some()
+    /// Returns whether a new client can get past an error. One that has lost its topic refuses all
+    /// records at once, but a new one waits 30 seconds for the topic to be created again.
+    fn needs_new_client(&self, error: &KafkaError) -> bool {
+        let has_lost_topic = self.check.topic_id.is_some() && is_unknown_topic(error);
+        has_lost_topic || self.producer.client().fatal_error().is_some()
     }
 
-    /// Creates a new client, and sends the undelivered records again in order.
-    async fn rebuild(&mut self, cause: &KafkaError) -> Result<(), Fault> {
+    /// Creates a new client, and sends the undelivered records again in order. If that fails, they
+    /// get the error too.
+    async fn rebuild(&mut self, cause: &(impl Display + Sync)) -> Result<(), Fault> {
+        let rebuilt = self.replace_client(cause).await;
+        if let Err(fault) = &rebuilt {
+            for record in self.in_flight.drain(..) {
+                let _ = record.sender.send(Err(fault.clone()));
+            }
+        }
+        rebuilt
+    }
+
+    async fn replace_client(&mut self, cause: &(impl Display + Sync)) -> Result<(), Fault> {
         if let Some((code, _)) = self.producer.client().fatal_error() {
             let fault = self.client.fault(&KafkaError::Global(code));
             if fault.kind == FaultKind::Configuration {
@@ -338,10 +376,13 @@ impl ProducerTask {
         }
         self.rebuilt.fetch_add(1, Ordering::Relaxed);
         telemetry::producer_rebuilt(cause, self.in_flight.len());
+        self.producer
+            .purge(PurgeConfig::default().queue().inflight());
         let undelivered = self.undelivered().await;
         tokio::time::sleep(Duration::from_millis(100 << self.rebuilds)).await;
         let old = std::mem::replace(&mut self.producer, self.client.build()?);
         tokio::task::spawn_blocking(move || drop(old));
+        self.check.topic_id = None;
         for (record, sender) in undelivered {
             match enqueue(&self.producer, &self.client.topic, &record) {
                 Ok(delivery) => self.in_flight.push_back(UnacknowledgedRecord {

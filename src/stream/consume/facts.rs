@@ -25,9 +25,25 @@ const WORTH_A_LOAD: i64 = 10_000;
 /// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+impl JobParts {
+    /// Returns whether the sink is a topic that was recreated during this run.
+    pub(super) async fn has_recreated_output(&self) -> Result<bool, Fault> {
+        #[cfg(feature = "kafka")]
+        if let Some(output) = &self.output {
+            return output.is_recreated().await;
+        }
+        Ok(false)
+    }
+}
+
 impl RunStart {
     /// Returns the facts before the engine starts.
     pub(super) async fn facts(&self, parts: &JobParts) -> Result<Facts, Fault> {
+        #[cfg(feature = "kafka")]
+        if let Some(output) = &parts.output {
+            output.begin_run().await?;
+        }
+
         let mut missed = self.missed(parts);
         let mut sink = match parts.job.changes {
             Some(_) => SinkFacts::Changes,
@@ -151,7 +167,8 @@ impl RunStart {
             missed: Missed::Nothing,
             // The client would keep its offsets in a recreated topic.
             is_replaced: !state.span.has_id(&self.state.span.id)
-                || (moment == Occasion::Running && (has_begun || is_output_old)),
+                || (moment == Occasion::Running && (has_begun || is_output_old))
+                || parts.has_recreated_output().await?,
             sink: SinkFacts::Other,
         };
         let both = parts.copy.as_ref().zip(self.bookmarks.as_deref());

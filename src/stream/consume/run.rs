@@ -244,6 +244,9 @@ impl SinkJob {
     /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
     async fn end(&self, control: &RunControl) -> Result<Step, Fault> {
         let (parts, start) = (&self.parts, &self.start);
+        if parts.job.replay.is_none() && parts.has_recreated_output().await? {
+            return Ok(Step::Restart);
+        }
         start.end(parts).await?;
         // A replay of a part makes no copy.
         let mut is_open = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;

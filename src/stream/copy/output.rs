@@ -7,25 +7,30 @@ use std::collections::BTreeMap;
 
 use geoclaim_common::{
     Digest, Fault,
+    kafka::layout_of,
     retention::{output_status, portable_key},
     store,
 };
 use object_store::{ObjectStoreExt as _, path::Path};
+use parking_lot::Mutex;
 
 use super::{context::CopyContext, resync::SinkResync};
 use crate::{
     Connection, Notice,
     state::{CurrentState, StateReader},
+    topics::blocking,
 };
 
 /// Status of an output that has missed records which the state lacks, too.
 const INCOMPLETE: &str = "incomplete";
 
 /// Topic that a consumer writes.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Output {
     connection: Connection,
     key: Path,
+    /// Id of the topic when the run began. `None` if the broker has no ids for topics.
+    topic_id: Mutex<Option<u128>>,
 }
 
 impl Output {
@@ -35,7 +40,36 @@ impl Output {
         Self {
             connection: input.clone().topic(topic),
             key: output_status(Digest::of(names.as_bytes())),
+            topic_id: Mutex::default(),
         }
+    }
+
+    /// Notes the topic that a run begins with.
+    pub(crate) async fn begin_run(&self) -> Result<(), Fault> {
+        let id = self.current_id().await?;
+        let earlier = std::mem::replace(&mut *self.topic_id.lock(), id);
+        if earlier.is_some() && earlier != id {
+            tracing::warn!(
+                topic = self.connection.topic_name(),
+                "the output topic was recreated; it gets the state again, if the input keeps one"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the topic is another than at the start of the run.
+    pub(crate) async fn is_recreated(&self) -> Result<bool, Fault> {
+        let id = self.current_id().await?;
+        Ok(*self.topic_id.lock() != id)
+    }
+
+    async fn current_id(&self) -> Result<Option<u128>, Fault> {
+        let connection = self.connection.clone();
+        blocking(move || {
+            let kafka = connection.place().kafka_to("write to a topic")?;
+            Ok(layout_of(kafka, connection.topic_name())?.0)
+        })
+        .await
     }
 
     /// Returns the status of an output that agrees with a state.
@@ -104,6 +138,8 @@ impl Output {
         context: &CopyContext,
         mut next: BTreeMap<i32, i64>,
     ) -> Result<BTreeMap<i32, i64>, Fault> {
+        // This lets the sink drop the ledger of an earlier topic, which would hold events back.
+        context.sink.features(0).await?;
         let written = self.written(context).await?;
         let is_trimmed = written.state.span.is_trimmed();
         // The snapshots are those of an earlier output, and the log has all of this one.

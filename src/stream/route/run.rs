@@ -62,6 +62,15 @@ impl RouterRun {
         // The source waits for the tickets of the records that were not routed.
         while source.next().await.is_some() {}
         source.close(LEAVING_TIME).await;
+        if ended == Ok(RouteEnd::Stopped) {
+            // A run for other areas can begin with a topic that was recreated just now.
+            let router = Arc::clone(&self.router);
+            blocking(move || {
+                router.writer.close();
+                Ok(())
+            })
+            .await?;
+        }
         let is_at_end = ended? == RouteEnd::EndOfSource;
         if is_at_end {
             self.router.check_group().await?;

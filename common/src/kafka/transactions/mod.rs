@@ -187,13 +187,9 @@ impl TransactionalWriter {
             ));
         }
         let producer = match slot.take() {
-            Some(producer) => producer,
-            None => self.connect()?,
+            Some(producer) if !self.is_recreated(&producer) => producer,
+            _ => self.connect()?,
         };
-        let mut check = self.check.lock();
-        if !self.has_many_topics && check.is_due() {
-            *check = check.repeat(producer.client(), &self.topic, STEP / 2);
-        }
         let started = Stopwatch::start();
         let records = records.into_iter().map(Into::into);
         let written = self.transact(&producer, records, progress, member);
@@ -223,6 +219,33 @@ impl TransactionalWriter {
         }
         *slot = Some(producer);
         written
+    }
+
+    /// Looks for added partitions, if that is due. Returns whether the topic has another id than the
+    /// producer has known. A router compares the ids of its topics itself.
+    fn is_recreated(&self, producer: &TransactionalProducer) -> bool {
+        let mut check = self.check.lock();
+        let earlier = *check;
+        if !self.has_many_topics && check.is_due() {
+            *check = check.repeat(producer.client(), &self.topic, STEP / 2);
+        }
+        check.is_recreated_since(&earlier)
+    }
+
+    /// Closes the producer, and opens a writer with the same id for another input. Blocks.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    #[doc(hidden)]
+    pub fn reopen(&self, input: InputTopic) -> Result<Self, Fault> {
+        self.close();
+        Self::open(
+            &self.settings,
+            &self.topic,
+            self.message_bytes,
+            &self.transactional_id,
+            input,
+        )
     }
 
     /// Connects a producer if there is none. The broker then aborts a transaction that the last
@@ -294,6 +317,7 @@ impl TransactionalWriter {
             };
             return Ok(Arc::new(producer));
         }
+        *self.check.lock() = PartitionCheck::default().repeat(producer.client(), &self.topic, STEP);
         let found = producer.client().fetch_metadata(Some(&self.topic), STEP)?;
         let partitions = found.topics().iter().map(|topic| topic.partitions().len());
         let partitions = partitions.sum::<usize>().max(1);

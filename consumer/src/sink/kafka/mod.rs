@@ -9,6 +9,7 @@
 //! - The ledger needs about 100 bytes of memory for each event that the topic still contains, and
 //!   for each feature that it ever contained.
 //! - An event whose record is too large for the topic counts as rejected and is not recorded.
+//! - A recreated topic is an empty ledger. A consume job then sends the state again.
 //! - After partitions are added to the topic, only the timestamps order the records of a feature.
 //!
 //! The record format is a setting:
@@ -211,8 +212,20 @@ impl TopicSinkInner {
         self.topic.membership()
     }
 
+    /// Drops the ledger and the clients if the topic was recreated.
+    fn renew_if_recreated(&self, state: &mut TopicState) -> Result<(), Fault> {
+        if state.follower.renew_if_recreated()? {
+            self.topic.close();
+            state.ledger = Ledger::default();
+            state.earlier = None;
+            state.is_unread = true;
+        }
+        Ok(())
+    }
+
     /// Adds newly committed records of the topic to the ledger.
     fn catch_up(&self, state: &mut TopicState) -> Result<(), Fault> {
+        self.renew_if_recreated(state)?;
         // The own transaction can still be open after a failure. A new producer aborts it.
         self.topic.ensure_connected()?;
         let assignments = self.membership().assignments();
@@ -329,6 +342,10 @@ impl Sink for TopicSink {
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         self.with(move |inner| {
             let mut state = inner.state();
+            // A new run must not begin with the features of an earlier topic.
+            if cursor == 0 {
+                inner.renew_if_recreated(&mut state)?;
+            }
             let is_assigned = state.assignments != inner.membership().assignments();
             if state.is_unread || is_assigned {
                 inner.catch_up(&mut state)?;

@@ -22,7 +22,8 @@ use geoclaim_common::{
     fault::{FaultAction, RetryState, action_after},
     kafka::{KafkaTopic, TransactionalWriter},
     retention::add_topic,
-    stream::{EnvelopeSource as _, IntoSource as _, PassThroughPrefilter},
+    stream::{EnvelopeSource as _, IntoSource as _},
+    task::blocking,
     telemetry,
 };
 
@@ -89,7 +90,7 @@ impl Publisher {
         }
         let putter = Putter::new(Arc::clone(&self.store), self.settings.put());
         let (stop, is_stopping) = watch::channel(false);
-        let run = TopicRun {
+        let mut run = TopicRun {
             publisher: self,
             watch: InputWatch::open(&input.topic).await?,
             input,
@@ -143,14 +144,33 @@ impl Publisher {
 }
 
 impl TopicRun {
+    /// Prepares the writer for an attempt. A recreated input gets a new member, with its own label.
+    async fn connect(&mut self) -> Result<(), Fault> {
+        let label = self.watch.current_label().await?;
+        let output = Arc::clone(&self.output);
+        if label == self.watch.label {
+            // The source would wait for the offsets of a failed transaction, which this aborts.
+            return blocking(move || output.ensure_connected()).await;
+        }
+
+        self.input.topic = self.input.topic.clone().with_new_membership();
+        let input = self.input.topic.input();
+        self.output = Arc::new(blocking(move || output.reopen(input)).await?);
+        self.watch.label = label;
+        Ok(())
+    }
+
     /// Reads the topic from the committed offsets, until it ends or a batch fails.
-    async fn read_topic(&self, shutdown: impl Future<Output = ()>) -> Result<(), Fault> {
-        let mut source = self
-            .input
-            .topic
-            .clone()
-            .into_source(Arc::new(PassThroughPrefilter))?;
+    async fn read_topic(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Fault> {
         let mut shutdown = pin!(shutdown.fuse());
+        tokio::select! {
+            connected = self.connect() => connected?,
+            () = &mut shutdown => return Ok(()),
+        }
+
+        let watch = Arc::new(self.watch.clone());
+        self.output.membership().label_offsets(watch.label.clone());
+        let mut source = self.input.topic.clone().into_source(watch)?;
         let mut earlier = EarlierRecords::default();
         let result = loop {
             let first = tokio::select! {
@@ -160,10 +180,10 @@ impl TopicRun {
                     continue;
                 }
                 first = source.next() => first,
-                never = self.watch.keep_checking() => match never {},
+                fault = self.watch.recreated() => break Err(fault),
             };
             let published = match batch::read(first, &mut source).await {
-                Ok(Some(records)) => match self.watch.check(&records).await {
+                Ok(Some(records)) => match self.watch.check().await {
                     Ok(()) => self.publish(records, &mut earlier).await,
                     failed => failed,
                 },

@@ -1,11 +1,15 @@
 //! Reads the input topic from its start after it was deleted and created again.
+//!
+//! The client of the deleted topic may never find the leaders of the new one, so its attempt ends.
+//! Until then it can commit its offsets in the new topic. So each offset has the id of its topic as a
+//! label, and an offset with another id does not count, also after a restart.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Fault,
-    kafka::{InputTopic, KafkaTopic, RecreationWatch},
-    stream::IncomingRecord,
+    kafka::{KafkaTopic, RecreationWatch},
+    stream::{Decision, PositionKeeper, Prefilter, RecordView},
     task::blocking,
     telemetry,
 };
@@ -14,48 +18,106 @@ use parking_lot::Mutex;
 /// Time between two checks while no record arrives.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Watches the identity of the input topic.
+/// Start of the label of an offset. The id of the topic follows.
+const LABEL: &str = "geoclaim topic ";
+
+/// Watches the identity of the input topic. As the prefilter of a source, it passes each record, and
+/// chooses where a partition starts.
+#[derive(Clone)]
 pub(super) struct InputWatch {
-    input: InputTopic,
+    name: String,
     topic: Arc<Mutex<RecreationWatch>>,
+    /// Label for the topic that is read. Empty if the broker has no ids for topics.
+    pub(super) label: String,
+}
+
+fn label_of(topic: &RecreationWatch) -> String {
+    let label = topic.id().map(|id| format!("{LABEL}{id:032x}"));
+    label.unwrap_or_default()
 }
 
 impl InputWatch {
     pub(super) async fn open(topic: &KafkaTopic) -> Result<Self, Fault> {
-        let (input, topic) = (topic.input(), topic.clone());
+        let name = topic.name().to_owned();
+        let topic = topic.clone();
         let topic = blocking(move || RecreationWatch::open(topic.kafka(), topic.name())).await?;
-        let topic = Arc::new(Mutex::new(topic));
-        Ok(Self { input, topic })
+        Ok(Self {
+            name,
+            label: label_of(&topic),
+            topic: Arc::new(Mutex::new(topic)),
+        })
     }
 
-    /// Lets the source start over if the topic was recreated. Then returns once `records` are
-    /// fenced: they can be from the middle of the new topic.
-    pub(super) async fn check(&self, records: &[IncomingRecord]) -> Result<(), Fault> {
-        let (topic, input) = (Arc::clone(&self.topic), self.input.clone());
-        // On that thread, so that a cancelled call cannot forget the answer.
-        let check = move || {
-            let mut topic = topic.lock();
+    /// Returns the label for the topic that has the name now.
+    pub(super) async fn current_label(&self) -> Result<String, Fault> {
+        let watch = self.clone();
+        blocking(move || {
+            let mut topic = watch.topic.lock();
             if topic.is_recreated()? {
-                telemetry::topic_recreated(&input.topic);
-                input.membership.start_over();
+                telemetry::topic_recreated(&watch.name);
             }
-            Ok(())
-        };
-        blocking(check).await?;
-        let is_fenced = |record: &IncomingRecord| record.ticket.assignment().is_revoked();
-        while self.input.membership.is_starting_over() && !records.iter().all(is_fenced) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        Ok(())
+            Ok(label_of(&topic))
+        })
+        .await
     }
 
-    /// Checks regularly while no record arrives: a new topic can end exactly at the old offset.
-    pub(super) async fn keep_checking(&self) -> Infallible {
+    /// Fails if the topic was recreated. The records that have arrived can then be from the middle
+    /// of the new topic.
+    pub(super) async fn check(&self) -> Result<(), Fault> {
+        if self.current_label().await? == self.label {
+            return Ok(());
+        }
+        Err(self.recreation())
+    }
+
+    /// Completes when the topic was recreated. The source may get no record that shows it.
+    pub(super) async fn recreated(&self) -> Fault {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Err(fault) = self.check(&[]).await {
-                telemetry::minor_failure("look at the input topic", &fault);
+            match self.current_label().await {
+                Ok(label) if label != self.label => return self.recreation(),
+                Ok(_) => {}
+                Err(fault) => telemetry::minor_failure("look at the input topic", &fault),
             }
         }
     }
+
+    fn recreation(&self) -> Fault {
+        Fault::unavailable(format!(
+            "cannot read topic {} to its end: it was recreated; hint: run again",
+            self.name
+        ))
+    }
+}
+
+impl Prefilter for InputWatch {
+    fn decide(&self, _record: &RecordView<'_>) -> Decision {
+        Decision::Process
+    }
+
+    fn keeper(&self) -> Option<&dyn PositionKeeper> {
+        Some(self)
+    }
+}
+
+impl PositionKeeper for InputWatch {
+    fn start(&self, _partition: i32, committed: i64) -> i64 {
+        committed
+    }
+
+    /// An offset without an id is that of an earlier release, or of an operator, and counts.
+    fn start_labelled(&self, _partition: i32, committed: i64, label: Option<&str>) -> i64 {
+        match label {
+            Some(label) if label.starts_with(LABEL) && label != self.label => 0,
+            _ => committed,
+        }
+    }
+
+    fn advance(&self, _partition: i32, next: i64) -> Option<i64> {
+        Some(next)
+    }
+
+    fn flush(&self) {}
+
+    fn release(&self, _partition: i32) {}
 }
