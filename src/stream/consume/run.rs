@@ -23,6 +23,9 @@ const MAX_LOSSES: u32 = 5;
 /// Time after which a lost bookmark is not blamed on another consumer.
 const CALM: Duration = Duration::from_secs(60);
 
+/// Time for which a job with an end outlives an outage between two runs.
+const OUTAGE_TIME: Duration = Duration::from_secs(75);
+
 /// An open job that applies its events to one sink.
 pub(super) struct SinkJob {
     parts: JobParts,
@@ -304,10 +307,17 @@ impl SinkJob {
 
     /// Prepares the next run. A running consumer outlives an outage of the broker or the sink.
     async fn prepare_patiently(&self) -> Result<(RunStart, Step), Fault> {
-        let (parts, mut failures) = (&self.parts, 0);
+        let parts = &self.parts;
+        let mut failures = 0;
+        let waiting = Stopwatch::start();
         loop {
             match self.prepare().await {
-                Err(fault) if fault.is_full_disk() && parts.has_end() => return Err(fault),
+                Err(fault)
+                    if parts.has_end()
+                        && (fault.is_full_disk() || waiting.elapsed() > OUTAGE_TIME) =>
+                {
+                    return Err(fault);
+                }
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     failures += 1;
                     telemetry::retried("compare the sink with its group", &fault, failures);
