@@ -46,10 +46,10 @@ def add_partitions(world):
     world.renew_producer()
 
 
-def test_a_running_static_handler_reads_added_partitions(shard):
+def test_a_static_handler_that_returns_reads_added_partitions(shard):
+    shard.catch_up(*STATIC)
+    add_partitions(shard.world)
     with shard.member(*STATIC) as member:
-        shard.wait_for(member)
-        add_partitions(shard.world)
         shard.put(range(40), "west")
         wait_until(lambda: member.has_ended() or shard.rows() == shard.expected(), 0.2)
         member.process.terminate()

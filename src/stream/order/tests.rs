@@ -413,7 +413,9 @@ async fn a_reader_of_a_plain_topic_replaces_an_offset_beyond_the_end() {
 async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() {
     let log = two_features();
     let store = &log.now.snapshots.store;
-    let reader = member(&log, Arc::new(LimitedClient::read_only(store)));
+    let read_only = Arc::new(LimitedClient::read_only(store));
+    let inbox = Arc::default();
+    let reader = HandlerMember::new(&log, read_only, &Arc::new(AreaSet::world()), &inbox);
     for next in [0, 1] {
         let start = BTreeMap::from([(0, next)]);
         member(&log, store.clone())
@@ -424,8 +426,16 @@ async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() 
         reader.fail(&log, next + 1).await;
         reader.release().await;
     }
+    // The second takeover has remembered the first failure, and has repaired it.
+    let delivered: Vec<_> = inbox
+        .0
+        .lock()
+        .drain(..)
+        .map(|change| change.feature_id)
+        .collect();
+    assert_eq!(delivered, ["f0"]);
     let kept = reader.run.checkpoints.read(0).await.unwrap().unwrap();
-    assert_eq!(Vec::from_iter(kept.gaps.failed), ["f0", "f1"]);
+    assert_eq!(Vec::from_iter(kept.gaps.failed), ["f1"]);
     assert_eq!(reader.run.halt(), None);
     assert!(matches!(
         reader.run.context.notices.all()[..],
