@@ -108,8 +108,6 @@ fn connect(properties: &[(&str, &str)]) -> Result<(Connection, Store)> {
     let bucket: Store = Arc::new(AmazonS3Builder::from_env().with_url(&url).build()?);
     let bodies = PrefixStore::new(Arc::clone(&bucket), Url::parse(&url)?.path());
     let mut kafka = KafkaSettings::new(variable("GEOCLAIM_BROKERS")?);
-    // A shard that was killed delays its successor for this time.
-    kafka.properties.set("session.timeout.ms", "10000");
     for (name, value) in properties {
         kafka.properties.set(*name, *value);
     }

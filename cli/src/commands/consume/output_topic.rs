@@ -13,7 +13,7 @@ pub(crate) struct TopicArgs {
     emit: Option<Emit>,
     /// Kafka transactional id. Each consumer of the group needs its own. Except in a router, it
     /// must stay the same after a restart [default: geoclaim.GROUP.TOPIC; for a router,
-    /// geoclaim.GROUP.ID, where ID is its group.instance.id, or else new at each start]
+    /// geoclaim.GROUP.SOURCE.N, where N is one of its partitions]
     #[arg(long, value_name = "ID", env = "GEOCLAIM_TRANSACTIONAL_ID", value_parser = NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
     /// Create the topic if it does not exist, with as many partitions as the input. A router always
