@@ -21,6 +21,7 @@ pub use gap::{CopyGap, Shortfall};
 pub(crate) use list::{NoticeHandler, NoticeList, log};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) use repeated::InputSameness;
+pub(crate) use text::named_features;
 
 /// Something that a job wants a person to know, although the job continues.
 ///

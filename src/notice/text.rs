@@ -125,7 +125,7 @@ impl fmt::Display for Notice {
             Self::UnwatchedOutput { cause } => format!("cannot save the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
             Self::StoppedInRetry { feature_id, cause } => format!("stopped while retrying the feature {feature_id:?}: {cause}; later changes wait until the sink applies or rejects it"),
-            Self::LateCalls { features } => format!("another member of the group has begun while this one still wrote, and can have lost its changes of these features: {}", named(features)),
+            Self::LateCalls { features } => format!("another member of the group has begun while this one still wrote, and can have lost its changes of these features: {}", named_features(features)),
             Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
             Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot save the checkpoint of the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),
@@ -137,7 +137,7 @@ impl fmt::Display for Notice {
 /// Maximum number of features that one notice names.
 const NAMED_FEATURES: usize = 1_000;
 
-fn named(features: &[String]) -> String {
+pub(crate) fn named_features(features: &[String]) -> String {
     match features.split_at_checked(NAMED_FEATURES) {
         Some((first, rest @ [_, ..])) => format!("{first:?}, and {} more", rest.len()),
         _ => format!("{features:?}"),

@@ -200,13 +200,14 @@ impl Sink for HandlerSink {
 }
 
 /// Returns the changes of each feature. Those with the most come first, because they take longest.
+/// The others keep their order, so the calls that have begun at a revocation leave no gap in the offsets.
 fn by_feature(batch: &[Change]) -> Vec<Vec<&Change>> {
     let mut features: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
     for change in batch {
         features.entry(&change.feature_id).or_default().push(change);
     }
-    let mut features = Vec::from_iter(features.into_values());
-    features.sort_by_key(|changes| Reverse(changes.len()));
+    let mut features: Vec<_> = features.into_values().collect();
+    features.sort_by_key(|changes| (Reverse(changes.len()), changes[0].position.offset));
     features
 }
 

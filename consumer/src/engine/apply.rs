@@ -241,7 +241,16 @@ async fn apply_part(
     loop {
         // Fencing: the new owner of a revoked partition applies these changes. Checked before every
         // attempt, because a rebalance can happen between retries.
-        part.retain(|ready| !ready.in_flight.ticket.is_fenced());
+        for fenced in part.extract_if(.., |ready| ready.in_flight.ticket.is_fenced()) {
+            // The source still commits such a record, so that the new owner does not repeat its call.
+            if calls.has_succeeded(&fenced.change) {
+                let effect = fenced
+                    .change
+                    .state()
+                    .map_or(Effect::Left, |_| Effect::Applied);
+                end(context, &fenced.change, fenced.in_flight, &effect);
+            }
+        }
         if part.is_empty() {
             return Ok(PartResult::Ended);
         }

@@ -74,6 +74,18 @@ impl BatchCalls {
         matches!(self.ended.lock().get(feature_id), Some((_, Err(own))) if own == fault)
     }
 
+    /// Returns whether the call for a change has succeeded, or that for a later one of its feature has begun.
+    pub(super) fn has_succeeded(&self, change: &Change) -> bool {
+        let ended = self.ended.lock();
+        let Some((last, result)) = ended.get(&change.feature_id) else {
+            return false;
+        };
+        let called = &self.records[..*last + usize::from(result.is_ok())];
+        called
+            .iter()
+            .any(|record| record.position == change.position)
+    }
+
     /// Returns the place of a change in the batch, unless another member has its partition now.
     fn place_of(&self, change: &Change) -> Option<usize> {
         let place = self.records.iter().position(|it| {

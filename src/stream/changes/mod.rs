@@ -21,7 +21,10 @@ use geoclaim_consumer::{
 };
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use crate::{Connection, ConsumeJob, RegionFeature, stream::order::OrderedRun, topics::blocking};
+use crate::{
+    Connection, ConsumeJob, CopyGap, RegionFeature, notice::named_features,
+    stream::order::OrderedRun, topics::blocking,
+};
 
 pub(crate) use token::check_token;
 pub(crate) use tracker::GroupTracker;
@@ -83,11 +86,24 @@ impl ChangeBatch {
     ///
     /// # Errors
     /// [`FaultKind::Missing`] if another member has begun meanwhile, whose changes the caller can have
-    /// overwritten. The error names the features, and the job has [`CopyGap::LateCalls`](crate::CopyGap::LateCalls).
-    /// If the job notices its loss only after this commit, the next one fails.
+    /// overwritten. The error names the features, and the job has [`CopyGap::LateCalls`].
+    /// If the job notices its loss only after this commit, the next one fails. It also fails if the job
+    /// has not waited for the batch, as after a stop and its drain timeout.
     pub async fn try_commit(self) -> Result<(), Fault> {
         let run = self.run.upgrade();
-        self.commit();
+        if self.commit.send(()).is_err() {
+            let features: Vec<_> = self
+                .features
+                .into_iter()
+                .map(|feature| feature.id)
+                .collect();
+            let detail = format!(
+                "cannot commit the batch: its job has ended or begun anew without it; if the group has another member, this one can have overwritten its changes of {}, and then {}",
+                named_features(&features),
+                CopyGap::LateCalls
+            );
+            return Err(Fault::new(FaultKind::Missing, detail));
+        }
         match run {
             Some(run) => Box::pin(run.check_calls()).await,
             None => Ok(()),

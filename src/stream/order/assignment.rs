@@ -161,7 +161,10 @@ impl PositionKeeper for AssignmentListener {
         let waiting = Stopwatch::start();
         while state.lock().has_revoked_call()
             && waiting.elapsed() < longest
-            && state.lock().since_stop() < Some(drain_timeout)
+            && state
+                .lock()
+                .since_stop()
+                .is_none_or(|time| time < drain_timeout)
         {
             std::thread::sleep(CALL_INTERVAL);
         }

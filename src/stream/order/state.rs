@@ -179,7 +179,7 @@ impl OrderState {
 
     /// Returns whether all records and offsets wait for the next run.
     pub(super) fn holds_records(&self) -> bool {
-        self.halt >= Some(Halt::Trimmed)
+        matches!(self.halt, Some(Halt::Trimmed | Halt::Fenced))
     }
 
     /// Returns whether a takeover has yet to tell if the sink is right.

@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use geoclaim::{ConsumeSettings, CopyGap, Fault, FaultKind, NewFeature, Notice, RegionEvent};
+use geoclaim::{
+    AreaSet, ConsumeSettings, CopyGap, Fault, FaultKind, NewFeature, Notice, RegionEvent,
+};
 use geoclaim_tests::random::Random;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -149,8 +151,14 @@ async fn no_call_begins_after_its_partition_is_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rebalance_waits_for_the_running_call_and_leaves_the_others_to_the_successor() {
-    let Some(site) = Site::kafka("handler-revoked-calls") else {
+async fn a_rebalance_waits_for_the_running_calls_and_leaves_the_others_to_the_successor() {
+    rebalance_during_calls(1).await;
+    rebalance_during_calls(8).await;
+}
+
+async fn rebalance_during_calls(allowed: usize) {
+    let name = format!("handler-revoked-calls-{allowed}");
+    let Some(site) = Site::kafka(&name) else {
         return;
     };
     site.publish(&Release::of(40)).await;
@@ -165,7 +173,12 @@ async fn a_rebalance_waits_for_the_running_call_and_leaves_the_others_to_the_suc
             is_open.clone().wait_for(|is_open| *is_open).await.unwrap();
             Ok(())
         });
-        let job = job.group("handler-revoked-calls").open().await.unwrap();
+        let job = job
+            .group(&name)
+            .concurrent_calls(allowed)
+            .open()
+            .await
+            .unwrap();
         let status = job.status();
         let mut is_stopped = is_stopped.clone();
         let stopped = async move { drop(is_stopped.wait_for(|is_stopped| *is_stopped).await) };
@@ -190,7 +203,20 @@ async fn a_rebalance_waits_for_the_running_call_and_leaves_the_others_to_the_suc
     assert_eq!((calls.len(), features.len()), (40, 40));
     let of_second = calls.iter().filter(|(member, _)| *member == "second");
     let smaller_partition = site.ends().into_values().min().unwrap();
-    assert!(of_second.count() as i64 >= smaller_partition - 1);
+    assert!(of_second.count() as i64 >= smaller_partition - allowed as i64);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_its_job_has_not_waited_for_cannot_be_committed() {
+    let site = Site::local();
+    send(&site, "a1:1").await;
+    let (job, mut batches) = site.data.changes("slow", AreaSet::world());
+    let job = tokio::spawn(job.into_future());
+    let batch = batches.next_batch().await.unwrap();
+    drop(batches);
+    job.await.unwrap().unwrap_err();
+    let fault = batch.try_commit().await.unwrap_err();
+    assert!(fault.detail.contains(r#"["a"]"#), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
