@@ -90,7 +90,9 @@ pub(super) fn ask<C: ClientContext>(
 ///
 /// # Safety
 /// The array is null or has that length, and outlives the result.
-pub(super) unsafe fn items<'a, T>(list: impl FnOnce(*mut usize) -> *mut *const T) -> &'a [*const T] {
+pub(super) unsafe fn items<'a, T>(
+    list: impl FnOnce(*mut usize) -> *mut *const T,
+) -> &'a [*const T] {
     let mut count = 0;
     let items = list(&mut count);
     match items.is_null() {

@@ -11,10 +11,11 @@ use rdkafka::{
 
 use super::admin::{ask, check, copy, items};
 
-/// Returns the partitions of each member by its id, or `None` while the group rebalances.
+/// Returns the partitions of a topic that each member has, by its id, or `None` while the group rebalances.
 pub(in crate::kafka) fn group_members<C: ClientContext>(
     client: &Client<C>,
     group: &str,
+    topic: &str,
     timeout: Duration,
 ) -> Result<Option<BTreeMap<String, Vec<i32>>>, Code> {
     let name = CString::new(group).map_err(|_| Code::InvalidGroupId)?;
@@ -58,7 +59,10 @@ pub(in crate::kafka) fn group_members<C: ClientContext>(
                 Some(list) if list.cnt > 0 => slice::from_raw_parts(list.elems, list.cnt as usize),
                 _ => &[],
             };
-            let partitions = elements.iter().map(|element| element.partition);
+            let of_topic = elements
+                .iter()
+                .filter(|element| copy(element.topic).as_deref() == Some(topic));
+            let partitions = of_topic.map(|element| element.partition);
             members.insert(id.unwrap_or_default(), partitions.collect());
         }
         Ok(Some(members))

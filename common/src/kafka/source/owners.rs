@@ -31,6 +31,8 @@ const SECOND_ROUND: Duration = Duration::from_secs(4);
 
 /// What a member knows about the owners of all partitions.
 pub(super) struct OwnerCheck {
+    /// Number of the first assignment of this client. Each later one comes from a rebalance.
+    first: u64,
     /// Number of the last assignment after which each partition has had an owner.
     confirmed: Option<u64>,
     /// Time since the coordinator has last answered, or has not been needed.
@@ -38,8 +40,9 @@ pub(super) struct OwnerCheck {
 }
 
 impl OwnerCheck {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(group: &GroupContext) -> Self {
         Self {
+            first: group.membership.assignments() + 1,
             confirmed: None,
             answered: Stopwatch::start(),
         }
@@ -47,8 +50,13 @@ impl OwnerCheck {
 
     /// Returns whether the member can leave all partitions that it lacks to the others.
     pub(super) fn is_settled(&self, group: &GroupContext) -> bool {
-        let relies_on_assignment = !group.kafka.is_static() && !group.state().is_empty();
+        let relies_on_assignment = !self.may_be_outdated(group) && !group.state().is_empty();
         relies_on_assignment || self.confirmed == Some(group.membership.assignments())
+    }
+
+    /// Returns whether the member can have got its partitions back without a rebalance.
+    fn may_be_outdated(&self, group: &GroupContext) -> bool {
+        group.kafka.is_static() && group.membership.assignments() == self.first
     }
 
     /// Asks the brokers, if this member is in doubt. Blocks.
@@ -68,16 +76,17 @@ impl OwnerCheck {
             return Err(gone(&topic));
         }
 
-        let is_assigned = group.state().since_assignment().is_some();
-        let must_ask = (is_waiting && has_end)
-            || (group.kafka.is_static() && is_assigned && !self.is_settled(group));
-        if must_ask && let Err(fault) = self.ask(consumer, &topic) {
-            if has_end && self.answered.elapsed() > PATIENCE {
-                return Err(fault);
-            }
-            telemetry::minor_failure("ask for the members of the group", &fault);
+        let must_ask =
+            (is_waiting && has_end) || (self.may_be_outdated(group) && !self.is_settled(group));
+        let asked = if must_ask {
+            self.ask(consumer, &topic)
         } else {
-            self.answered = Stopwatch::start();
+            Ok(())
+        };
+        match asked {
+            Ok(()) => self.answered = Stopwatch::start(),
+            Err(fault) if has_end && self.answered.elapsed() > PATIENCE => return Err(fault),
+            Err(fault) => telemetry::minor_failure("ask for the members of the group", &fault),
         }
         Ok(())
     }
@@ -92,7 +101,7 @@ impl OwnerCheck {
         };
 
         self.confirmed = None;
-        let mut members = match native::group_members(consumer.client(), &name, ONE_BROKER) {
+        let mut members = match native::group_members(consumer.client(), &name, topic, ONE_BROKER) {
             Ok(Some(members)) => members,
             Ok(None) => return Ok(()),
             // An embedded broker cannot tell.
@@ -111,7 +120,7 @@ impl OwnerCheck {
         let since_assignment = group.state().since_assignment();
         if owned.len() >= partition_count(consumer, topic)? {
             self.confirmed = Some(group.membership.assignments());
-        } else if group.kafka.is_static() && since_assignment > Some(SECOND_ROUND) {
+        } else if self.may_be_outdated(group) && since_assignment > Some(SECOND_ROUND) {
             tracing::warn!("the group {name} has partitions without an owner; joining it again");
             // Unlike the end of a client, this lets a static member leave for real.
             consumer.unsubscribe();
