@@ -99,8 +99,13 @@ async fn has_areas(
     used: Arc<AreaSet>,
 ) -> bool {
     let compare = move || {
-        // The caller has logged the warnings about this file, or the reload will.
-        let loaded = with_default(NoSubscriber::new(), load);
+        // The caller has logged the warnings about this file, or the reload will. Without a
+        // subscriber, setting one would end the output of `tracing` to `log` for good.
+        let loaded = if tracing::enabled!(tracing::Level::WARN) {
+            with_default(NoSubscriber::new(), load)
+        } else {
+            load()
+        };
         loaded.is_ok_and(|set| set.matching(used.filter()).digests() == used.digests())
     };
     let compared = geoclaim_common::task::spawn_blocking(compare).await;

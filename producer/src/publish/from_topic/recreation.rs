@@ -108,7 +108,10 @@ impl PositionKeeper for InputWatch {
     /// An offset without an id is that of an earlier release, or of an operator, and counts.
     fn start_labelled(&self, _partition: i32, committed: i64, label: Option<&str>) -> i64 {
         match label {
-            Some(label) if label.starts_with(LABEL) && label != self.label => 0,
+            Some(label) if label.starts_with(LABEL) && label != self.label => {
+                telemetry::topic_recreated(&self.name);
+                0
+            }
             _ => committed,
         }
     }
