@@ -1,7 +1,5 @@
 """`tests/long/histories` plays more of these, each with all steps."""
 
-import os
-
 import pytest
 
 from handler_history import HandlerHistory
@@ -11,4 +9,4 @@ from seeds import seeds
 @pytest.mark.kafka
 @pytest.mark.parametrize("seed", seeds(1))
 def test_each_table_equals_the_source_or_its_job_says_why_not(program, seed):
-    HandlerHistory(program, seed).play(is_short="GEOCLAIM_HISTORY_SEEDS" not in os.environ)
+    HandlerHistory(program, seed).play()

@@ -11,4 +11,4 @@ from seeds import seeds
 @pytest.mark.kafka
 @pytest.mark.parametrize("seed", seeds(1))
 def test_each_regional_copy_equals_the_source_within_its_area(program, seed):
-    RouterHistory(program, seed).play(most_acts=None if "GEOCLAIM_HISTORY_SEEDS" in os.environ else 1)
+    RouterHistory(program, seed).play(is_fixed="GEOCLAIM_HISTORY_SEEDS" not in os.environ)

@@ -15,6 +15,7 @@ from program import PATIENCE, wait_until
 from python_group import PythonGroup
 from random_source import RandomSource
 from regional import RARE_FETCHES, RoutedTopic, static
+from seeds import chosen_steps
 
 STRIPS = [shapely.box(west, -2, east, 15) for west, east in [(-3, 4), (3, 8), (-3, 9), (8, 16)]]
 # Columns of `RoutedTopic.positions`.
@@ -38,15 +39,14 @@ class HandlerHistory:
         self.members, self.started = {}, []
         self.stack = contextlib.ExitStack()
 
-    def play(self, is_short=False):
-        """Plays each step once, in a random order. A short history leaves out those that the histories in Rust have."""
-        steps = [self.add_partition_for_static_members, self.recreate_source, self.repair_state, self.stall_in_python]
-        steps.append(self.edit_during_start)
-        if not is_short:
-            steps += [self.restart, self.kill, self.move, self.move_after_kill, self.kill_in_takeover, self.freeze]
-            steps += [self.redrive, self.sweep_snapshots, self.trim, self.reset_forward, self.refill, self.restore]
-            steps += [self.add_partition, self.change_topic]
-        self.random.shuffle(steps)
+    def play(self):
+        """Plays steps in a random order. The histories in Rust have the `others`, so a test leaves them out."""
+        first = [self.add_partition_for_static_members, self.recreate_source, self.repair_state]
+        first += [self.stall_in_python, self.edit_during_start]
+        others = [self.restart, self.kill, self.move, self.move_after_kill, self.kill_in_takeover, self.freeze]
+        others += [self.redrive, self.sweep_snapshots, self.trim, self.reset_forward, self.refill, self.restore]
+        others += [self.add_partition, self.change_topic]
+        steps = chosen_steps(self.random, first, others, len(first))
         with self.stack, self.logs_at_failure():
             self.change(100)
             self.catch_up_in_python()

@@ -165,6 +165,10 @@ class RoutedTopic:
         names = [f"--sink=kafka:{self.topic_of('{area}')}", f"--group={self.group}", f"--transactional-id={self.group}-{member}"]
         return ["consume", "--aoi", areas or self.file_of(self.areas), *names]
 
+    def unnamed_router(self):
+        """Returns the arguments of a router with the default transactional ids."""
+        return [it for it in self.router() if "--transactional-id" not in str(it)]
+
     def route(self, *options, code=0):
         return self.program.run(*self.router(), "--until-end", *options, code=code)
 

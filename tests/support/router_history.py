@@ -14,6 +14,7 @@ from program import wait_until
 from random_source import RandomSource
 from regional import RARE_FETCHES, SHORT_SESSION, RoutedTopic, static, upsert
 from regional_handlers import RegionalHandlers
+from seeds import chosen_steps
 
 # Two share a slanted border, and the third overlaps both.
 AREAS = {
@@ -52,14 +53,14 @@ class RouterHistory:
         self.removed = {}
         self.handlers = RegionalHandlers(self.world, "east")
 
-    def play(self, most_acts=None):
-        """Plays all faults, and all or some acts of an operator, in a random order."""
+    def play(self, is_fixed=False):
+        """Plays steps in a random order. A fixed seed has all faults, and one other step."""
+        faults = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
+        faults += [self.freeze_routers, self.kill_during_takeover]
         acts = [self.reset_offsets, self.add_source_partition, self.add_regional_partition, self.lose_topic, self.deploy]
-        acts += [self.add_partition_for_static_routers, self.recreate_source, self.repair_state, self.edit_during_start]
-        self.random.shuffle(acts)
-        steps = [self.kill_routers, self.add_area, self.move_border_and_back, self.remove_area, self.trim_source]
-        steps += [self.freeze_routers, self.kill_during_takeover, *acts[:most_acts]]
-        self.random.shuffle(steps)
+        facts = [self.add_partition_for_static_routers, self.recreate_source, self.repair_state, self.edit_during_start]
+        first, others = (faults, acts + facts) if is_fixed else (facts, faults + acts)
+        steps = chosen_steps(self.random, first, others, len(faults) + 1)
         self.change(150)
         self.route()
         for step in steps:
