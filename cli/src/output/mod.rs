@@ -20,7 +20,10 @@ pub(crate) mod values;
 use std::{
     io::{self, BufWriter, IsTerminal, Write},
     path::Path,
-    sync::LazyLock,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -208,7 +211,15 @@ impl serde_json::ser::Formatter for PrintableJson {
     }
 }
 
-/// Standard output. A write ends the program silently if the reader has closed the pipe.
+/// Whether a write to [`StandardOutput`] has found that the reader has closed the pipe.
+static IS_CLOSED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether the reader of standard output has gone. A command then ends silently with 0.
+pub(crate) fn is_closed() -> bool {
+    IS_CLOSED.load(Ordering::Relaxed)
+}
+
+/// Standard output, which notes that it [is closed](is_closed).
 pub(crate) struct StandardOutput {
     /// Whether a write waits while the disk is full.
     pub(crate) is_patient: bool,
@@ -221,7 +232,11 @@ impl StandardOutput {
     fn attempt<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let mut is_told = false;
         loop {
-            match unless_closed(write()) {
+            match write() {
+                Err(error) if is_closed_pipe(&error) => {
+                    IS_CLOSED.store(true, Ordering::Relaxed);
+                    return Err(error);
+                }
                 Err(error) if self.is_patient && error.kind() == io::ErrorKind::StorageFull => {
                     if !std::mem::replace(&mut is_told, true) {
                         important_note("the disk is full; the output continues when there is room");
@@ -244,13 +259,6 @@ impl Write for StandardOutput {
     }
 }
 
-fn unless_closed<T>(written: io::Result<T>) -> io::Result<T> {
-    match written {
-        Err(error) if is_closed_pipe(&error) => std::process::exit(0),
-        written => written,
-    }
-}
-
 /// Prints to standard output.
 pub(crate) fn out(text: &str) -> Result<(), Failure> {
     StandardOutput { is_patient: false }
@@ -258,7 +266,11 @@ pub(crate) fn out(text: &str) -> Result<(), Failure> {
         .map_err(unwritten)
 }
 
+/// Returns the failure of a write. Ends the program silently if the reader has closed the pipe.
 fn unwritten(error: io::Error) -> Failure {
+    if is_closed_pipe(&error) {
+        std::process::exit(0);
+    }
     Failure::wrong(format!("cannot write to standard output: {error}"))
 }
 

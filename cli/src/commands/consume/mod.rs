@@ -51,6 +51,11 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         never = status::print_regularly(args.status, &job_status) => match never {},
         never = backlog.follow(&job_status), if shows_backlog => match never {},
     };
+    // The failed write has ended the job, which has left its group.
+    if output::is_closed() {
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let compared = match failure {
         None => {
             args.replay
