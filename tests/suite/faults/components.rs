@@ -149,7 +149,9 @@ async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
     let coordinate = |what, broker| cluster.coordinator(what, broker).unwrap();
     coordinate(MockCoordinator::Transaction("id".into()), 1);
     coordinate(MockCoordinator::Group("g".into()), 2);
-    let settings = KafkaSettings::new(cluster.bootstrap_servers());
+    let mut settings = KafkaSettings::new(cluster.bootstrap_servers());
+    // The member must keep its partition for longer than the write waits.
+    settings.properties.set("session.timeout.ms", "45000");
     let input = KafkaWriter::open(&settings, "input", 1 << 20).unwrap();
     input.send(record(0)).await.acknowledged().await.unwrap();
 
