@@ -298,6 +298,7 @@ fn unsafe_code_is_in_few_files() {
     let files = [
         "cli/src/main.rs",
         "common/src/kafka/native/admin.rs",
+        "common/src/kafka/native/group.rs",
         "common/src/kafka/native/gzip.rs",
         "common/src/kafka/native/mod.rs",
         "common/src/platform/allocator.rs",
