@@ -75,6 +75,8 @@ enum Step {
     ReplaceRouter {
         border: Option<usize>,
     },
+    /// The router gets its partitions again within its run.
+    Rebalance,
 }
 
 fn logs() -> impl Strategy<Value = Vec<Step>> {
@@ -115,6 +117,7 @@ fn logs() -> impl Strategy<Value = Vec<Step>> {
         4 => route,
         2 => replace,
         1 => border().prop_map(|border| Step::ReplaceRouter { border }),
+        2 => Just(Step::Rebalance),
     ];
     vec(step, 1..70)
 }
@@ -425,8 +428,10 @@ impl Deployment {
             }
             Step::ReplaceRouter { border } => {
                 self.routed_border = border.unwrap_or(self.routed_border);
+                self.router.restart();
                 self.replace_router().await;
             }
+            Step::Rebalance => self.replace_router().await,
         }
     }
 

@@ -16,8 +16,17 @@ use crate::{Digest, Fault, Setting, limits};
 /// Default delivery timeout of a record, in milliseconds.
 const DELIVERY_MS: &str = "120000";
 
-/// Default session timeout of a group member, in milliseconds.
-const SESSION_MS: &str = "45000";
+/// Default session timeout of a group member, in milliseconds. A crash delays its partitions so long.
+const SESSION_MS: &str = "10000";
+
+/// The same for brokers that refuse so short a session, and for a caller with a slow heartbeat.
+const LONG_SESSION_MS: &str = "45000";
+
+/// Default interval of the heartbeats, in milliseconds. A member learns of a rebalance from them.
+const HEARTBEAT_MS: &str = "500";
+
+/// Longest interval of which the short session holds three.
+const SLOW_HEARTBEAT: Duration = Duration::from_millis(3_333);
 
 /// Default time that a group waits for a member that does not poll, in milliseconds.
 const POLL_INTERVAL_MS: &str = "300000";
@@ -94,7 +103,27 @@ impl KafkaSettings {
     /// Returns the time after which a consumer group removes a member that was killed
     /// (`session.timeout.ms`).
     pub fn session_timeout(&self) -> Duration {
-        self.duration("session.timeout.ms", SESSION_MS)
+        self.duration("session.timeout.ms", self.default_session_ms())
+    }
+
+    fn default_session_ms(&self) -> &'static str {
+        if self.duration("heartbeat.interval.ms", HEARTBEAT_MS) > SLOW_HEARTBEAT {
+            LONG_SESSION_MS
+        } else {
+            SESSION_MS
+        }
+    }
+
+    /// Returns the settings for brokers that refuse the default session, unless the caller has chosen one.
+    pub(super) fn with_long_session(&self) -> Option<Self> {
+        if self.properties.get("session.timeout.ms").is_some() {
+            return None;
+        }
+        let mut settings = self.clone();
+        settings
+            .properties
+            .set("session.timeout.ms", LONG_SESSION_MS);
+        Some(settings)
     }
 
     /// Returns the time for which a member can hold up a rebalance (`max.poll.interval.ms`).
@@ -107,7 +136,7 @@ impl KafkaSettings {
         self.properties.get("group.instance.id").is_some()
     }
 
-    fn duration(&self, name: &str, default_ms: &str) -> Duration {
+    pub(super) fn duration(&self, name: &str, default_ms: &str) -> Duration {
         let milliseconds = self.properties.get(name).unwrap_or(default_ms);
         Duration::from_millis(milliseconds.trim().parse().unwrap_or(0))
     }
@@ -228,9 +257,9 @@ impl KafkaSettings {
             .set("enable.auto.commit", "true")
             .set("auto.commit.interval.ms", "1000")
             .set("auto.offset.reset", "earliest")
-            .set("session.timeout.ms", SESSION_MS)
+            .set("session.timeout.ms", self.default_session_ms())
             .set("statistics.interval.ms", statistics::INTERVAL_MS)
-            .set("heartbeat.interval.ms", "3000")
+            .set("heartbeat.interval.ms", HEARTBEAT_MS)
             .set("max.poll.interval.ms", POLL_INTERVAL_MS)
             .set("partition.assignment.strategy", "cooperative-sticky");
         // Writers use an added partition within seconds, and its records would wait for minutes.
@@ -375,6 +404,25 @@ mod tests {
         }
         drop(job);
         assert_eq!(Arc::strong_count(&client), 1);
+    }
+
+    #[test]
+    fn the_session_is_short_unless_the_caller_has_chosen_it_or_a_slow_heartbeat() {
+        for (name, value, session) in [
+            ("client.id", "a", 10_000),
+            ("heartbeat.interval.ms", "3000", 10_000),
+            ("heartbeat.interval.ms", "15000", 45_000),
+            ("session.timeout.ms", "6000", 6_000),
+        ] {
+            let settings = with(name, value);
+            let set = settings
+                .member("g")
+                .get("session.timeout.ms")
+                .unwrap()
+                .parse();
+            assert_eq!(set, Ok(session), "{name}={value}");
+            assert_eq!(settings.session_timeout().as_millis(), session);
+        }
     }
 
     #[test]

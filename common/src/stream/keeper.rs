@@ -22,6 +22,11 @@ pub trait PositionKeeper: Send + Sync {
         self.start(partition, committed)
     }
 
+    /// Ends the transactions that the last owners of new partitions have left open. The source can
+    /// read the offsets of the group only after that.
+    #[doc(hidden)]
+    fn fence_owners(&self, _gained: &[i32]) {}
+
     /// Returns the label for the commit of an offset.
     #[doc(hidden)]
     fn label(&self, _partition: i32, _next: i64) -> Option<String> {

@@ -120,12 +120,15 @@ impl ConsumeJob {
         self.register_topics(&store, opened.cluster.as_deref(), &notices)
             .await;
 
-        // The group fences a member that has lost its partitions, so the members need no lasting ids.
+        // A router uses this id until it has partitions. That of a static member lasts, so it ends
+        // the transaction that a crash of an earlier release has left open.
+        let chosen_id = self.options.output.transactional_id.clone();
+        let id_prefix = chosen_id
+            .is_none()
+            .then(|| format!("geoclaim.{group}.{}.", input.name()));
         let member = kafka.properties.get("group.instance.id");
-        let is_id_random = member.is_none() && self.options.output.transactional_id.is_none();
         let member = member.map_or_else(new_run, str::to_owned);
-        let id = self.options.output.transactional_id.clone();
-        let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
+        let id = chosen_id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
         let compressing = with_compression(&kafka);
         let of_input = input.input();
         of_input.membership.label_offsets(offset_label(&pattern));
@@ -136,7 +139,10 @@ impl ConsumeJob {
             let bytes = compressing.receive_bytes();
             let writer =
                 TransactionalWriter::for_topics(&compressing, &topics, bytes, &id, of_input)?;
-            Ok((facts, writer.with_unique_id(is_id_random)))
+            match id_prefix {
+                Some(prefix) => Ok((facts, writer.with_ids_of_partitions(prefix))),
+                None => Ok((facts, writer)),
+            }
         })
         .await?;
 
@@ -166,7 +172,7 @@ impl ConsumeJob {
                 notices,
             },
             input,
-            writer,
+            writer: Arc::new(writer),
             dead_letters: DeadLetters::new(opened.dead_letters).of_consumer(name),
             counters: Arc::clone(&status.counters),
             progress: status.progress.clone(),

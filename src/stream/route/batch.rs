@@ -43,18 +43,15 @@ impl RoutedRecord {
 }
 
 impl RouterRun {
-    /// Routes records of partitions that are ready. Returns when all are committed, or have another owner.
+    /// Routes the records whose partitions have their routes, and returns the others. Returns when
+    /// all of the former are committed, or have another owner.
     pub(super) async fn route(
         self: &Arc<Self>,
-        mut features: FeatureRoutes,
         records: Vec<IncomingRecord>,
-    ) -> Result<FeatureRoutes, Fault> {
+    ) -> Result<Vec<IncomingRecord>, Fault> {
+        let _routing = self.routing.lock().await;
         let run = Arc::clone(self);
-        let (features, routed) = blocking(move || {
-            let routed = run.judge_all(&mut features, records)?;
-            Ok((features, routed))
-        })
-        .await?;
+        let (routed, waiting) = blocking(move || run.judge_all(records)).await?;
         if !self.router.has_seen_stray.load(Ordering::Relaxed)
             && let Some(warning) = self.stray_warning(&routed)
             && self.has_more_partitions().await == Ok(false)
@@ -78,7 +75,7 @@ impl RouterRun {
             }
         }
         self.commit(transaction).await?;
-        Ok(features)
+        Ok(waiting)
     }
 
     /// Returns a warning if a record is not in the partition of its feature.
@@ -99,20 +96,32 @@ impl RouterRun {
         })
     }
 
+    /// Returns what becomes of the records that can be routed, and the records that must wait. Blocks.
     fn judge_all(
         &self,
-        features: &mut FeatureRoutes,
         records: Vec<IncomingRecord>,
-    ) -> Result<Vec<RoutedRecord>, Fault> {
-        let partitions = self.share.all();
+    ) -> Result<(Vec<RoutedRecord>, Vec<IncomingRecord>), Fault> {
+        // The source reports a partition before its first record, and a gap before the record after it.
+        let mut partitions = self.share.all();
         let mut all = Vec::new();
+        let mut waiting = Vec::new();
         for record in records {
             let offset = record.ticket.offset();
-            let partition = partitions.get(&record.ticket.partition());
-            let Some(partition) = partition.filter(|_| !record.ticket.assignment().is_revoked())
-            else {
+            let assignment = record.ticket.assignment();
+            let partition = match partitions.get(&record.ticket.partition()) {
+                Some(partition) if !assignment.is_revoked() => partition,
+                _ => continue,
+            };
+            let Some(routes) = partition.routes.clone() else {
+                if assignment.is_ending() {
+                    // The source waits for this record. No later one may be routed without it.
+                    assignment.revoke();
+                } else {
+                    waiting.push(record);
+                }
                 continue;
             };
+
             let mut routed = RoutedRecord {
                 next: partition.next.max(offset + 1),
                 outcome: Ok(Outcome::Duplicate),
@@ -121,11 +130,24 @@ impl RouterRun {
             };
             // A resync stands for earlier records.
             if offset >= partition.next {
-                self.route_one(features, &mut routed)?;
+                let change = self.decode(&routed.record);
+                if let Some(Ok(change)) = &change
+                    && self.note_partition(&change.envelope.feature_id, change.position.partition)
+                {
+                    self.share.drop_routes();
+                    partitions = self.share.all();
+                    waiting.push(routed.record);
+                    continue;
+                }
+                match change {
+                    Some(Ok(change)) => self.route_one(&mut routes.lock(), change, &mut routed)?,
+                    Some(Err(fault)) => routed.outcome = Err(fault),
+                    None => {}
+                }
             }
             all.push(routed);
         }
-        Ok(all)
+        Ok((all, waiting))
     }
 
     /// Applies the ordering rule to a change of the source. Blocks.
@@ -147,32 +169,27 @@ impl RouterRun {
         tokio::runtime::Handle::current().block_on(read)
     }
 
+    /// Returns the change of a record, unless it has none.
+    fn decode(&self, record: &IncomingRecord) -> Option<Result<RecordedChange, Fault>> {
+        let topic = self.router.source.connection.topic_name();
+        let decoded = RecordedChange::of(topic, &stored(record))?;
+        match &record.defect {
+            Some(defect) => Some(Err(defect.fault.clone())),
+            None => Some(decoded),
+        }
+    }
+
     fn route_one(
         &self,
         features: &mut FeatureRoutes,
+        change: RecordedChange,
         routed: &mut RoutedRecord,
     ) -> Result<(), Fault> {
-        let record = &stored(&routed.record);
-        let topic = self.router.source.connection.topic_name();
-        let Some(decoded) = RecordedChange::of(topic, record) else {
-            return Ok(());
-        };
-        let decoded = match &routed.record.defect {
-            Some(defect) => Err(defect.fault.clone()),
-            None => decoded,
-        };
-        let change = match decoded {
-            Ok(change) => change,
-            Err(fault) => {
-                routed.outcome = Err(fault);
-                return Ok(());
-            }
-        };
         routed.outcome = Ok(match self.judge(features, &change)? {
             Err(Ruling::Loses) => Outcome::Stale,
             Err(_) => Outcome::Duplicate,
             Ok(destinations) => {
-                routed.copies = copies_of(record, change.envelope, &destinations);
+                routed.copies = copies_of(&stored(&routed.record), change.envelope, &destinations);
                 if !destinations.areas.is_empty() {
                     Outcome::Applied
                 } else if destinations.left.is_empty() {

@@ -7,17 +7,22 @@ use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind};
 
-use super::regions::{RegionalTopic, RegionalTopics, RouteSource, for_topics};
+use super::regions::{RegionNumber, RegionalTopic, RegionalTopics, RouteSource, for_topics};
 use crate::state::{CurrentState, route::RouteRecord, span};
 
 impl RouteSource {
-    /// Updates the record of each enlarged topic that all partitions of the source have resynced.
+    /// Updates the record of each `growing` topic that all partitions of the source have resynced.
     pub(super) async fn record_enlargements(
         &self,
         regions: &RegionalTopics,
+        growing: BTreeSet<RegionNumber>,
         source: &CurrentState,
     ) -> Result<(), Fault> {
-        let mut resynced = BTreeSet::from_iter(regions.numbers());
+        if growing.is_empty() {
+            return Ok(());
+        }
+
+        let mut resynced = growing;
         for partition in source.span.offsets.keys() {
             match self.checkpoint(*partition).await? {
                 Some(checkpoint) if checkpoint.is_of(source) => {
@@ -32,9 +37,6 @@ impl RouteSource {
     }
 
     async fn record_enlargement(&self, topic: &RegionalTopic) -> Result<(), Fault> {
-        if self.growing_record(topic).await?.is_none() {
-            return Ok(());
-        }
         let span = span(&self.connection.clone().topic(&topic.name)).await?;
         // The broker can take long, and another member can have other areas by now.
         match self.growing_record(topic).await? {

@@ -1,6 +1,8 @@
 //! The last change of each feature, and the areas that have it. Each feature has one slot in a temporary file, so
 //! neither memory nor that file grows with the events.
 
+use std::sync::Arc;
+
 use geoclaim_common::{
     Envelope, Fault, Spool,
     envelope::Content,
@@ -8,16 +10,15 @@ use geoclaim_common::{
     stream::LogPosition,
 };
 
-use super::{past::RegionalPast, regions::RegionNumber, slots::SlotFile};
+use super::{past::SharedPasts, regions::RegionNumber, slots::SlotFile};
 use crate::{
     parts::{Manifest, StateEntry},
     state::ForgottenDeletions,
     stream::order::JournalEntry,
 };
 
-/// Sizes of the two tables of slots that stay in memory, in bytes.
-const ROUTES_BYTES: usize = 64 << 20;
-const PASTS_BYTES: usize = 8 << 20;
+/// Size of the slots of all partitions that stay in memory, in bytes.
+const ROUTES_BYTES: f64 = (64 << 20) as f64;
 
 /// Where a change goes.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ pub(super) struct Destinations {
     /// Areas that it enters with a version that has been used before. One of them can have had a removal with that
     /// version, and has not seen the deletion elsewhere that has made the version free again.
     pub(super) reopened: Vec<RegionNumber>,
-    /// Whether a region would ignore its version, because of a [`RegionalPast`].
+    /// Whether a region would ignore its version, because of its [past](super::past).
     pub(super) needs_no_version: bool,
     /// Whether a region would take it for a repeated event, for the same reason.
     pub(super) needs_new_id: bool,
@@ -38,18 +39,23 @@ pub(super) struct Destinations {
 #[derive(Debug)]
 pub(super) struct FeatureRoutes {
     routes: SlotFile,
-    /// Few features have a [`RegionalPast`].
-    pasts: SlotFile,
+    pasts: SharedPasts,
     forgotten: ForgottenDeletions,
 }
 
 impl FeatureRoutes {
-    pub(super) fn new(snapshot: &Manifest, spool: &Spool) -> Result<Self, Fault> {
+    /// Returns the table for a `share` of the partitions, from 0 to 1.
+    pub(super) fn new(
+        snapshot: &Manifest,
+        pasts: &SharedPasts,
+        share: f64,
+        spool: &Spool,
+    ) -> Result<Self, Fault> {
         let mut forgotten = ForgottenDeletions::default();
         forgotten.add(snapshot);
         Ok(Self {
-            routes: SlotFile::new(ROUTES_BYTES, spool)?,
-            pasts: SlotFile::new(PASTS_BYTES, spool)?,
+            routes: SlotFile::new((ROUTES_BYTES * share) as usize, spool)?,
+            pasts: Arc::clone(pasts),
             forgotten,
         })
     }
@@ -107,7 +113,7 @@ impl FeatureRoutes {
         // The source has forgotten version 5 with its deletion, so version 3 wins. A region has other
         // snapshots, and can still remember both.
         if let Some(deletion) = dropped {
-            self.add_past(id, &deletion.history, None)?;
+            self.pasts.lock().add(id, &deletion.history, None)?;
         }
         // A loser goes nowhere: a region that has not seen version 9 far away would accept version 4.
         match record.ruling(before.as_ref(), position) {
@@ -115,14 +121,14 @@ impl FeatureRoutes {
             ruling => return Ok(Err(ruling)),
         }
         let highest = before.as_ref().and_then(|it| it.history.versions.highest);
-        let past = self.past(id)?;
+        let past = self.pasts.lock().get(id)?;
         let mut destinations = Destinations {
             areas: areas.to_vec(),
             // The envelope does not say where the feature was, so only this table knows who has it.
             left: without(&had, areas),
             reopened: Vec::new(),
             // A region that remembers version 5 would ignore version 3, but no change without one.
-            needs_no_version: past.hides(arrival.version),
+            needs_no_version: past.hides(arrival.version, highest),
             // The same for an event that it has had before the forgotten deletion.
             needs_new_id: past.has(arrival.event),
         };
@@ -141,28 +147,9 @@ impl FeatureRoutes {
     /// Records what the entry of a regional topic remembers beyond the source.
     pub(super) fn add_regional(&mut self, entry: &StateEntry) -> Result<(), Fault> {
         let source = self.get(&entry.feature_id)?.map(|(last, _)| last.history);
-        self.add_past(&entry.feature_id, &entry.history(), source.as_ref())
-    }
-
-    fn add_past(
-        &mut self,
-        id: &str,
-        regional: &FeatureHistory,
-        source: Option<&FeatureHistory>,
-    ) -> Result<(), Fault> {
-        let before = self.past(id)?;
-        let mut past = before.clone();
-        past.add(regional, source);
-        if past == before {
-            return Ok(());
-        }
-        self.pasts.set(id, past.to_bytes())
-    }
-
-    fn past(&mut self, id: &str) -> Result<RegionalPast, Fault> {
-        let bytes = self.pasts.get(id)?;
-        let past = bytes.as_deref().map(RegionalPast::from_bytes);
-        Ok(past.unwrap_or_default())
+        self.pasts
+            .lock()
+            .add(&entry.feature_id, &entry.history(), source.as_ref())
     }
 
     /// Returns the last change of a feature, and its areas.
@@ -202,7 +189,13 @@ fn without(areas: &[RegionNumber], others: &[RegionNumber]) -> Vec<RegionNumber>
 mod tests {
     use geoclaim_common::Timestamp;
 
-    use super::*;
+    use super::{super::past::RegionalPasts, *};
+
+    fn empty_routes() -> FeatureRoutes {
+        let spool = Spool::default();
+        let pasts = RegionalPasts::new(&spool).unwrap();
+        FeatureRoutes::new(&Manifest::default(), &pasts, 1.0, &spool).unwrap()
+    }
 
     fn judge(
         routes: &mut FeatureRoutes,
@@ -227,7 +220,7 @@ mod tests {
 
     #[test]
     fn only_a_winning_change_leaves_the_areas_that_had_its_feature() {
-        let routes = &mut FeatureRoutes::new(&Manifest::default(), &Spool::default()).unwrap();
+        let routes = &mut empty_routes();
         assert_eq!(judge(routes, 0, Some(5), &[1, 2]), Ok([vec![], vec![]]));
         assert_eq!(judge(routes, 1, Some(4), &[7]), Err(Ruling::Loses));
         assert_eq!(judge(routes, 2, Some(6), &[2, 3]), Ok([vec![1], vec![]]));
@@ -238,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_file_stops_growing_when_the_history_of_a_feature_is_full() {
-        let routes = &mut FeatureRoutes::new(&Manifest::default(), &Spool::default()).unwrap();
+        let routes = &mut empty_routes();
         let sizes = [0..200, 200..2_000].map(|offsets| {
             for offset in offsets {
                 assert!(judge(routes, offset, None, &[1]).is_ok());

@@ -17,6 +17,14 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of looks between two warnings of an offset that no router takes over.
 const LOOKS_PER_WARNING: u32 = 12;
 
+/// Returns the offsets without their labels.
+pub(super) fn next_offsets(committed: &BTreeMap<i32, CommittedOffset>) -> BTreeMap<i32, i64> {
+    committed
+        .iter()
+        .map(|(id, offset)| (*id, offset.next))
+        .collect()
+}
+
 impl Router {
     /// Returns the offset of the group in each partition that has one.
     pub(super) async fn committed(

@@ -22,7 +22,7 @@
 //! - `upkeep.rs`: the snapshots of the regional topics.
 //! - `pulse.rs`: progress, for probes and alerts.
 //! - `router.rs`: what a job has, and what one of its runs has.
-//! - `takeover.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
+//! - `takeover.rs`, `routes.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
 mod areas;
 mod batch;
@@ -36,6 +36,7 @@ mod pulse;
 mod regions;
 mod resync;
 mod router;
+mod routes;
 mod run;
 mod share;
 mod slots;

@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use super::{
     areas::RoutedAreas,
     checkpoint::RouteCheckpoint,
+    past::{RegionalPasts, SharedPasts},
     pulse::RouterPulse,
     regions::{RegionNumber, RegionalTopics, RouteSource},
     share::RouterShare,
@@ -42,7 +43,7 @@ pub(super) type RegionalRecord = (RegionNumber, OutgoingRecord);
 pub(crate) struct Router {
     pub(crate) source: RouteSource,
     pub(crate) input: KafkaTopic,
-    pub(crate) writer: TransactionalWriter,
+    pub(crate) writer: Arc<TransactionalWriter>,
     pub(crate) commits: CommitReader,
     pub(crate) dead_letters: DeadLetters,
     pub(crate) counters: Arc<ConsumeCounters>,
@@ -59,6 +60,11 @@ pub(crate) struct RouterRun {
     areas: RoutedAreas,
     pub(super) regions: RegionalTopics,
     pub(super) share: Arc<RouterShare>,
+    pub(super) pasts: SharedPasts,
+    /// See [`Self::is_mixed`].
+    pub(super) is_mixed: AtomicBool,
+    /// Held while a batch is routed, and by a takeover that replaces the routes of all partitions.
+    pub(super) routing: tokio::sync::Mutex<()>,
     /// The state of the source at the start.
     pub(crate) first: CurrentState,
     /// Whether the run has ended. A transaction that fails is then not repeated.
@@ -125,17 +131,30 @@ impl Router {
                 }
             }
         }
-        source.record_enlargements(&regions, &first).await?;
-        Ok(Arc::new(RouterRun {
+        let mut growing: BTreeSet<_> = regions.numbers().collect();
+        growing.retain(|number| regions.topics[usize::from(*number)].record.is_growing());
+        source
+            .record_enlargements(&regions, growing, &first)
+            .await?;
+
+        let run = Arc::new(RouterRun {
             router: Arc::clone(self),
             areas,
             regions,
-            share: Arc::default(),
+            share: Arc::new(RouterShare::new(Arc::clone(&self.writer))),
+            pasts: RegionalPasts::new(self.progress.spool())?,
+            is_mixed: AtomicBool::new(!first.is_log_enough()),
+            routing: Default::default(),
             first,
             has_ended: AtomicBool::new(false),
             found_outdated: Notify::new(),
             started: Stopwatch::start(),
-        }))
+        });
+        // Before the member joins its group, so that no rebalance waits for it.
+        if !run.regions.topics.iter().all(|topic| topic.is_empty) {
+            run.read_pasts(&run.first).await?;
+        }
+        Ok(run)
     }
 
     /// Returns the state of the source. Only a complete one tells which areas have a feature.

@@ -16,11 +16,14 @@ use geoclaim_common::{
     telemetry,
 };
 
-use super::{features::FeatureRoutes, router::RouterRun};
+use super::router::RouterRun;
 use crate::topics::blocking;
 
 /// Maximum number of records that are routed together. The source limits their size.
 const BATCH_RECORDS: usize = 10_000;
+
+/// Time after which records that wait for a takeover are checked for a revocation.
+const WAITING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time for which a run waits until it has left its group.
 const LEAVING_TIME: Duration = Duration::from_secs(10);
@@ -83,7 +86,10 @@ impl RouterRun {
         self: &Arc<Self>,
         source: &mut PolledSource,
     ) -> Result<RouteEnd, Fault> {
-        let followed = self.follow(source).await;
+        let followed = tokio::select! {
+            followed = self.follow(source) => followed,
+            fault = self.take_over_patiently() => Err(fault),
+        };
         match self.has_changed_topic().await {
             Ok(true) => Ok(RouteEnd::Outdated),
             checked => followed.and(checked).map(|_| RouteEnd::EndOfSource),
@@ -91,33 +97,37 @@ impl RouterRun {
     }
 
     async fn follow(self: &Arc<Self>, source: &mut PolledSource) -> Result<(), Fault> {
-        let mut features = None;
         let pulse = &self.router.pulse;
         // The last run can have left its work unfinished.
         pulse.end_work(false);
-        while let Some(records) = self.next_records(source).await? {
-            pulse.begin_work(records.iter().filter_map(|it| it.timestamp).min());
-            // The source reports a partition before its first record, and a gap before the record after it.
-            while self.share.is_busy() || (features.is_none() && !records.is_empty()) {
-                drop(features.take());
-                features = self.take_over_patiently().await?;
+        let mut waiting = Vec::new();
+        loop {
+            let records = tokio::select! {
+                records = self.next_records(source) => records?,
+                () = tokio::time::sleep(WAITING_INTERVAL), if !waiting.is_empty() => Some(Vec::new()),
+            };
+            let Some(records) = records else {
+                return Ok(());
+            };
+
+            waiting.extend(records);
+            pulse.begin_work(waiting.iter().filter_map(|record| record.timestamp).min());
+            waiting = self.route(waiting).await?;
+            // While some partitions wait, only their takeover is progress.
+            if !self.share.is_busy() {
+                pulse.end_work(true);
             }
-            if let Some(known) = features.take() {
-                features = Some(self.route(known, records).await?);
-            }
-            pulse.end_work(true);
         }
-        Ok(())
     }
 
-    /// Waits for records or for a new partition. Returns `None` at the end of the source.
+    /// Waits for records or for a takeover. Returns `None` at the end of the source.
     async fn next_records(
         &self,
         source: &mut PolledSource,
     ) -> Result<Option<Vec<IncomingRecord>>, Fault> {
         let mut item = tokio::select! {
             item = source.next() => item,
-            () = self.share.changed.notified() => return Ok(Some(Vec::new())),
+            () = self.share.advanced.notified() => return Ok(Some(Vec::new())),
         };
         let mut records = Vec::new();
         while let Some(next) = item {
@@ -136,10 +146,16 @@ impl RouterRun {
         Ok(Some(records).filter(|it| !it.is_empty()))
     }
 
-    async fn take_over_patiently(self: &Arc<Self>) -> Result<Option<FeatureRoutes>, Fault> {
+    /// Takes each new partition over. Returns only with a fault that the job does not outlive.
+    async fn take_over_patiently(self: &Arc<Self>) -> Fault {
         let mut failures = 0;
         loop {
+            while failures == 0 && !self.share.is_busy() {
+                self.share.changed.notified().await;
+            }
+            self.share.advanced.notify_one();
             match Box::pin(self.take_over()).await {
+                Ok(()) => failures = 0,
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;
                     // A rebalance can fail one attempt, and the next one may take long.
@@ -149,8 +165,9 @@ impl RouterRun {
                     telemetry::retried("read the state of the topic", &fault, failures);
                     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
                 }
-                taken => return taken,
+                Err(fault) => return fault,
             }
+            self.share.advanced.notify_one();
         }
     }
 }

@@ -8,13 +8,14 @@ use std::{
     },
 };
 
-use geoclaim_common::stream::{
-    Assignment, Decision, PartitionProgress, PositionKeeper, Prefilter, RecordView,
+use geoclaim_common::{
+    kafka::TransactionalWriter,
+    stream::{Assignment, Decision, PartitionProgress, PositionKeeper, Prefilter, RecordView},
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::checkpoint::RouteCheckpoint;
+use super::{checkpoint::RouteCheckpoint, features::FeatureRoutes};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RoutedPartition {
@@ -23,6 +24,8 @@ pub(super) struct RoutedPartition {
     pub(super) next: i64,
     /// Whether a takeover has ended.
     pub(super) is_ready: bool,
+    /// The table that has its features. Those of one takeover share it. Its records wait without one.
+    pub(super) routes: Option<Arc<Mutex<FeatureRoutes>>>,
     /// Whether its records from `next` on cannot be routed one by one.
     pub(super) has_gap: bool,
     /// Whether the running takeover resyncs all topics, and goes on from the end of the log.
@@ -47,30 +50,63 @@ impl RoutedPartition {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RouterShare {
+    /// Its transactional id follows the partitions.
+    writer: Arc<TransactionalWriter>,
     partitions: Mutex<RoutedPartitions>,
     rounds: AtomicU64,
     /// Signals that a partition needs a takeover.
     pub(super) changed: Notify,
+    /// Signals that a takeover has begun, or has given partitions their routes.
+    pub(super) advanced: Notify,
     /// Signals that a partition was taken away, as when another member has started.
     pub(super) released: Notify,
 }
 
 impl RouterShare {
+    pub(super) fn new(writer: Arc<TransactionalWriter>) -> Self {
+        Self {
+            writer,
+            partitions: Mutex::default(),
+            rounds: AtomicU64::new(0),
+            changed: Notify::new(),
+            advanced: Notify::new(),
+            released: Notify::new(),
+        }
+    }
+
     pub(super) fn all(&self) -> RoutedPartitions {
         self.partitions.lock().clone()
     }
 
+    /// Returns whether this member has partitions, and routes all of them.
+    pub(super) fn is_routing(&self) -> bool {
+        let has_partitions = !self.partitions.lock().is_empty();
+        has_partitions && !self.is_busy()
+    }
+
     /// Ends the takeover of some partitions, unless they need another one by now.
-    pub(super) fn make_ready(&self, taken: &RoutedPartitions) {
+    pub(super) fn make_ready(&self, taken: &RoutedPartitions, routes: FeatureRoutes) {
+        let routes = Arc::new(Mutex::new(routes));
         for (id, partition) in self.partitions.lock().iter_mut() {
-            if let Some(taken) = taken.get(id).filter(|it| it.round == partition.round) {
+            if let Some(taken) = taken.get(id).filter(|taken| taken.round == partition.round) {
                 partition.next = taken.next;
                 partition.is_ready = true;
                 partition.has_gap = false;
+                partition.routes = Some(Arc::clone(&routes));
             }
         }
+        self.advanced.notify_one();
+    }
+
+    /// Lets all records wait until a takeover has read one table for all partitions.
+    pub(super) fn drop_routes(&self) {
+        for partition in self.partitions.lock().values_mut() {
+            partition.routes = None;
+            partition.round = self.next_round();
+        }
+        self.changed.notify_one();
     }
 
     /// Records the offsets of a transaction.
@@ -89,10 +125,16 @@ impl RouterShare {
             if is_meant(*id) {
                 partition.has_gap = true;
                 partition.is_ready = false;
+                partition.routes = None;
                 partition.round = self.next_round();
             }
         }
         self.changed.notify_one();
+    }
+
+    fn tell_writer(&self) {
+        let owned = self.partitions.lock().keys().copied().collect();
+        self.writer.set_partitions(&owned);
     }
 
     fn next_round(&self) -> u64 {
@@ -101,6 +143,10 @@ impl RouterShare {
 }
 
 impl PositionKeeper for RouterShare {
+    fn fence_owners(&self, gained: &[i32]) {
+        self.writer.fence_owners(gained);
+    }
+
     fn start(&self, id: i32, committed: i64) -> i64 {
         let partition = RoutedPartition {
             next: committed,
@@ -108,6 +154,7 @@ impl PositionKeeper for RouterShare {
             ..RoutedPartition::default()
         };
         self.partitions.lock().insert(id, partition);
+        self.tell_writer();
         self.changed.notify_one();
         committed
     }
@@ -121,7 +168,10 @@ impl PositionKeeper for RouterShare {
     }
 
     fn is_busy(&self) -> bool {
-        self.partitions.lock().values().any(|it| !it.is_ready)
+        self.partitions
+            .lock()
+            .values()
+            .any(|partition| partition.routes.is_none())
     }
 
     fn flush(&self) {}
@@ -131,6 +181,7 @@ impl PositionKeeper for RouterShare {
             partition.assignment.revoke();
             self.released.notify_one();
         }
+        self.tell_writer();
     }
 }
 

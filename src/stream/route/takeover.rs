@@ -1,4 +1,7 @@
 //! Takes assigned partitions over: reads which areas have each feature, and resyncs the topics that need it.
+//!
+//! The other partitions of the member are routed meanwhile, with their own table of routes. They wait only
+//! for a resync, and if features can have changes in several partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,13 +10,14 @@ use std::{
 };
 
 use geoclaim_common::{
-    Envelope, Fault, FaultKind,
+    Fault,
     kafka::{CommittedOffset, PARTITION_NOTICE_TIME},
+    stream::PositionKeeper,
 };
 
 use super::{
     checkpoint::RouteCheckpoint,
-    features::FeatureRoutes,
+    group::next_offsets,
     regions::{RegionNumber, RegionStates, for_topics},
     resync::RouterResync,
     router::RouterRun,
@@ -21,8 +25,7 @@ use super::{
 };
 use crate::{
     base::worker::Worker,
-    parts::{FeatureRow, RecordedChange, RowSorter, SortedRows, in_order_of_time, near_rows},
-    state::{CurrentState, StateReader},
+    state::CurrentState,
     stream::takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
     topics::{blocking, wait_for_transactions},
 };
@@ -34,34 +37,52 @@ const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
 type OutdatedTopics = BTreeMap<i32, BTreeSet<RegionNumber>>;
 
 impl RouterRun {
-    /// Makes the partitions of this member ready. Returns `None` if they need a further takeover.
-    pub(super) async fn take_over(self: &Arc<Self>) -> Result<Option<FeatureRoutes>, Fault> {
+    /// Makes the partitions of this member ready. Some can need a further takeover afterwards.
+    pub(super) async fn take_over(self: &Arc<Self>) -> Result<(), Fault> {
+        if !self.share.is_busy() {
+            // The last attempt has failed only at this step.
+            return self.update_records(&self.first).await;
+        }
         tokio::time::sleep(ASSIGNMENT_TIME).await;
         let router = Arc::clone(&self.router);
         // That ends a transaction of an earlier attempt.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
+        owned.retain(|_, partition| !partition.is_ready);
+
         // After the assignment, so that the areas are at least as new as those of the last owner.
-        self.check_route().await?;
+        self.check_areas().await?;
         let committed = self.router.committed().await?;
         let mut now = self.unchanged_source().await?;
         let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
+        if !outdated.is_empty() {
+            self.check_records().await?;
+        }
         // A snapshot of a repair, or of an earlier release, does not say whether partitions were added.
-        if !now.is_log_enough() && owned.values().any(|it| it.skips_log) {
+        if !now.is_log_enough() && owned.values().any(|partition| partition.skips_log) {
             // The resync must include all that writers still send to the old partition of a feature.
             tokio::time::sleep(PARTITION_NOTICE_TIME.saturating_sub(self.started.elapsed())).await;
         }
-        let resynced = BTreeSet::from_iter(outdated.values().flatten().copied());
-        // Before the first record, no region remembers anything of these partitions.
-        let has_past = owned.values().any(|it| it.skips_log || it.next > 0);
-        let mut others = BTreeSet::from_iter(self.regions.numbers());
-        others.retain(|number| has_past && !resynced.contains(number));
-        let others = self.states_of(others).await?;
-        let targets = self.states_of(resynced).await?;
-        if !targets.is_empty() {
-            // The source must know each feature that another member has written to these topics.
+        let resynced: BTreeSet<_> = outdated.values().flatten().copied().collect();
+        // A resync reads what its topics remember.
+        if resynced.len() < self.regions.topics.len() {
+            self.read_pasts(&now).await?;
+        }
+
+        // Only after partitions were added can the last change of one of our features lie in that of another member.
+        // That includes the tail of a snapshot that was written before all writers had noticed them.
+        let needs_all = !resynced.is_empty() || !now.is_log_enough() || self.is_mixed();
+        let mut pause = None;
+        let mut targets = RegionStates::new();
+        if needs_all {
+            pause = Some(self.routing.lock().await);
+            let kept = self.share.all().into_iter();
+            owned.extend(kept.filter(|(_, partition)| partition.is_ready));
+            targets = self.states_of(resynced).await?;
+            // The source must know each feature that has been written to the regional topics.
             now = self.unchanged_source().await?;
         }
+
         let mut offsets = now.span.ends();
         for (id, partition) in &mut owned {
             if partition.skips_log {
@@ -70,22 +91,22 @@ impl RouterRun {
             offsets.insert(*id, partition.next);
         }
         let Some(state) = now.before(&offsets).await? else {
-            return self.pass_over(&owned, &now).map(|()| None);
+            return self.pass_over(&owned, &now);
         };
-
-        // Only after partitions were added can the last change of one of our features lie in that of another member.
-        // That includes the tail of a snapshot that was written before all writers had noticed them.
-        let mut tail = state.tail();
-        let needs_all = !targets.is_empty() || !now.is_log_enough();
-        tail.retain(|id, _| needs_all || owned.contains_key(id));
-        let run = Arc::clone(self);
-        let source = state.clone();
-        let read = move |worker: &Worker| {
-            let mut features = run.read_features(&source, &tail, worker)?;
-            run.read_pasts(others, &mut features, worker)?;
-            Ok(features)
+        let snapshot = state.manifest.clone();
+        let partitions = (!needs_all).then(|| owned.keys().copied().collect());
+        let routed = next_offsets(&committed);
+        let read = {
+            let run = Arc::clone(self);
+            let state = state.clone();
+            let routed = routed.clone();
+            move |worker: &Worker| run.read_routes(&state, partitions, &routed, worker)
         };
         let mut features = Worker::run(&self.router.progress, read).await?;
+        if self.is_mixed() && !needs_all {
+            self.share.drop_routes();
+            return Ok(());
+        }
 
         self.commit_starts(&owned, &committed).await?;
         self.save_all(&mut owned, &now, &outdated).await?;
@@ -95,10 +116,27 @@ impl RouterRun {
             let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
             self.save_all(&mut owned, &now, &none.collect()).await?;
         }
+        self.pasts.lock().reach(&snapshot, &routed);
+
+        // A job with an end must not get there before the records of its topics say what a resync has done.
+        if !outdated.is_empty() {
+            self.update_records(&now).await?;
+        }
+        self.share.make_ready(&owned, features);
+        drop(pause);
+        if outdated.is_empty() {
+            self.update_records(&now).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the record of each regional topic once, and completes what another member has begun.
+    async fn update_records(&self, now: &CurrentState) -> Result<(), Fault> {
+        let growing = self.check_records().await?;
         let source = &self.router.source;
-        source.record_enlargements(&self.regions, &now).await?;
-        self.share.make_ready(&owned);
-        Ok(Some(features))
+        source
+            .record_enlargements(&self.regions, growing, now)
+            .await
     }
 
     /// Reads the checkpoints of the new partitions, and asks for their plans. A partition that
@@ -113,7 +151,7 @@ impl RouterRun {
         let mut all = OutdatedTopics::new();
         let mut has_foreign = false;
         let mut has_missed = false;
-        for (id, partition) in owned.iter_mut().filter(|(_, it)| !it.is_ready) {
+        for (id, partition) in owned.iter_mut() {
             let offset = committed.get(id);
             let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
             has_foreign |= is_foreign;
@@ -227,101 +265,6 @@ impl RouterRun {
                 return Err(Fault::unavailable(format!(
                     "cannot take partition {id} over: another member has it by now"
                 )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the snapshot of a state, and some ranges of its tail.
-    fn read_features(
-        &self,
-        state: &CurrentState,
-        tail: &BTreeMap<i32, std::ops::Range<i64>>,
-        worker: &Worker,
-    ) -> Result<FeatureRoutes, Fault> {
-        let mut features = FeatureRoutes::new(&state.manifest, worker.spool())?;
-        let manifest = &state.manifest;
-        near_rows(&state.snapshots, &manifest.parts, None, worker, |row| {
-            let envelope = Envelope::decode_shared(&row.envelope)?;
-            features.load(&row.entry, &self.regions.touched_by(&envelope))
-        })?;
-        // Only the index has the deleted features.
-        for entries in state.index_parts(&(0..manifest.index.len()).collect(), worker) {
-            for entry in entries?.iter().filter(|it| it.content.is_none()) {
-                features.load(entry, &[])?;
-            }
-        }
-        worker.begin("records read");
-        let connection = &self.router.source.connection;
-        let topic = connection.topic_name();
-        // Partitions are read side by side, so the records of a feature that has changed its partition need sorting.
-        let mut unordered = RowSorter::new(worker);
-        let is_ordered = state.is_log_enough();
-        connection.place().read_ranges(topic, tail, &mut |record| {
-            worker.count()?;
-            if !is_ordered {
-                let row = FeatureRow::of_record(topic, record, |_| true);
-                return row.map_or(Ok(()), |row| unordered.push(&row));
-            }
-            if let Some(Ok(change)) = RecordedChange::of(topic, &record) {
-                return self.judge(&mut features, &change).map(drop);
-            }
-            Ok(())
-        })?;
-        self.add_in_order(&unordered.finish()?, &mut features, worker)?;
-        Ok(features)
-    }
-
-    /// Adds the records of each feature in the order in which the state folds them.
-    fn add_in_order(
-        &self,
-        rows: &SortedRows,
-        features: &mut FeatureRoutes,
-        worker: &Worker,
-    ) -> Result<(), Fault> {
-        let mut rows = rows.from("")?;
-        let mut records = Vec::new();
-        while let Some(row) = rows.take()? {
-            worker.count()?;
-            let areas = match row.entry.content {
-                Some(_) => self
-                    .regions
-                    .touched_by(&Envelope::decode_shared(&row.envelope)?),
-                None => Vec::new(),
-            };
-            let is_last = rows.key() != Some(row.entry.feature_id.as_bytes());
-            records.push((row.entry, areas));
-            if is_last {
-                for (entry, areas) in
-                    in_order_of_time(std::mem::take(&mut records), |it| it.0.position)
-                {
-                    features.add_record(&entry, &areas, |it| self.refresh(it))?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Records what some regional topics remember beyond the source. A resync does that for the others.
-    fn read_pasts(
-        &self,
-        states: RegionStates,
-        features: &mut FeatureRoutes,
-        worker: &Worker,
-    ) -> Result<(), Fault> {
-        for (number, state) in states {
-            let read = StateReader::of_entries(state, worker).and_then(|reader| {
-                let mut entries = reader.entries(worker)?;
-                entries.try_for_each(|entry| features.add_regional(&entry?))
-            });
-            match read {
-                // The damaged snapshot of one region must not stop all others.
-                Err(fault) if fault.kind == FaultKind::Corrupt => {
-                    let topic = self.regions.name(number);
-                    let cause = format!("cannot read the state of topic {topic}: {fault}");
-                    self.router.source.warn(cause);
-                }
-                read => read?,
             }
         }
         Ok(())

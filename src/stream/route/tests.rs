@@ -13,13 +13,14 @@ use super::{
     batch::copies_of,
     checkpoint::RouteCheckpoint,
     features::FeatureRoutes,
+    past::{RegionalPasts, SharedPasts},
     regions::{RegionNumber, RegionalTopics},
     resync::ResyncedTopic,
     router::RegionalRecord,
 };
 use crate::{
     parts::{FeatureRow, RecordedChange},
-    state::ListedLog,
+    state::{CurrentState, ListedLog},
     stream::{
         stored_json::{StoredJson, tests::LimitedClient},
         takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
@@ -30,6 +31,7 @@ use crate::{
 pub(in crate::stream) struct RouterMember {
     regions: RegionalTopics,
     features: FeatureRoutes,
+    pasts: SharedPasts,
     pub(in crate::stream) offsets: BTreeMap<i32, i64>,
     /// In the order of the areas.
     pub(in crate::stream) topics: Vec<ListedLog>,
@@ -38,19 +40,27 @@ pub(in crate::stream) struct RouterMember {
 impl RouterMember {
     pub(in crate::stream) fn new(source: &ListedLog, areas: &Arc<AreaSet>) -> Self {
         let offsets = source.now.span.starts();
+        let pasts = RegionalPasts::new(&Spool::default()).unwrap();
         Self {
             regions: RegionalTopics {
                 areas: Arc::clone(areas),
                 has_margin: false,
                 topics: Vec::new(),
             },
-            features: FeatureRoutes::new(&source.now.manifest, &Spool::default()).unwrap(),
+            features: FeatureRoutes::new(&source.now.manifest, &pasts, 1.0, &Spool::default())
+                .unwrap(),
+            pasts,
             topics: Vec::from_iter([0, 1].map(|_| ListedLog::new(offsets.len() as i32))),
             offsets,
         }
     }
 
-    /// Forgets all but the offsets, and takes the partitions over in the steps of `takeover.rs`.
+    /// Begins a new run, which knows nothing of the regions.
+    pub(in crate::stream) fn restart(&mut self) {
+        self.pasts = RegionalPasts::new(&Spool::default()).unwrap();
+    }
+
+    /// Forgets its routes, and takes the partitions over in the steps of `takeover.rs`.
     pub(in crate::stream) async fn take_over(
         &mut self,
         source: &ListedLog,
@@ -78,19 +88,42 @@ impl RouterMember {
         }
         self.regions.areas = Arc::clone(areas);
         let state = now.before(&self.offsets).await.unwrap().unwrap();
-        self.features = FeatureRoutes::new(&state.manifest, &Spool::default()).unwrap();
-        for entry in source.index_of(&state) {
-            let areas = self.areas_of(&source.row_of(entry));
-            self.features.load(entry, &areas).unwrap();
+        if !self.pasts.lock().covers(now) {
+            self.read_routes(source, &state);
+            for topic in &self.topics {
+                for row in topic.rows(&topic.now) {
+                    self.features.add_regional(&row.entry).unwrap();
+                }
+            }
         }
-        for (record, _) in source.read(state.tail()) {
-            self.route(source, record);
+        self.read_routes(source, &state);
+        if resynced.is_empty() {
+            return;
         }
         for number in 0..self.topics.len() as RegionNumber {
             let mut wanted = source.rows_for_resync(&state);
             wanted.retain(|row| self.areas_of(row).contains(&number));
             self.compare(number, wanted, &resynced, time);
         }
+    }
+
+    fn read_routes(&mut self, source: &ListedLog, state: &CurrentState) {
+        self.features =
+            FeatureRoutes::new(&state.manifest, &self.pasts, 1.0, &Spool::default()).unwrap();
+        for entry in source.index_of(state) {
+            let areas = self.areas_of(&source.row_of(entry));
+            self.features.load(entry, &areas).unwrap();
+            if entry.content.is_none() {
+                self.pasts
+                    .lock()
+                    .add_deletion(entry, &self.offsets)
+                    .unwrap();
+            }
+        }
+        for (record, _) in source.read(state.tail()) {
+            self.route(source, record);
+        }
+        self.pasts.lock().reach(&state.manifest, &self.offsets);
     }
 
     /// Reads what a region remembers, and resyncs it in some partitions.

@@ -2,13 +2,13 @@
 //!
 //! The looks at each regional topic ask only the brokers, so the store gets no more requests for more areas.
 
-use std::{future::pending, time::Duration};
+use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, kafka::layout_of, telemetry};
 use object_store::ObjectStoreExt as _;
 
 use super::{
-    regions::{RegionalTopic, for_topics},
+    regions::{RegionNumber, RegionalTopic, for_topics},
     router::RouterRun,
 };
 use crate::{
@@ -34,7 +34,7 @@ fn is_changed(looked: Result<bool, Fault>) -> bool {
 
 impl RouterRun {
     /// Completes when the run is outdated.
-    pub(super) async fn outdated(&self) {
+    pub(super) async fn outdated(self: &Arc<Self>) {
         tokio::select! {
             () = self.source_changed() => {}
             () = self.partitions_added() => {}
@@ -81,9 +81,15 @@ impl RouterRun {
     }
 
     /// Completes when the records alone no longer lead to the state, as after a recreation.
-    async fn source_changed(&self) {
+    /// Meanwhile keeps up with what the source forgets, so that no takeover has to.
+    async fn source_changed(self: &Arc<Self>) {
         let mut source = StateWatch::new(self.first.clone());
         while self.is_of(&source.state) {
+            if self.share.is_routing()
+                && let Err(fault) = self.read_pasts(&source.state).await
+            {
+                telemetry::minor_failure("read the state of the topic", &fault);
+            }
             tokio::time::sleep(STORE_INTERVAL / 2).await;
             source.look().await;
         }
@@ -106,21 +112,30 @@ impl RouterRun {
         }
     }
 
-    /// Ends the run unless the store has its areas, and the records of just its topics. Another member can have
-    /// written a record late, or before it has failed.
-    pub(super) async fn check_route(&self) -> Result<(), Fault> {
+    /// Ends the run unless the store has its areas.
+    pub(super) async fn check_areas(&self) -> Result<(), Fault> {
+        if self.other_areas().await?.is_some() {
+            self.start_over().await;
+        }
+        Ok(())
+    }
+
+    /// Ends the run unless the store has the records of just its topics. Another member can have written a
+    /// record late, or before it has failed. Returns the topics that still lack features of their areas.
+    pub(super) async fn check_records(&self) -> Result<BTreeSet<RegionNumber>, Fault> {
         let mut stored = self.router.source.records().await?;
         stored.retain(|_, record| !record.is_retired);
         let is_stored = |topic: &RegionalTopic| {
             let record = stored.get(&topic.name);
-            record.is_some_and(|it| it.has_same_route(&topic.record))
+            record.is_some_and(|record| record.has_same_route(&topic.record))
         };
         let topics = &self.regions.topics;
-        let has_records = stored.len() == topics.len() && topics.iter().all(is_stored);
-        if !has_records || self.other_areas().await?.is_some() {
+        if stored.len() != topics.len() || !topics.iter().all(is_stored) {
             self.start_over().await;
         }
-        Ok(())
+
+        let is_growing = |number: &RegionNumber| stored[self.regions.name(*number)].is_growing();
+        Ok(self.regions.numbers().filter(is_growing).collect())
     }
 
     async fn topic_changed(&self) {

@@ -50,6 +50,8 @@ pub(super) struct GroupContext {
     lag: Mutex<telemetry::JobGauges>,
     /// Whether the source has ended. It then ignores new assignments.
     is_leaving: AtomicBool,
+    /// Whether the coordinator has refused the session timeout.
+    is_session_refused: AtomicBool,
 }
 
 impl AsRef<SignalledEnd> for GroupContext {
@@ -59,20 +61,35 @@ impl AsRef<SignalledEnd> for GroupContext {
 }
 
 impl GroupContext {
-    pub(super) fn new(state: PartitionTable, membership: Membership, kafka: KafkaSettings) -> Self {
+    pub(super) fn new(
+        state: PartitionTable,
+        membership: Membership,
+        kafka: KafkaSettings,
+        stop: Arc<AtomicBool>,
+    ) -> Self {
         Self {
             lag: Mutex::default(),
             state: Mutex::new(state),
             membership,
             kafka,
-            stop: Arc::default(),
+            stop,
             end: SignalledEnd::default(),
             is_leaving: AtomicBool::new(false),
+            is_session_refused: AtomicBool::new(false),
         }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, PartitionTable> {
         self.state.lock()
+    }
+
+    /// Returns the settings for a second attempt, if the coordinator has refused the default session.
+    pub(super) fn second_attempt(&self) -> Option<KafkaSettings> {
+        if self.is_session_refused.load(Ordering::Relaxed) {
+            self.kafka.with_long_session()
+        } else {
+            None
+        }
     }
 
     /// Processes returned tickets and stores the watermark of each partition. The client later
@@ -256,6 +273,9 @@ impl GroupContext {
         telemetry::rebalanced("assigned", &partitions);
 
         let mut state = self.state();
+        if let Some(keeper) = state.prefilter.keeper() {
+            keeper.fence_owners(&partitions);
+        }
         match start::group_offsets(consumer, assigned, &state, &self.stop) {
             Ok(Some(offsets)) => {
                 self.membership.assigned();
@@ -293,6 +313,9 @@ impl ClientContext for GroupContext {
     signs_tokens!();
 
     fn error(&self, error: KafkaError, reason: &str) {
+        if error.rdkafka_error_code() == Some(Code::InvalidSessionTimeout) {
+            self.is_session_refused.store(true, Ordering::Relaxed);
+        }
         self.end.note(&error, reason);
     }
 

@@ -20,15 +20,15 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use tokio::sync::mpsc;
 
-use super::KafkaTopic;
+use super::{KafkaSettings, KafkaTopic};
 use crate::{
     Fault,
-    stream::{PolledSource, Prefilter},
+    stream::{PolledSource, Prefilter, SourceItem},
 };
 use context::GroupContext;
 pub use membership::Membership;
@@ -43,26 +43,62 @@ pub(super) fn open(
     topic: &KafkaTopic,
     prefilter: Arc<dyn Prefilter>,
 ) -> Result<PolledSource, Fault> {
-    let settings = topic.kafka();
+    topic.kafka().validate()?;
+    let (events, received) = mpsc::unbounded_channel();
+    let stop = Arc::default();
+    let first = join(topic, topic.kafka(), &prefilter, events, &stop)?;
+
+    let topic = topic.clone();
+    PolledSource::start_with(Arc::clone(&stop), received, move |_| {
+        poll_loop::poll_until_ended(&first, &stop);
+        let Some(kafka) = first.context().second_attempt() else {
+            return;
+        };
+        let Some(events) = first.context().state().close() else {
+            return;
+        };
+        drop(first);
+
+        tracing::info!("the brokers refuse a short session; joining the group with a long one");
+        match join(&topic, &kafka, &prefilter, events.clone(), &stop) {
+            Ok(second) => {
+                drop(events);
+                poll_loop::poll_until_ended(&second, &stop);
+            }
+            Err(fault) => drop(events.send(SourceItem::Failed(fault))),
+        }
+    })
+}
+
+/// Returns a client that joins the group when it is polled.
+fn join(
+    topic: &KafkaTopic,
+    kafka: &KafkaSettings,
+    prefilter: &Arc<dyn Prefilter>,
+    events: mpsc::UnboundedSender<SourceItem>,
+    stop: &Arc<AtomicBool>,
+) -> Result<Arc<BaseConsumer<GroupContext>>, Fault> {
     let source = topic.source();
     let membership = topic.membership();
-    let topic = topic.name();
-    settings.validate()?;
-    let mut config = settings.member(&source.group);
+    let mut config = kafka.member(&source.group);
     // At the end of a partition, the source passes the markers of transactions.
     config.set("enable.partition.eof", "true");
     if membership.is_transactional() {
         // Disable automatic commits: one after a transaction could move the offset back.
         config.set("enable.auto.commit", "false");
     }
-    let (events, received) = mpsc::unbounded_channel();
-    let state = PartitionTable::new(topic, settings.receive_bytes(), source, prefilter, events);
-    let group = GroupContext::new(state, membership.clone(), settings.clone());
+
+    let prefilter = Arc::clone(prefilter);
+    let state = PartitionTable::new(
+        topic.name(),
+        kafka.receive_bytes(),
+        source,
+        prefilter,
+        events,
+    );
+    let group = GroupContext::new(state, membership.clone(), kafka.clone(), Arc::clone(stop));
     let consumer: Arc<BaseConsumer<GroupContext>> = Arc::new(config.create_with_context(group)?);
     membership.join(&consumer);
-    consumer.subscribe(&[topic])?;
-    let stop = Arc::clone(&consumer.context().stop);
-    PolledSource::start_with(stop, received, move |stop| {
-        poll_loop::poll_until_ended(&consumer, stop);
-    })
+    consumer.subscribe(&[topic.name()])?;
+    Ok(consumer)
 }

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Time that a group needs to pass on a partition whose work is finished: two heartbeats.
+/// Time that a group needs to pass on a partition whose work is finished: two slow heartbeats.
 const HANDOVER: Duration = Duration::from_secs(6);
 
 /// The assigned partitions, their records in flight, and the channel to the consumer.
@@ -252,9 +252,9 @@ impl PartitionTable {
         }
     }
 
-    /// Closes the event channel: no more events follow.
-    pub(super) fn close(&mut self) {
-        self.events = None;
+    /// Closes the event channel: no more events follow, unless another table gets the result.
+    pub(super) fn close(&mut self) -> Option<mpsc::UnboundedSender<SourceItem>> {
+        self.events.take()
     }
 
     /// Processes all returned tickets: frees their bytes and advances the watermarks.

@@ -36,7 +36,8 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 const BURST: usize = 1_000;
 const BURST_BYTES: usize = 1 << 20;
 
-/// Polls until the source is stopped, reaches its end, or fails. Then drains and commits.
+/// Polls until the source is stopped, reaches its end, or fails. Then drains and commits. Leaves
+/// the channel open for a [second attempt](GroupContext::second_attempt).
 pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &AtomicBool) {
     let group: &GroupContext = consumer.context();
     let until_end = group.state().settings.end == SourceEnd::EndOfTopic;
@@ -47,7 +48,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     let mut finished: Option<Stopwatch> = None;
     let mut committed = Stopwatch::start();
     let mut confirmed = Stopwatch::start();
-    let mut owners = OwnerCheck::new();
+    let mut owners = OwnerCheck::new(group);
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
         group.store_offsets(consumer);
@@ -82,6 +83,9 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
             confirmed = Stopwatch::start();
         }
         if let Err(fault) = polled {
+            if group.second_attempt().is_some() {
+                return;
+            }
             group.state().send(SourceItem::Failed(fault));
             break;
         }

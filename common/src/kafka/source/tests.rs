@@ -108,7 +108,12 @@ fn client(
     let (events, received) = mpsc::unbounded_channel();
     let mut table = PartitionTable::new("t", 1, &settings, Arc::new(PassThroughPrefilter), events);
     table.assign(&[0]);
-    let group = GroupContext::new(table, Membership::default(), broker.settings());
+    let group = GroupContext::new(
+        table,
+        Membership::default(),
+        broker.settings(),
+        Arc::default(),
+    );
     let mut config = broker.settings().member("g");
     config.set("enable.partition.eof", "true");
     let consumer: BaseConsumer<_> = config.create_with_context(group).unwrap();

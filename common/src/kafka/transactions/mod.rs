@@ -1,13 +1,15 @@
 //! Writer that writes records and commits the offsets of their input in one transaction.
 
 mod delivery;
+mod ids;
 mod offsets;
 mod record;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, thread, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
+    ClientConfig,
     consumer::ConsumerGroupMetadata,
     error::{KafkaError, RDKafkaError},
     producer::Producer,
@@ -24,11 +26,18 @@ use super::{
 use crate::{Fault, FaultKind, Setting, clock::Stopwatch, stream::PartitionProgress, telemetry};
 pub use delivery::DeliveredPosition;
 use delivery::{DeliveryReports, RecordAmount, TransactionalProducer};
+use ids::TransactionalIds;
 use offsets::{OffsetRequest, SEND_OFFSETS, is_blocked};
 pub use record::TransactionRecord;
 
-/// Time after which the broker aborts an open transaction.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Default time after which the broker aborts an open transaction, in milliseconds.
+const TRANSACTION_MS: &str = "60000";
+
+/// Time for which a new owner tries to end the transaction of the last one. It then waits for the broker.
+const FENCING_TIME: Duration = Duration::from_secs(5);
+
+/// Number of ids that are fenced at the same time. Each needs a client.
+const FENCED_AT_ONCE: usize = 16;
 
 /// Timeout of each step of a transaction.
 const STEP: Duration = Duration::from_secs(30);
@@ -67,9 +76,9 @@ pub struct TransactionalWriter {
     /// Whether each record names its topic. `topic` then only stands for them in errors.
     has_many_topics: bool,
     message_bytes: usize,
-    transactional_id: String,
-    /// Whether no other process can have the transactional id.
-    has_unique_id: bool,
+    ids: Mutex<TransactionalIds>,
+    /// Whether a fence says nothing about another process, so that the writer connects again.
+    outlives_fences: bool,
     input: InputTopic,
     /// `None` while disconnected: after [`Self::close`], or after a failure that the producer
     /// cannot recover from.
@@ -122,15 +131,14 @@ impl TransactionalWriter {
         input: InputTopic,
     ) -> Self {
         let topic = topic.to_owned();
-        let transactional_id = transactional_id.to_owned();
         let settings = settings.clone();
         Self {
             settings,
             topic,
             has_many_topics: false,
             message_bytes,
-            transactional_id,
-            has_unique_id: false,
+            ids: Mutex::new(TransactionalIds::new(transactional_id)),
+            outlives_fences: false,
             input,
             producer: Mutex::new(None),
             last_batches: Mutex::default(),
@@ -150,8 +158,41 @@ impl TransactionalWriter {
     #[doc(hidden)]
     #[must_use]
     pub fn with_unique_id(mut self, is_unique: bool) -> Self {
-        self.has_unique_id = is_unique;
+        self.outlives_fences = is_unique;
         self
+    }
+
+    /// Lets the writer use the id `PREFIX` + `PARTITION` for one of its [partitions](Self::set_partitions).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ids_of_partitions(self, prefix: String) -> Self {
+        self.ids.lock().follow_partitions(prefix);
+        self.with_unique_id(true)
+    }
+
+    /// Tells such a writer which partitions its member has now.
+    #[doc(hidden)]
+    pub fn set_partitions(&self, owned: &BTreeSet<i32>) {
+        self.ids.lock().choose(owned);
+    }
+
+    /// Lets the broker abort what the last owners of some partitions have left open. Blocks.
+    #[doc(hidden)]
+    pub fn fence_owners(&self, gained: &[i32]) {
+        let fence = |id: String| {
+            if let Err(fault) = self.initialize(&id, FENCING_TIME) {
+                telemetry::minor_failure("abort a transaction", &fault);
+            }
+        };
+        for partitions in gained.chunks(FENCED_AT_ONCE) {
+            thread::scope(|scope| {
+                for partition in partitions {
+                    if let Some(id) = self.ids.lock().of_partition(*partition) {
+                        scope.spawn(|| fence(id));
+                    }
+                }
+            });
+        }
     }
 
     /// Returns the membership whose offsets are committed.
@@ -186,10 +227,9 @@ impl TransactionalWriter {
                 "cannot begin a transaction: an input partition was revoked",
             ));
         }
-        let producer = match slot.take() {
-            Some(producer) if !self.is_recreated(&producer) => producer,
-            _ => self.connect()?,
-        };
+        slot.take_if(|producer| self.is_recreated(producer));
+        let producer = self.connected(slot.take())?;
+        let timeout = self.timeout();
         let started = Stopwatch::start();
         let records = records.into_iter().map(Into::into);
         let written = self.transact(&producer, records, progress, member);
@@ -199,11 +239,10 @@ impl TransactionalWriter {
         if let Err(fault) = &written {
             // The broker also fences a producer whose transaction it has aborted after the timeout.
             // Only a router goes on: other writers share their id with their successors by default.
-            if self.has_many_topics && is_fenced(fault) && started.elapsed() >= TRANSACTION_TIMEOUT
-            {
+            if self.has_many_topics && is_fenced(fault) && started.elapsed() >= timeout {
                 return Err(Fault::unavailable(format!(
                     "cannot commit a transaction: the broker has aborted it after {} s; hint: check the network and the brokers",
-                    TRANSACTION_TIMEOUT.as_secs()
+                    timeout.as_secs()
                 )));
             }
             if is_fenced(fault) || is_blocked(&producer) {
@@ -213,7 +252,7 @@ impl TransactionalWriter {
                 // A failed write of a record does not say that the transactional id is fenced. A
                 // new producer would then fence the process that uses it now.
                 let aborted = self.fault_for("abort a transaction", &error);
-                let by_other = is_fenced(&aborted) && started.elapsed() < TRANSACTION_TIMEOUT;
+                let by_other = is_fenced(&aborted) && started.elapsed() < timeout;
                 return if by_other { Err(aborted) } else { written };
             }
         }
@@ -243,7 +282,7 @@ impl TransactionalWriter {
             &self.settings,
             &self.topic,
             self.message_bytes,
-            &self.transactional_id,
+            &self.id(),
             input,
         )
     }
@@ -255,9 +294,7 @@ impl TransactionalWriter {
     /// As [`Self::open`].
     pub fn ensure_connected(&self) -> Result<(), Fault> {
         let mut slot = self.producer.lock();
-        if slot.is_none() {
-            *slot = Some(self.connect()?);
-        }
+        *slot = Some(self.connected(slot.take())?);
         Ok(())
     }
 
@@ -278,7 +315,29 @@ impl TransactionalWriter {
         self.close();
     }
 
-    fn connect(&self) -> Result<Arc<TransactionalProducer>, Fault> {
+    fn id(&self) -> String {
+        self.ids.lock().used()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.settings
+            .duration("transaction.timeout.ms", TRANSACTION_MS)
+    }
+
+    /// Returns the producer for the next transaction: the `last` one, if that still fits.
+    fn connected(
+        &self,
+        last: Option<Arc<TransactionalProducer>>,
+    ) -> Result<Arc<TransactionalProducer>, Fault> {
+        // Only a producer with the same id ends a transaction whose outcome is unknown.
+        let producer = last.map_or_else(|| self.connect(), Ok)?;
+        if self.ids.lock().switch() {
+            return self.connect();
+        }
+        Ok(producer)
+    }
+
+    fn config(&self, id: &str) -> ClientConfig {
         let mut config = self.settings.producer(self.message_bytes);
         config
             .set("batch.size", BATCH_BYTES.to_string())
@@ -289,26 +348,36 @@ impl TransactionalWriter {
             .set("linger.ms", "1000")
             // The broker refuses a new transaction until the markers of the last one are written.
             // The client retries after this pause. Its default is 100 ms.
-            .set("retry.backoff.ms", "10");
+            .set("retry.backoff.ms", "10")
+            .set("transaction.timeout.ms", TRANSACTION_MS);
         let mut config = self.settings.finish(config);
+        // librdkafka rejects a message timeout above the transaction timeout.
+        let delivery = self.timeout() * 5 / 6;
         config
-            .set("transactional.id", &self.transactional_id)
-            .set(
-                "transaction.timeout.ms",
-                TRANSACTION_TIMEOUT.as_millis().to_string(),
-            )
-            // librdkafka rejects a message timeout above the transaction timeout.
-            .set("message.timeout.ms", "50000");
+            .set("transactional.id", id)
+            .set("message.timeout.ms", delivery.as_millis().to_string());
         if self.has_many_topics {
             // Only the client itself can ask for all its topics in one request. The router resyncs
             // a topic that has new partitions, so the moment of the change does not matter.
             refresh_often(&mut config);
         }
-        let producer: TransactionalProducer =
-            config.create_with_context(DeliveryReports::default())?;
+        config
+    }
+
+    /// Returns a new producer. The broker fences all earlier ones with its id.
+    fn initialize(&self, id: &str, timeout: Duration) -> Result<TransactionalProducer, Fault> {
+        let producer: TransactionalProducer = self
+            .config(id)
+            .create_with_context(DeliveryReports::default())?;
         producer
-            .init_transactions(STEP)
+            .init_transactions(timeout)
             .map_err(|error| self.fault_for("initialize transactions", &error))?;
+        Ok(producer)
+    }
+
+    fn connect(&self) -> Result<Arc<TransactionalProducer>, Fault> {
+        let id = self.id();
+        let producer = self.initialize(&id, STEP)?;
         if self.has_many_topics {
             // Each of their partitions can have an unfilled batch.
             *self.last_batches.lock() = RecordAmount {
@@ -321,6 +390,7 @@ impl TransactionalWriter {
         let found = producer.client().fetch_metadata(Some(&self.topic), STEP)?;
         let partitions = found.topics().iter().map(|topic| topic.partitions().len());
         let partitions = partitions.sum::<usize>().max(1);
+        let config = self.config(&id);
         let limit = |name| config.get(name).and_then(|text| text.parse().ok());
         *self.last_batches.lock() = RecordAmount {
             records: partitions * limit("batch.num.messages").unwrap_or(BATCH_RECORDS),
@@ -422,7 +492,8 @@ impl TransactionalWriter {
 
     fn fault_for(&self, what: &str, error: &KafkaError) -> Fault {
         let mut access = TopicAccess::to("Write", &self.topic);
-        access.transactional_id = Some(&self.transactional_id);
+        let id = self.id();
+        access.transactional_id = Some(&id);
         let fault = access.fault(error);
         let is_fenced = |fault_for: &RDKafkaError| {
             matches!(
@@ -431,11 +502,10 @@ impl TransactionalWriter {
             )
         };
         match error {
-            KafkaError::Transaction(fault_for) if is_fenced(fault_for) && !self.has_unique_id => {
+            KafkaError::Transaction(fault_for) if is_fenced(fault_for) && !self.outlives_fences => {
                 let advice = "another process uses the same id (give each its own), or \
                     this process stalled for longer than the \
                     transaction timeout (restart it)";
-                let id = &self.transactional_id;
                 let detail = format!(
                     "cannot {what}: transactional id {id:?} is fenced ({}); {advice}",
                     fault.detail
@@ -453,7 +523,7 @@ impl fmt::Debug for TransactionalWriter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionalWriter")
             .field("topic", &self.topic)
-            .field("transactional_id", &self.transactional_id)
+            .field("transactional_id", &self.id())
             .finish_non_exhaustive()
     }
 }
