@@ -37,7 +37,7 @@ class CuttingProxy(CountingProxy):
 def outlive(folder, job, request, seconds):
     folder.mkdir()
     world = RoutedTopic(Program(folder), {"west": shapely.box(0, 0, 4, 4)}).create()
-    command = [it for it in world.router() if job == "named router" or "--transactional-id" not in str(it)]
+    command = world.router() if job == "named router" else world.unnamed_router()
     with CuttingProxy(world.brokers) as proxy, world.program.start(*command, proxy.option) as run:
         world.send(upsert("a", "before", shapely.Point(1, 1)))
         world.wait_for(run)

@@ -10,7 +10,7 @@ import pytest
 import shapely
 from confluent_kafka import TopicPartition
 
-from counting_proxy import CountingProxy
+from counting_proxy import LosingProxy
 from program import PATIENCE, wait_until
 from regional import SHORT_SESSION, RoutedTopic, feature, upsert
 from shard import AREAS, EARLIEST, LATEST, POINTS, Shard
@@ -116,23 +116,10 @@ def test_a_new_group_that_is_set_to_the_earliest_offsets_gets_the_snapshot(shard
     assert shard.catch_up() == 0
 
 
-class CuttingProxy(CountingProxy):
-    """Loses each request with one of the `keys`, with its connection."""
-
-    keys = ()
-    has_cut = False
-
-    def passed(self, frame, is_request):
-        if is_request and int.from_bytes(frame[4:6]) in self.keys:
-            self.has_cut = True
-            raise ConnectionResetError
-        return frame
-
-
 def test_a_router_waits_for_the_offsets_behind_the_transaction_of_a_crashed_one(program):
     world = RoutedTopic(program, {"west": AREAS["west"]}).create()
     events = [upsert("a", f"e{number}", POINTS["west"]) for number in range(4)]
-    with CuttingProxy(world.brokers) as proxy, program.start(*world.router(0), *SHORT_SESSION, proxy.option) as crashing:
+    with LosingProxy(world.brokers) as proxy, program.start(*world.router(0), *SHORT_SESSION, proxy.option) as crashing:
         world.send(events[0])
         world.wait_for(crashing)
         proxy.keys = [END_TXN]
@@ -145,7 +132,7 @@ def test_a_router_waits_for_the_offsets_behind_the_transaction_of_a_crashed_one(
 
 
 def test_a_job_with_an_end_fails_if_its_coordinator_does_not_let_it_join(shard):
-    with CuttingProxy(shard.world.brokers) as proxy:
+    with LosingProxy(shard.world.brokers) as proxy:
         proxy.keys = [JOIN_GROUP]
         shard.run(proxy.option, code=1).says(f"cannot join the group {shard.group}")
 

@@ -79,3 +79,16 @@ class CountingProxy(socketserver.ThreadingTCPServer):
                 target.sendall(frame.replace(announced(self.broker_port), announced(self.port)))
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
+
+
+class LosingProxy(CountingProxy):
+    """Loses each request with one of the `keys`, with its connection."""
+
+    keys = ()
+    has_cut = False
+
+    def passed(self, frame, is_request):
+        if is_request and int.from_bytes(frame[4:6]) in self.keys:
+            self.has_cut = True
+            raise ConnectionResetError
+        return frame

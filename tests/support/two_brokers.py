@@ -1,101 +1,22 @@
 """A Kafka cluster of two brokers, in which a test chooses the leader of a topic."""
 
-import contextlib
-import os
-import shutil
 import socket
 import struct
-import subprocess
-from pathlib import Path
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
 
+from broker_cluster import BrokerCluster
 from counting_proxy import frames
 from program import PATIENCE, wait_until
-from regional import PARTITIONS, admin_of
+from regional import PARTITIONS
 
-CLUSTER_ID = "Z2VvY2xhaW0tdGVzdHMtMg"
-JVM = ["-Xms64m", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
-SETTINGS = """
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
-auto.create.topics.enable=false
-offsets.topic.num.partitions=1
-offsets.topic.replication.factor=1
-transaction.state.log.num.partitions=1
-transaction.state.log.replication.factor=1
-transaction.state.log.min.isr=1
-group.initial.rebalance.delay.ms=0
-broker.session.timeout.ms=60000
-initial.broker.registration.timeout.ms=600000
-log.cleaner.dedupe.buffer.size=8388608
-metadata.max.idle.interval.ms=0
-"""
 ALTER_PARTITION_REASSIGNMENTS = 45
 
 
-def free_ports(count):
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
-
-
-def is_listening(port):
-    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
-        return True
-    return False
-
-
-class TwoBrokers:
-    """Has the brokers 1 and 2 within its `with` block. The first one is also the controller."""
-
+class TwoBrokers(BrokerCluster):
     def __init__(self, folder):
-        self.folder = folder
-        self.controller_port, *self.ports = free_ports(3)
-        self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports)
-
-    def __enter__(self):
-        with contextlib.ExitStack() as stack:
-            processes = [stack.enter_context(self.broker(number)) for number in (1, 2)]
-            wait_until(
-                lambda: any(process.poll() is not None for process in processes) or all(map(is_listening, self.ports)), 0.2
-            )
-            assert all(process.poll() is None for process in processes), [log.read_text() for log in self.folder.glob("*/log")]
-            self.admin = admin_of(self.address)
-            wait_until(lambda: len(self.admin.list_topics(timeout=PATIENCE).brokers) == 2, 0.2)
-            self.running = stack.pop_all()
-        return self
-
-    def __exit__(self, *_):
-        # A client that outlives its brokers keeps connecting.
-        admin_of.cache_clear()
-        del self.admin
-        self.running.close()
-
-    @contextlib.contextmanager
-    def broker(self, number):
-        folder = self.folder / str(number)
-        (folder / "data").mkdir(parents=True)
-        # This is all that formatting writes for a fixed quorum, and saves the start of a further Java program.
-        (folder / "data/meta.properties").write_text(f"version=1\ncluster.id={CLUSTER_ID}\nnode.id={number}\n")
-        listener = f"PLAINTEXT://127.0.0.1:{self.ports[number - 1]}"
-        own = {
-            "node.id": number,
-            "process.roles": "broker,controller" if number == 1 else "broker",
-            "listeners": f"{listener},CONTROLLER://127.0.0.1:{self.controller_port}" if number == 1 else listener,
-            "advertised.listeners": listener,
-            "controller.quorum.voters": f"1@127.0.0.1:{self.controller_port}",
-            "log.dirs": folder / "data",
-        }
-        (folder / "settings").write_text(SETTINGS + "".join(f"{name}={value}\n" for name, value in own.items()))
-        jars = max(Path(os.environ["GEOCLAIM_CACHE"]).glob("kafka-[0-9]*"))
-        java = shutil.which("java", path=f"{os.environ.get('JAVA_HOME', '')}/bin:{os.environ['PATH']}")
-        command = [java, *JVM, f"-Djava.io.tmpdir={folder}", "-cp", f"{jars}/*", "kafka.Kafka", "settings"]
-        with (folder / "log").open("w") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as process:
-            try:
-                yield process
-            finally:
-                process.kill()
+        super().__init__(folder, brokers=2, replicas=1)
 
     def wait_for_leader(self, topic, broker):
         def has_leader():

@@ -41,6 +41,8 @@ class Fleet:
         self.topics = [f"{site.topic}.in.r{it}" for it in range(areas)]
         # Number of positions so far. The vehicles take turns.
         self.sent = 0
+        # Number of further features, which never change.
+        self.resting = 0
         self.random = Random(1)
         self.group = f"{site.topic}-router"
         file = site.folder / "areas.geojson"
@@ -55,6 +57,13 @@ class Fleet:
         settings = {"group.id": self.group, "enable.auto.commit": False, "enable.partition.eof": True}
         client = Consumer(settings | {"bootstrap.servers": broker(), "fetch.queue.backoff.ms": 10})
         return self.site.cleanup.enter_context(contextlib.closing(client))
+
+    def add_resting(self, count: int) -> None:
+        """Publishes features outside all areas, which only enlarge the state."""
+        uniform = self.random.uniform
+        numbers = range(self.vehicles, self.vehicles + count)
+        self.site.publish(b"".join(POSITION % (number, 0, 0, uniform(-170, -10), uniform(-60, 60)) for number in numbers))
+        self.resting += count
 
     def next_position(self) -> bytes:
         second, vehicle = divmod(self.sent, self.vehicles)
@@ -71,10 +80,20 @@ class Fleet:
             due = before + self.vehicles * write // WRITES_PER_SECOND
             publisher.write(b"".join(self.next_position() for _ in range(self.sent, due)))
 
-    def is_routed(self) -> bool:
+    def committed(self) -> list[int]:
         committed = self.offsets.committed([TopicPartition(self.site.topic, it) for it in range(PARTITIONS)], PATIENCE)
+        return [max(it.offset, 0) for it in committed]
+
+    def ends(self) -> list[int]:
+        partitions = [TopicPartition(self.site.topic, it) for it in range(PARTITIONS)]
+        return [self.offsets.get_watermark_offsets(it, PATIENCE)[1] for it in partitions]
+
+    def has_committed(self, offsets: list[int]) -> bool:
+        return all(at >= offset for at, offset in zip(self.committed(), offsets, strict=True))
+
+    def is_routed(self) -> bool:
         # One more record has created the topic.
-        return bool(sum(max(it.offset, 0) for it in committed) == self.sent + 1)
+        return sum(self.committed()) == self.sent + self.resting + 1
 
     def has_routers(self, count: int) -> bool:
         """Returns whether so many members share the partitions equally."""

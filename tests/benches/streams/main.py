@@ -38,11 +38,23 @@ def arguments() -> argparse.Namespace:
 
     stops = command("failover", "the pauses of the regions when one of two routers stops")
     stops.add_argument("--signals", nargs="+", choices=["TERM", "KILL"], default=["TERM", "TERM", "KILL"], help="one a round")
+    stops.add_argument("--member", choices=["handler", "postgis"], help="kill such a member in each round, instead of a router")
+    stops.add_argument("--resting", type=int, default=0, help="number of further features in the state")
+    stops.add_argument("--longest-tail", action="store_true", help="let each takeover come just before a snapshot is due")
 
     for it, vehicles in [(router, 10_000), (stops, 2_000)]:
         it.add_argument("--vehicles", type=int, default=vehicles, help="each sends one position a second")
         it.add_argument("--areas", type=int, default=200, help="number of regions")
     return parser.parse_args()
+
+
+def measure_failover(fleet: Fleet, args: argparse.Namespace, figures: Figures) -> None:
+    if args.resting:
+        fleet.add_resting(args.resting)
+    if args.member:
+        failover.measure_members(fleet, args.member, len(args.signals), figures)
+    else:
+        failover.measure(fleet, [signal.Signals[f"SIG{it}"] for it in args.signals], args.longest_tail, figures)
 
 
 def main() -> None:
@@ -66,7 +78,7 @@ def main() -> None:
                 if args.command == "router":
                     live_router.measure(fleet, args.rounds, args.seconds, args.restart and not variant.router_options, figures)
                 else:
-                    failover.measure(fleet, [signal.Signals[f"SIG{it}"] for it in args.signals], figures)
+                    measure_failover(fleet, args, figures)
     figures.print()
 
 

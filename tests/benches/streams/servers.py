@@ -38,8 +38,9 @@ def log_bytes(topics: Collection[str]) -> int:
     return total
 
 
-def snapshots(store: str) -> set[str]:
-    """Returns the keys of the manifests of all topics."""
+def snapshots(store: str, topic: str | None = None) -> set[str]:
+    """Returns the keys of the manifests of a topic, or of all topics."""
     bucket, _, prefix = store.removeprefix("s3://").partition("/")
     objects = boto3.resource("s3", endpoint_url=os.environ["AWS_ENDPOINT"]).Bucket(bucket).objects
-    return {it.key for it in objects.filter(Prefix=f"{prefix}/state/") if re.search(r"/state/[^/]+/\d+\.json$", it.key)}
+    folder = f"{prefix}/state/{topic}/" if topic else f"{prefix}/state/"
+    return {it.key for it in objects.filter(Prefix=folder) if re.search(r"/state/[^/]+/\d+\.json$", it.key)}
