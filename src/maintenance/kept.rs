@@ -1,6 +1,6 @@
 //! The snapshots of a topic that stay, and the removal of all others.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
@@ -81,12 +81,12 @@ impl KeptSnapshots {
             obsolete.pop();
         }
         manifests.reverse();
-        stray.retain(|(_, folder)| {
-            let mut parts = manifests
-                .iter()
-                .flat_map(|of| of.parts.iter().chain(&of.index));
-            !parts.any(|part| part.key.split('/').next() == folder.filename())
-        });
+        let used: HashSet<_> = manifests
+            .iter()
+            .flat_map(|of| of.parts.iter().chain(&of.index))
+            .map(|part| part.key.split('/').next())
+            .collect();
+        stray.retain(|(_, folder)| !used.contains(&folder.filename()));
         // A writer that has found no manifest starts anew, and lacks what these parts have.
         if manifests.last().is_some_and(|newest| !newest.complete)
             && let Some((_, folder)) = stray.iter().find(|(of, _)| !obsolete.contains(of))

@@ -114,9 +114,8 @@ impl StateLog {
         }
 
         for number in self.snapshots.list().await?.numbers.into_iter().rev() {
-            let manifest = match self.snapshots.manifest(number).await {
-                Err(fault) if fault.kind == FaultKind::Corrupt => continue,
-                manifest => manifest?,
+            let Some(manifest) = self.snapshots.intact_manifest(number).await? else {
+                continue;
             };
             let waiting = routers.len();
             routers.retain(|offsets| is_behind(offsets, &manifest));

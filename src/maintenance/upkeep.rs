@@ -2,7 +2,7 @@
 
 use geoclaim_common::{Fault, FaultKind, store::Store};
 
-use crate::{Connection, Notice, StateProgress, notice::NoticeList};
+use crate::{Connection, Notice, StateProgress, notice::NoticeList, state::SnapshotRule};
 
 /// Snapshots of a publisher whose topic keeps a state.
 pub(crate) struct Upkeep {
@@ -16,12 +16,19 @@ impl Upkeep {
     /// Writes a snapshot if one is due, and cleans. The events are published in any case, so a failure
     /// is only a notice.
     pub(crate) async fn keep(&self) {
-        let job = self.connection.snapshot().within(&self.progress).if_due();
-        if let Err(fault) = job.run_in(&self.store, false).await {
+        self.keep_by(SnapshotRule::Table).await;
+    }
+
+    /// Does the same by any rule. Returns `false` if the snapshot has failed.
+    pub(crate) async fn keep_by(&self, rule: SnapshotRule) -> bool {
+        let job = self.connection.snapshot().within(&self.progress);
+        let written = job.if_due_by(rule).run_in(&self.store, false).await;
+        if let Err(fault) = &written {
             let cause = fault.one_line();
             self.notices.give(Notice::NoSnapshot { cause });
         }
         self.clean().await;
+        written.is_ok()
     }
 
     /// Deletes what a local directory no longer needs. With Kafka, the sweep does that.

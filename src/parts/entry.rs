@@ -22,7 +22,8 @@ use crate::base::number::shortened;
 pub(crate) struct StateEntry {
     pub(crate) feature_id: String,
     pub(crate) event_id: String,
-    /// Result of [`content_of`]; `None` for a deleted feature.
+    /// Result of [`content_of`]; `None` for a deleted feature. It is 0 for any other if the record
+    /// was read with [`BodyDigests::Skipped`].
     pub(crate) content: Option<i64>,
     /// Result of [`values_of`]. Only the index has it, and only if its manifest says so.
     pub(crate) values: Option<i64>,
@@ -44,6 +45,16 @@ pub(crate) struct FeatureRow {
     /// Value of the record; empty for a deletion, and if the job does not need it.
     pub(crate) envelope: Bytes,
     pub(crate) bbox: Option<[f64; 4]>,
+}
+
+/// Whether the entries of records get [`content_of`] and [`values_of`], which cost more than the
+/// rest of reading a record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BodyDigests {
+    /// For a reader that compares or stores them.
+    Computed,
+    /// The content only tells whether the feature exists.
+    Skipped,
 }
 
 /// The change that a record makes.
@@ -82,6 +93,8 @@ fn envelope_of(
             .map_err(|error| Fault::malformed(format!("cannot decode the record: {error}")))
     };
     if let Some(value) = value {
+        // Also a reader that keeps no body checks it. Otherwise a record that no snapshot accepts
+        // would take a feature out of a region.
         return Envelope::decode(text(value)?.as_bytes());
     }
     let key = text(key.unwrap_or_default())?;
@@ -97,17 +110,21 @@ impl FeatureRow {
     pub(crate) fn of_record(
         topic: &str,
         record: StoredRecord,
+        digests: BodyDigests,
         keeps: impl Fn(&Envelope) -> bool,
     ) -> Option<Self> {
         let RecordedChange { envelope, position } = RecordedChange::of(topic, &record)?.ok()?;
-        let content = content_of(&envelope);
+        let (content, values) = match digests {
+            BodyDigests::Computed => (content_of(&envelope), values_of(&envelope)),
+            BodyDigests::Skipped => ((envelope.content != Content::Deleted).then_some(0), None),
+        };
         let is_kept = content.is_some() && keeps(&envelope);
         Some(Self {
             envelope: record.value.filter(|_| is_kept).unwrap_or_default(),
             bbox: envelope.bbox.filter(|_| is_kept).map(|it| it.to_array()),
             entry: StateEntry {
                 content,
-                values: values_of(&envelope),
+                values,
                 version: envelope.version,
                 is_versioned: envelope.version.is_some(),
                 position,
@@ -322,7 +339,9 @@ mod tests {
                 value: Some(envelope.encode().into()),
                 headers: Vec::new(),
             };
-            FeatureRow::of_record("t", record, |_| true).unwrap().entry
+            FeatureRow::of_record("t", record, BodyDigests::Computed, |_| true)
+                .unwrap()
+                .entry
         };
         let entry = fold(None, records.iter().map(record).collect());
         let (entry, mut bytes) = (entry.unwrap(), Vec::new());

@@ -19,7 +19,7 @@ pub(crate) use difference::{Delta, difference};
 pub(crate) use digests::values_of;
 #[cfg(feature = "kafka")]
 pub(crate) use entry::RecordedChange;
-pub(crate) use entry::{FeatureRow, StateEntry, content_of, in_order_of_time};
+pub(crate) use entry::{BodyDigests, FeatureRow, StateEntry, content_of, in_order_of_time};
 pub(crate) use manifest::Manifest;
 pub(crate) use near::{near_rows, reaches};
 pub(crate) use snapshots::Snapshots;

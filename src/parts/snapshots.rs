@@ -116,6 +116,14 @@ impl Snapshots {
         Manifest::decode(key.as_ref(), &text, |why| damaged(&key, why))
     }
 
+    /// Returns `None` for a manifest that is damaged or missing.
+    pub(crate) async fn intact_manifest(&self, number: u64) -> Result<Option<Manifest>, Fault> {
+        match self.manifest(number).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
+            manifest => manifest.map(Some),
+        }
+    }
+
     /// Writes a manifest. Returns `false` if its number is taken.
     pub(crate) async fn commit(&self, manifest: &Manifest) -> Result<bool, Fault> {
         bar_old_sweeps(&self.store).await?;

@@ -6,7 +6,7 @@ use geoclaim_geometry::wkb;
 use super::{CurrentState, StateReader};
 use crate::{
     base::worker::Worker,
-    parts::{FeatureRow, place::enlarged},
+    parts::{BodyDigests, FeatureRow, place::enlarged},
 };
 
 /// Number and place of the features of a state.
@@ -35,7 +35,8 @@ impl StateExtent {
             (row.envelope, row.bbox) = Default::default();
             Ok(())
         };
-        let reader = StateReader::open_with(state, |_| true, take_box, worker)?;
+        let reader =
+            StateReader::open_with(state, BodyDigests::Skipped, |_| true, take_box, worker)?;
         let mut features = 0;
         for entry in reader.entries(worker)? {
             features += u64::from(entry?.content.is_some());

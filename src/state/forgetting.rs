@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{
-    Clock as _, Fault, FaultKind, Timestamp, clock::SystemClock, order::is_forgotten,
-    stream::LogPosition,
+    Clock as _, Fault, Timestamp, clock::SystemClock, order::is_forgotten, stream::LogPosition,
 };
 
 use super::CurrentState;
-use crate::parts::{Manifest, StateEntry, entry::fold};
+use crate::parts::{Manifest, StateEntry, TRANSFERS, entry::fold};
 
 /// Returns the entry of a feature in a snapshot that is written `now`, from its entry in the
 /// snapshot `before` and its records since. Drops an old deletion, and adds it to `forgotten`.
@@ -59,15 +59,21 @@ impl ForgottenDeletions {
     /// Reads the manifests that are new in a state, which the caller has just found.
     pub(crate) async fn refresh(&mut self, now: &CurrentState) -> Result<(), Fault> {
         self.add(&now.manifest);
+        let mut reading = Vec::new();
         for number in &now.list.numbers {
             let known = self.snapshots.range(..=number).next_back();
             if known.is_some_and(|(earlier, _)| earlier < number) {
-                match now.snapshots.manifest(*number).await {
-                    Err(fault) if fault.kind == FaultKind::Corrupt => {}
-                    manifest => self.add(&manifest?),
-                }
+                reading.push(now.snapshots.intact_manifest(*number));
             }
         }
+
+        let mut manifests = stream::iter(reading).buffered(TRANSFERS);
+        while let Some(read) = manifests.next().await {
+            if let Some(manifest) = read? {
+                self.add(&manifest);
+            }
+        }
+
         // The waiting record gets its answer also if the log has lost it meanwhile.
         let waiting = self.waiting.take().map(|at| (at.partition, at.offset + 1));
         for (id, end) in now.span.ends().into_iter().chain(waiting) {

@@ -3,7 +3,7 @@
 use geoclaim_common::{Fault, Setting, Spool, clock::Stopwatch, store::Store};
 use serde::Serialize;
 
-use super::{CurrentState, write::write};
+use super::{CurrentState, SnapshotRule, write::write};
 use crate::{Connection, JobFuture, base::worker::StateProgress, parts::Manifest};
 
 /// Number of attempts while other writers take the number of the snapshot.
@@ -17,6 +17,7 @@ const ATTEMPTS: usize = 5;
 pub struct SnapshotJob {
     connection: Connection,
     is_only_due: bool,
+    rule: SnapshotRule,
     declares_complete: bool,
     progress: StateProgress,
 }
@@ -47,6 +48,7 @@ impl Connection {
         SnapshotJob {
             connection: self.for_job(),
             is_only_due: false,
+            rule: SnapshotRule::Table,
             declares_complete: false,
             progress: StateProgress::default(),
         }
@@ -58,6 +60,12 @@ impl SnapshotJob {
     pub fn if_due(mut self) -> Self {
         self.is_only_due = true;
         self
+    }
+
+    /// Does the same by another rule than that for tables.
+    pub(crate) fn if_due_by(mut self, rule: SnapshotRule) -> Self {
+        self.rule = rule;
+        self.if_due()
     }
 
     /// Declares that the state has all features, although the topic has lost records. Copies then
@@ -123,7 +131,7 @@ impl SnapshotJob {
                 state = state.tied().await?;
             }
             let is_needed = match self.is_only_due {
-                true => state.is_due(),
+                true => state.is_due(self.rule),
                 false => !state.is_current(),
             };
             let report = |manifest: &Manifest, written| SnapshotReport {

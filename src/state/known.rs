@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{
-        StateEntry, content_of,
+        BodyDigests, FeatureRow, StateEntry, content_of,
         sorted::{damaged, failed},
     },
 };
@@ -177,7 +177,7 @@ impl KnownFeatures {
             worker.spool(),
         )?;
         let has_claim = |it: &Envelope| matches!(it.content, Content::Claim(_));
-        let reader = StateReader::open(state, has_claim, worker)?;
+        let reader = StateReader::open(state, BodyDigests::Computed, has_claim, worker)?;
         let ranges = reader.ranges();
         let mut known = Self {
             list,
@@ -238,7 +238,8 @@ impl KnownFeatures {
             }
             range.start = start;
         }
-        state.entries_in(&ranges, worker, |entry| self.list.add(&entry, true))
+        let add = |row: FeatureRow| self.list.add(&row.entry, true);
+        state.read_rows(&ranges, BodyDigests::Computed, |_| false, worker, add)
     }
 
     /// Notes that the input leaves a feature with this content. Returns what was known about it.

@@ -43,7 +43,7 @@ pub(crate) use lookups::{CheckedTail, LookupScope};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};
-pub(crate) use topic::{CurrentState, positions, span};
+pub(crate) use topic::{CurrentState, SnapshotRule, positions, span};
 pub(crate) use watch::StateWatch;
 
 #[cfg(all(test, feature = "kafka"))]

@@ -12,7 +12,7 @@ use super::CurrentState;
 use crate::{
     base::worker::{OrderedWork, Worker},
     parts::{
-        FeatureRow, StateEntry,
+        BodyDigests, FeatureRow, StateEntry,
         entry::fold,
         sorted::{RowCursor, RowSorter, SortedRows, first_of},
     },
@@ -50,15 +50,17 @@ impl StateReader {
     /// Reads the tail. Keeps the envelopes that `keeps` accepts, and of the others only the entry.
     pub(super) fn open(
         state: CurrentState,
+        digests: BodyDigests,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
         worker: &Worker,
     ) -> Result<Self, Fault> {
-        Self::open_with(state, keeps, |_| Ok(()), worker)
+        Self::open_with(state, digests, keeps, |_| Ok(()), worker)
     }
 
     /// Does the same, and lets `visit` take the envelope from each change.
     pub(super) fn open_with(
         state: CurrentState,
+        digests: BodyDigests,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
         mut visit: impl FnMut(&mut FeatureRow) -> Result<(), Fault>,
         worker: &Worker,
@@ -67,7 +69,7 @@ impl StateReader {
         worker.count_to(state.tail_records());
         let mut sorter = RowSorter::new(worker);
         let mut latest = state.manifest.latest();
-        let has_read_all = state.rows_in(&state.tail(), keeps, worker, |mut row| {
+        let has_read_all = state.read_rows(&state.tail(), digests, keeps, worker, |mut row| {
             let recorded = row.entry.position.timestamp;
             // The timestamp can come from the clock of the broker.
             let time = recorded.max(row.entry.generated_at());
@@ -82,9 +84,14 @@ impl StateReader {
         })
     }
 
-    /// Reads the tail without its envelopes.
+    /// Reads the tail without its envelopes and their digests.
     pub(crate) fn of_entries(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
-        Self::open(state, |_| false, worker)
+        Self::open(state, BodyDigests::Skipped, |_| false, worker)
+    }
+
+    /// Reads the tail without its envelopes, for a job that compares their digests.
+    pub(crate) fn of_digests(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
+        Self::open(state, BodyDigests::Computed, |_| false, worker)
     }
 
     /// Returns whether the state is complete, and each record of the tail could be read.
@@ -209,7 +216,8 @@ impl EntryLookup<'_> {
 }
 
 impl CurrentState {
-    /// Passes the changes in some ranges of the log to `visit`. Returns whether all were readable.
+    /// Passes the changes in some ranges of the log to `visit`, without digests. Returns whether
+    /// all were readable.
     pub(crate) fn entries_in(
         &self,
         ranges: &BTreeMap<i32, Range<i64>>,
@@ -225,11 +233,23 @@ impl CurrentState {
         ranges: &BTreeMap<i32, Range<i64>>,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
         worker: &Worker,
+        visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+    ) -> Result<bool, Fault> {
+        self.read_rows(ranges, BodyDigests::Skipped, keeps, worker, visit)
+    }
+
+    /// Does the same, with or without digests.
+    pub(super) fn read_rows(
+        &self,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        digests: BodyDigests,
+        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
+        worker: &Worker,
         mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
     ) -> Result<bool, Fault> {
         let (place, topic) = (self.connection.place(), self.connection.topic_name());
         let name = topic.to_owned();
-        let decode = Arc::new(move |record| FeatureRow::of_record(&name, record, &keeps));
+        let decode = Arc::new(move |record| FeatureRow::of_record(&name, record, digests, &keeps));
         let mut decoding = OrderedWork::new(worker);
         let mut pass = |records: Vec<StoredRecord>, is_last: bool| {
             let decode = Arc::clone(&decode);

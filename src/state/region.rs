@@ -9,7 +9,7 @@ use super::{CurrentState, LookupScope, StateReader};
 use crate::{
     base::worker::{StateProgress, Worker},
     parts::{
-        FeatureRow, StateEntry,
+        BodyDigests, FeatureRow, StateEntry,
         entry::{content_of, fold},
         near::{near_rows, reaches},
         sorted::{RowCursor, RowSorter, SortedRows},
@@ -17,7 +17,8 @@ use crate::{
     release::{EnvelopeMaker, ReleaseAhead},
 };
 
-/// Features whose envelopes meet some areas. Their exact geometry may miss them.
+/// Features whose envelopes meet some areas. Their exact geometry may miss them. The rows of the
+/// tail have no digests.
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) reader: StateReader,
@@ -85,7 +86,7 @@ impl Region {
         }
         let of_tail = areas.cloned();
         let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
-        let reader = StateReader::open(state, keeps, worker)?;
+        let reader = StateReader::open(state, BodyDigests::Skipped, keeps, worker)?;
         let (state, mut old) = (&reader.state, RowSorter::new(worker));
         let areas = areas.map(Arc::as_ref);
         near_rows(
@@ -150,7 +151,7 @@ impl Region {
         areas: Option<&Arc<AreaSet>>,
         worker: &Worker,
     ) -> Result<Self, Fault> {
-        let reader = StateReader::of_entries(state, worker)?;
+        let reader = StateReader::of_digests(state, worker)?;
         let (mut lookup, mut rows) = (reader.lookup(worker), RowSorter::new(worker));
         // A consumer cannot store a body, so each feature is inline.
         let settings = geoclaim_producer::PublishSettings {
@@ -261,4 +262,78 @@ fn add_change(
     let row = envelopes.find(&id, is_last)?;
     let row = row.map(|row| FeatureRow { entry, ..row });
     changed.push_as(id.as_bytes(), row.as_ref())
+}
+
+#[cfg(all(test, feature = "gpkg"))]
+mod tests {
+    use geoclaim_common::stream::FileTopic;
+    use geoclaim_consumer::sink::gpkg::rusqlite;
+
+    use super::*;
+    use crate::Connection;
+
+    /// Returns a local topic whose tail has the feature "near" at longitude 1, and "far" at 50.
+    async fn with_tail(folder: &std::path::Path) -> CurrentState {
+        let topic = folder.join("features.topic");
+        FileTopic::create(&topic).unwrap();
+        std::fs::create_dir(folder.join("bodies")).unwrap();
+        let connection = Connection::local(folder);
+        connection.snapshot().await.unwrap();
+
+        let file = rusqlite::Connection::open(topic).unwrap();
+        // The last record is no envelope, because its body is not JSON.
+        let records = [("near", 1, "1"), ("far", 50, "1"), ("near", 50, "x")];
+        for (offset, (id, x, y)) in (0_i64..).zip(records) {
+            let value = format!(
+                r#"{{"feature_id":"{id}","event_id":"{offset}","bbox":[{x},1,{x},1],"geometry":{{"type":"Point","coordinates":[{x},{y}]}}}}"#
+            );
+            let insert = "INSERT INTO geoclaim_records VALUES (?, 1, ?, ?, '[]')";
+            file.execute(insert, (offset, id.as_bytes(), value.as_bytes()))
+                .unwrap();
+        }
+
+        let store = connection.readable_store().await.unwrap();
+        CurrentState::find(&connection, &store).await.unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_load_a_comparison_and_the_start_of_a_handler_digest_no_body_of_the_tail() {
+        let folder = tempfile::tempdir().unwrap();
+        let state = with_tail(folder.path()).await;
+        let areas = Arc::new("0,0,4,4".parse::<AreaSet>().unwrap());
+        let progress = StateProgress::default();
+        // Loads and comparisons read a region.
+        let region = Region::read(state.clone(), areas, &progress).await.unwrap();
+
+        let check = move |worker: &Worker| {
+            let rows = region.rows()?.collect::<Result<Vec<_>, _>>()?;
+            assert_eq!(rows.len(), 1);
+            assert_eq!(rows[0].entry.event_id, "0");
+
+            let mut entries = region
+                .reader
+                .entries(worker)?
+                .collect::<Result<Vec<_>, _>>()?;
+            // A handler fills its histories like this.
+            let add = |row: FeatureRow| {
+                entries.push(row.entry);
+                Ok(())
+            };
+            state.rows_in(&state.tail(), |_| true, worker, add)?;
+            assert_eq!(entries.len(), 4);
+            for entry in entries {
+                assert_eq!((entry.content, entry.values), (Some(0), None));
+            }
+
+            let of_publisher = StateReader::of_digests(state, worker)?;
+            let entry = of_publisher.lookup(worker).entry("near")?.unwrap();
+            assert_eq!(
+                entry.content,
+                content_of(&Envelope::decode(&rows[0].envelope)?)
+            );
+            assert!(entry.values.is_some());
+            Ok(())
+        };
+        Worker::run(&progress, check).await.unwrap();
+    }
 }

@@ -23,6 +23,24 @@ const MAX_AGE: Duration = Duration::from_secs(7 * 86_400);
 /// The same for a topic that deletes records by itself.
 const MAX_AGE_WITH_RETENTION: Duration = Duration::from_secs(3_600);
 
+/// Length of the tail below which a feed waits for [`FEED_AGE`], however small the state is.
+const FEED_RECORDS: u64 = 50_000;
+
+/// Age from which a feed replaces a snapshot after fewer records.
+const FEED_AGE: Duration = Duration::from_secs(600);
+
+/// How long the tail gets before a snapshot is due.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SnapshotRule {
+    /// A quarter of the features, because the publisher of a table digests each record of the tail.
+    Table,
+    /// As many records as the state has, and either [`FEED_RECORDS`] or [`FEED_AGE`].
+    Feed,
+    /// As many records as there are features. The pauses of the router keep snapshots rare.
+    #[cfg(feature = "kafka")]
+    Router,
+}
+
 /// State of a topic at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct CurrentState {
@@ -215,7 +233,7 @@ impl CurrentState {
         self.search_before(next, &mut Vec::new()).await
     }
 
-    /// Does the same, and adds the manifests that do not fit to `passed`, the newest first.
+    /// Does the same, and adds manifests that do not fit to `passed`. The oldest one comes last.
     async fn search_before(
         &self,
         next: &BTreeMap<i32, i64>,
@@ -230,10 +248,9 @@ impl CurrentState {
         for (id, range) in &mut earlier.span.offsets {
             range.end = next.get(id).map_or(0, |next| range.end.min(*next));
         }
-        for number in self.list.numbers.iter().rev() {
-            let manifest = match self.snapshots.manifest(*number).await {
-                Err(fault) if fault.kind == FaultKind::Corrupt => continue,
-                manifest => manifest?,
+        for number in self.without_later(next, passed).await?.iter().rev() {
+            let Some(manifest) = self.snapshots.intact_manifest(*number).await? else {
+                continue;
             };
             if let Some(state) = self.continuing(manifest.clone(), &earlier.span).await? {
                 return Ok(Some(state));
@@ -247,17 +264,54 @@ impl CurrentState {
         Ok((is_whole && oldest.forgotten.is_empty()).then_some(earlier))
     }
 
+    /// Returns whether a snapshot of this log and epoch has a record at one of these offsets, or
+    /// after it. All later snapshots then have that too.
+    fn is_later(&self, manifest: &Manifest, next: &BTreeMap<i32, i64>) -> bool {
+        let mut ends = manifest.offsets.iter();
+        manifest.epoch == self.manifest.epoch
+            && manifest.fits(&self.span)
+            && ends.any(|(id, end)| next.get(id).unwrap_or(&0) < end)
+    }
+
+    /// Returns the listed numbers before a snapshot that [is later](Self::is_later), and adds that
+    /// one to `passed`. A feed can write thousands a day, so this is a binary search.
+    async fn without_later(
+        &self,
+        next: &BTreeMap<i32, i64>,
+        passed: &mut Vec<Manifest>,
+    ) -> Result<&[u64], Fault> {
+        let numbers = &self.list.numbers;
+        let mut open = 0..numbers.len();
+        while !open.is_empty() && self.is_later(&self.manifest, next) {
+            let middle = open.start.midpoint(open.end);
+            match self.snapshots.intact_manifest(numbers[middle]).await? {
+                Some(manifest) if self.is_later(&manifest, next) => {
+                    passed.push(manifest);
+                    open.end = middle;
+                }
+                _ => open.start = middle + 1,
+            }
+        }
+        Ok(&numbers[..open.end])
+    }
+
     /// Returns the state before these offsets, or else that with the oldest snapshot that the log
     /// continues. A reader that restarts on its way then never goes back to an older snapshot, which
     /// could judge the records that it has passed differently.
     pub(crate) async fn nearest(&self, next: &BTreeMap<i32, i64>) -> Result<Self, Fault> {
-        let mut later = Vec::new();
-        if let Some(state) = self.search_before(next, &mut later).await? {
+        let mut passed = Vec::new();
+        if let Some(state) = self.search_before(next, &mut passed).await? {
             return Ok(state);
         }
-        later.retain(|it| it.number < self.manifest.number && it.epoch == self.manifest.epoch);
-        for manifest in later.into_iter().rev() {
-            if let Some(state) = self.continuing(manifest, &self.span).await? {
+
+        let oldest = passed.iter().rfind(|found| self.is_later(found, next));
+        let later = oldest.unwrap_or(&self.manifest).number..self.manifest.number;
+        for number in &self.list.numbers {
+            if later.contains(number)
+                && let Some(manifest) = self.snapshots.intact_manifest(*number).await?
+                && manifest.epoch == self.manifest.epoch
+                && let Some(state) = self.continuing(manifest, &self.span).await?
+            {
                 return Ok(state);
             }
         }
@@ -378,14 +432,29 @@ impl CurrentState {
     }
 
     /// Returns whether a new snapshot is worth its cost, or needed before records expire.
-    pub(crate) fn is_due(&self) -> bool {
-        let written = Timestamp::from_millis(self.manifest.written_ms);
+    pub(crate) fn is_due(&self, rule: SnapshotRule) -> bool {
+        let age = SystemClock
+            .now()
+            .since(Timestamp::from_millis(self.manifest.written_ms));
         let max_age = match self.span.is_kept_forever {
             true => MAX_AGE,
             false => MAX_AGE_WITH_RETENTION,
         };
-        let is_worth = 4 * self.tail_records() > self.manifest.features()
-            || SystemClock.now().since(written) > max_age
+        let features = self.manifest.features();
+        let due_records = match rule {
+            SnapshotRule::Table => features / 4 + 1,
+            SnapshotRule::Feed if age < FEED_AGE => {
+                // A snapshot also rewrites the deleted features, of which a feed can have far more.
+                let ids = self.manifest.index.iter().map(|part| part.rows);
+                FEED_RECORDS.max(ids.sum())
+            }
+            SnapshotRule::Feed => features.max(1),
+            #[cfg(feature = "kafka")]
+            SnapshotRule::Router => features.max(1),
+        };
+
+        let is_worth = self.tail_records() >= due_records
+            || age > max_age
             || self.manifest.topic_id != self.span.id
             || self.list.numbers.last() != Some(&self.manifest.number);
         self.is_kept() && !self.is_current() && is_worth

@@ -12,7 +12,7 @@ use super::{CurrentState, StateReader, forgetting::next_entry};
 use crate::{
     base::{number::number_of, worker::Worker},
     parts::{
-        FeatureRow, Manifest, StateEntry, UploadQueue,
+        BodyDigests, FeatureRow, Manifest, StateEntry, UploadQueue,
         manifest::PartFile,
         part,
         sorted::{RowCursor, RowSorter, SortedRows},
@@ -44,7 +44,13 @@ pub(super) fn write(
         (row.envelope, row.bbox) = Default::default();
         Ok(())
     };
-    let reader = StateReader::open_with(state, |_| true, take_envelope, worker)?;
+    let reader = StateReader::open_with(
+        state,
+        BodyDigests::Computed,
+        |_| true,
+        take_envelope,
+        worker,
+    )?;
     let envelopes = envelopes.finish()?;
     let state = &reader.state;
     let number = state.list.numbers.last().map_or(1, |last| last + 1);

@@ -88,7 +88,7 @@ pub(super) fn features_of_topic(
 ) -> Result<(SortedRows, bool), Fault> {
     let read = |state| {
         let (reader, mut rows) = (
-            StateReader::of_entries(state, worker)?,
+            StateReader::of_digests(state, worker)?,
             RowSorter::new(worker),
         );
         // A plain topic can have lost the records of features that its publisher has listed.

@@ -1,4 +1,4 @@
-//! The state's side of the property test in `src/stream/tests.rs`.
+//! When a snapshot is due, and the state's side of the property test in `src/stream/tests.rs`.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use object_store::{ObjectStoreExt as _, memory::InMemory};
 
 use super::*;
 use crate::{
-    parts::{FeatureRow, StateEntry, entry::fold, manifest::PartFile},
+    parts::{BodyDigests, FeatureRow, StateEntry, entry::fold, manifest::PartFile},
     state::forgetting::next_entry,
 };
 
@@ -61,7 +61,8 @@ impl ListedLog {
             headers: sent.headers,
         };
         log.end += 1;
-        let row = FeatureRow::of_record("log", record.clone(), |_| true).unwrap();
+        let row =
+            FeatureRow::of_record("log", record.clone(), BodyDigests::Computed, |_| true).unwrap();
         self.partitions[partition as usize].push((record, row));
     }
 
@@ -170,5 +171,92 @@ impl ListedLog {
         for (id, log) in &mut now.span.offsets {
             log.start = before[id].clamp(log.start, now.manifest.offset(*id));
         }
+    }
+}
+
+/// Returns a state whose snapshot has an age, and these numbers of features and of deleted ones.
+fn state_of(features: u64, deleted: u64, age: Duration) -> CurrentState {
+    let part = |rows| PartFile {
+        rows,
+        ..PartFile::default()
+    };
+    let mut state = ListedLog::new(1).now;
+    state.list.numbers = vec![0];
+    state.manifest.parts = vec![part(features)];
+    state.manifest.index = vec![part(features + deleted)];
+    state.manifest.written_ms -= age.as_millis() as i64;
+    state
+}
+
+#[test]
+fn four_events_for_each_feature_cause_at_most_four_snapshots_of_a_feed() {
+    for (features, age, expected) in [
+        (60_000, Duration::ZERO, 4),
+        (25_000, Duration::ZERO, 2),
+        (1_000, Duration::ZERO, 0),
+        (1_000, FEED_AGE, 4),
+    ] {
+        let mut state = state_of(features, 0, age);
+        let mut snapshots = 0;
+        // The feed looks after each event.
+        for end in 1..=4 * features as i64 {
+            state.span.offsets.insert(0, 0..end);
+            if state.is_due(SnapshotRule::Feed) {
+                state.manifest.offsets.insert(0, end);
+                snapshots += 1;
+            }
+        }
+        assert_eq!(snapshots, expected, "{features} features, {age:?}");
+    }
+}
+
+#[test]
+fn each_rule_has_its_length_of_the_tail() {
+    let minute = Duration::from_secs(60);
+    for (rule, deleted, age, records) in [
+        (SnapshotRule::Table, 0, minute, 251),
+        (SnapshotRule::Router, 0, minute, 1_000),
+        (SnapshotRule::Feed, 0, 9 * minute, 50_000),
+        (SnapshotRule::Feed, 70_000, minute, 71_000),
+        (SnapshotRule::Feed, 70_000, 10 * minute, 1_000),
+        (SnapshotRule::Feed, 0, MAX_AGE + minute, 1),
+    ] {
+        let mut state = state_of(1_000, deleted, age);
+        state.span.offsets.insert(0, 0..records - 1);
+        assert!(!state.is_due(rule), "{rule:?} before {records} records");
+        state.span.offsets.insert(0, 0..records);
+        assert!(state.is_due(rule), "{rule:?} at {records} records");
+    }
+}
+
+#[tokio::test]
+async fn a_reader_finds_its_snapshot_among_those_of_a_day_with_few_requests() {
+    // Snapshot N ends at offset 10 N.
+    let mut log = ListedLog::new(1);
+    for number in 1..=2_880 {
+        log.now.span.offsets.insert(0, 0..10 * number);
+        log.now.manifest.offsets.insert(0, 10 * number);
+        log.write_snapshot(SystemClock.now()).await;
+    }
+    let mut now = log.now;
+    for (next, expected) in [(10, 1), (14_405, 1_440), (28_799, 2_879), (28_800, 2_880)] {
+        let mut passed = Vec::new();
+        let found = now.search_before(&[(0, next)].into(), &mut passed).await;
+        assert_eq!(found.unwrap().unwrap().manifest.number, expected);
+        assert!(passed.len() <= 12, "{} manifests", passed.len());
+    }
+
+    // The search begins with this one.
+    let lost = now.snapshots.key(1_441);
+    now.snapshots.store.delete(&lost).await.unwrap();
+    for (next, expected) in [(75, 7), (14_415, 1_440), (20_000, 2_000)] {
+        let found = now.before(&[(0, next)].into()).await.unwrap();
+        assert_eq!(found.unwrap().manifest.number, expected);
+    }
+
+    now.span.offsets.insert(0, 1_005..28_800);
+    for next in [0, 1_005] {
+        let found = now.nearest(&[(0, next)].into()).await.unwrap();
+        assert_eq!(found.manifest.number, 101);
     }
 }

@@ -5,17 +5,25 @@ use std::{convert::Infallible, time::Duration};
 use geoclaim_common::{Fault, FaultKind};
 
 use super::changes::ChangeGate;
-use crate::{maintenance::Upkeep, state::CurrentState};
+use crate::{
+    maintenance::Upkeep,
+    state::{CurrentState, SnapshotRule},
+};
 
 /// Time between two looks of a running feed at the last snapshot.
-const FEED_INTERVAL: Duration = Duration::from_secs(600);
+const FEED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Further pause after a snapshot has failed, because each attempt reads the whole tail.
+const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
 impl Upkeep {
-    /// Does the same again and again, beside a feed.
+    /// Writes the snapshots that become due beside a feed.
     pub(super) async fn keep_regularly(&self) -> Infallible {
         loop {
             tokio::time::sleep(FEED_INTERVAL).await;
-            self.keep().await;
+            if !self.keep_by(SnapshotRule::Feed).await {
+                tokio::time::sleep(FAILURE_PAUSE).await;
+            }
         }
     }
 

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     Notice,
     base::worker::Worker,
-    parts::{FeatureRow, RowSorter, SortedRows, StateEntry, first_of},
+    parts::{FeatureRow, RowSorter, SortedRows, StateEntry, content_of, first_of},
     state::{CurrentState, Region, StateReader},
 };
 
@@ -98,7 +98,7 @@ impl RouterResync {
             let wanted = self.wanted(&region, worker)?;
             for (number, target) in targets {
                 let mut topic = ResyncedTopic::new(number, &target, span.offsets.len());
-                let held = StateReader::of_entries(target, worker)?;
+                let held = StateReader::of_digests(target, worker)?;
                 self.compare(&mut topic, &wanted, &held, &mut features, worker)?;
                 self.send()?;
                 self.report(topic);
@@ -255,10 +255,10 @@ impl ResyncedTopic {
         before: Option<&StateEntry>,
         row: FeatureRow,
     ) -> Result<Option<OutgoingRecord>, Fault> {
-        if before.is_some_and(|it| it.content == row.entry.content) {
+        let mut envelope = Envelope::decode_shared(&row.envelope)?;
+        if before.is_some_and(|held| held.content == content_of(&envelope)) {
             return Ok(None);
         }
-        let mut envelope = Envelope::decode_shared(&row.envelope)?;
         let history = before.map(StateEntry::history);
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
         let is_new = history

@@ -1,4 +1,4 @@
-//! Keeps the snapshots of the regional topics current. Each takeover reads the states of these
+//! Keeps the snapshots of the regional topics current. Each resync reads the states of these
 //! topics, and so does each new shard, so their tails must not grow with the routed events.
 
 use std::{convert::Infallible, time::Duration};
@@ -7,7 +7,11 @@ use futures_util::{StreamExt as _, stream};
 use geoclaim_common::Fault;
 
 use super::{regions::RegionalTopic, router::RouterRun};
-use crate::{Notice, state::span, topics::wait_for_transactions};
+use crate::{
+    Notice,
+    state::{SnapshotRule, span},
+    topics::wait_for_transactions,
+};
 
 /// First and longest pause between two rounds. The pauses double, so that short runs get one too.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
@@ -56,17 +60,17 @@ impl RouterRun {
         let mut known = topic.last_state.lock().clone();
         known.span = source.span_without_settings(&topic.name).await?;
         // An unknown retention makes a snapshot due sooner, and never later.
-        if known.is_due() {
+        if known.is_due(SnapshotRule::Router) {
             known.span = span(&connection).await?;
         }
         // A recreated topic gets its first snapshot when the next run opens it.
-        if !known.is_due() || !known.span.has_id(&topic.span.id) {
+        if !known.is_due(SnapshotRule::Router) || !known.span.has_id(&topic.span.id) {
             return Ok(());
         }
         let job = connection
             .snapshot()
             .spool(self.router.progress.spool())
-            .if_due();
+            .if_due_by(SnapshotRule::Router);
         job.run_in(&source.store, false).await?;
         let now = known.again().await?;
         *topic.last_state.lock() = now;

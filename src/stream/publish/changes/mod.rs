@@ -145,7 +145,7 @@ impl ChangeGate {
     /// other publishers have changed meanwhile.
     pub(super) async fn confirm(&self, state: CurrentState) -> Result<(), Fault> {
         let (state, _pin) = state.pin().await?;
-        let later = state.read(&self.progress, StateReader::of_entries).await?;
+        let later = state.read(&self.progress, StateReader::of_digests).await?;
         let is_complete = later.is_complete();
         let mut inner = self.inner.lock().await;
         let own = std::mem::take(&mut inner.event_ids);
