@@ -64,6 +64,15 @@ def test_a_static_router_that_returns_reads_added_partitions(shard):
     assert shard.world.latest("west") == shard.expected()
 
 
+def test_a_static_handler_that_returns_to_fewer_partitions_ends(shard):
+    add_partitions(shard.world)
+    shard.catch_up(*STATIC)
+    shard.world.recreate_topic(shard.world.name)
+    shard.world.renew_producer()
+    publish_whole(shard)
+    shard.run(*STATIC, code=1).says(BEGIN_ANEW)
+
+
 def test_each_group_is_incomplete_until_a_recreated_source_is_published_whole(shard):
     shard.program.run("snapshot")
     shard.catch_up()

@@ -1,7 +1,7 @@
 //! Makes sure that each partition of the topic has a member that reads it.
 //!
 //! Two kinds of member cannot rely on their assignment for that. A static member that returns gets
-//! its old partitions without a rebalance, even if the topic has more by now. And a member that gets
+//! its old partitions without a rebalance, even if the topic has others by now. And a member that gets
 //! none can be a spare one, or the successor of one that still waits for its calls.
 
 use std::{collections::BTreeSet, time::Duration};
@@ -37,6 +37,8 @@ pub(super) struct OwnerCheck {
     confirmed: Option<u64>,
     /// Time since the coordinator has last answered, or has not been needed.
     answered: Stopwatch,
+    /// Whether the member leaves its group, to join it again.
+    is_rejoining: bool,
 }
 
 impl OwnerCheck {
@@ -45,13 +47,15 @@ impl OwnerCheck {
             first: group.membership.assignments() + 1,
             confirmed: None,
             answered: Stopwatch::start(),
+            is_rejoining: false,
         }
     }
 
     /// Returns whether the member can leave all partitions that it lacks to the others.
     pub(super) fn is_settled(&self, group: &GroupContext) -> bool {
         let relies_on_assignment = !self.may_be_outdated(group) && !group.state().is_empty();
-        relies_on_assignment || self.confirmed == Some(group.membership.assignments())
+        let is_confirmed = self.confirmed == Some(group.membership.assignments());
+        !self.is_rejoining && (relies_on_assignment || is_confirmed)
     }
 
     /// Returns whether the member can have got its partitions back without a rebalance.
@@ -74,6 +78,12 @@ impl OwnerCheck {
             partition_count(consumer, &topic)?;
         } else if is_waiting && is_absent(consumer, &topic) {
             return Err(gone(&topic));
+        }
+
+        // During a rebalance, the client postpones both steps of a rejoin, and mixes up their order.
+        if self.is_rejoining && native::member_id(consumer).is_none() {
+            consumer.subscribe(&[&topic])?;
+            self.is_rejoining = false;
         }
 
         let must_ask =
@@ -114,17 +124,22 @@ impl OwnerCheck {
         // The partitions of this member count only once it has begun to read them.
         let own = native::member_id(consumer).and_then(|id| members.remove(&id));
         own.ok_or_else(|| cannot("it has not accepted this member"))?;
+        let reading = group.state().partitions();
         let mut owned: BTreeSet<i32> = members.into_values().flatten().collect();
-        owned.extend(group.state().partitions());
+        owned.extend(&reading);
 
+        let mut existing = 0..partition_count(consumer, topic)? as i32;
+        let has_only_existing = reading.iter().all(|id| existing.contains(id));
         let since_assignment = group.state().since_assignment();
-        if owned.len() >= partition_count(consumer, topic)? {
+        if has_only_existing && existing.all(|id| owned.contains(&id)) {
             self.confirmed = Some(group.membership.assignments());
         } else if self.may_be_outdated(group) && since_assignment > Some(SECOND_ROUND) {
-            tracing::warn!("the group {name} has partitions without an owner; joining it again");
+            tracing::warn!(
+                "the topic has other partitions than the group {name} reads; joining it again"
+            );
             // Unlike the end of a client, this lets a static member leave for real.
             consumer.unsubscribe();
-            consumer.subscribe(&[topic])?;
+            self.is_rejoining = true;
         }
         Ok(())
     }
