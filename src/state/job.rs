@@ -130,9 +130,10 @@ impl SnapshotJob {
             } else if !self.is_only_due {
                 state = state.tied().await?;
             }
-            let is_needed = match self.is_only_due {
-                true => state.is_due(self.rule),
-                false => !state.is_current(),
+            let is_needed = if self.is_only_due {
+                state.is_due(self.rule)
+            } else {
+                !state.is_current()
             };
             let report = |manifest: &Manifest, written| SnapshotReport {
                 written,

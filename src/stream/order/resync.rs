@@ -128,12 +128,17 @@ impl HandlerResync {
         let reader = &regions[0].reader;
         self.drop_replaced(reader, worker)?;
         let run = Arc::clone(&self.run);
-        let mut send = |change: Option<AwaitedChange>, row: FeatureRow| match change
-            .filter(|it| run.state.lock().announced(&row.entry.feature_id, *it))
-        {
-            Some(change) if change.is_near => to.feature(row),
-            Some(_) => to.absence(row.entry.feature_id.clone(), Some(row.entry)),
-            None => Ok(()),
+        let mut send = |change: Option<AwaitedChange>, row: FeatureRow| {
+            let Some(change) = change else {
+                return Ok(());
+            };
+            if !run.state.lock().announced(&row.entry.feature_id, change) {
+                Ok(())
+            } else if change.is_near {
+                to.feature(row)
+            } else {
+                to.absence(row.entry.feature_id.clone(), Some(row.entry))
+            }
         };
         worker.begin("features compared");
         // First the features near any of the selections.

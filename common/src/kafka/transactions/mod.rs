@@ -227,7 +227,12 @@ impl TransactionalWriter {
                 "cannot begin a transaction: an input partition was revoked",
             ));
         }
-        slot.take_if(|producer| self.is_recreated(producer));
+        if slot
+            .as_ref()
+            .is_some_and(|producer| self.is_recreated(producer))
+        {
+            *slot = None;
+        }
         let producer = self.connected(slot.take())?;
         let timeout = self.timeout();
         let started = Stopwatch::start();
