@@ -9,7 +9,7 @@ import pytest
 import shapely
 from confluent_kafka import Producer
 
-from counting_proxy import CountingProxy
+from counting_proxy import CountingProxy, announced
 from program import PATIENCE, Program, wait_until
 from regional import RoutedTopic, upsert
 
@@ -68,3 +68,34 @@ def test_a_job_outlives_an_outage_and_writes_each_event_once(case, started, tmp_
         with ThreadPoolExecutor(len(CASES)) as threads:
             started |= {it: threads.submit(outlive, tmp_path / str(number), *it) for number, it in enumerate(CASES)}
     started[case].result()
+
+
+class ForgetfulProxy(CountingProxy):
+    """Answers as a broker does that has stood still: its metadata have the topic, but no broker."""
+
+    is_forgetful = False
+    forgotten = 0
+
+    def passed(self, frame, is_request):
+        # The count, the id, the address with its length, and neither a rack nor a tagged field.
+        brokers = b"\x02....\x0a" + re.escape(announced(self.broker_port)) + b"\x00\x00"
+        if is_request or not self.is_forgetful or not re.fullmatch(brokers, frame[13:34], re.DOTALL):
+            return frame
+        self.forgotten += 1
+        rest = frame[4:13] + b"\x01" + frame[34:]
+        return len(rest).to_bytes(4) + rest
+
+
+def test_a_router_goes_on_after_metadata_without_a_broker(program):
+    world = RoutedTopic(program, {"west": shapely.box(0, 0, 4, 4)}).create()
+    with ForgetfulProxy(world.brokers) as proxy, program.start(*world.unnamed_router(), proxy.option) as router:
+        world.send(upsert("a", "before", shapely.Point(1, 1)))
+        world.wait_for(router)
+        proxy.is_forgetful = True
+        # The member asks every few seconds.
+        time.sleep(6)
+        wait_until(lambda: proxy.forgotten)
+        proxy.is_forgetful = False
+        world.send(upsert("a", "after", shapely.Point(1, 1)))
+        world.wait_for(router)
+    assert world.latest("west") == {"a": "after"}

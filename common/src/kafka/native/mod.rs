@@ -11,7 +11,7 @@ mod group;
 mod gzip;
 
 use std::{
-    ffi::{CStr, c_int},
+    ffi::{CStr, CString, c_int},
     ptr, slice,
     time::Duration,
 };
@@ -78,6 +78,14 @@ pub(super) fn member_id<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> Optio
         let copied = admin::copy(id)?;
         bindings::rd_kafka_mem_free(client, id.cast());
         (!copied.is_empty()).then_some(copied)
+    }
+}
+
+/// Gives a client further addresses to bootstrap from.
+pub(super) fn add_brokers<C: ConsumerContext>(consumer: &BaseConsumer<C>, brokers: &str) {
+    if let Ok(brokers) = CString::new(brokers) {
+        // SAFETY: the client is alive for the whole call, and copies the list.
+        unsafe { bindings::rd_kafka_brokers_add(consumer.client().native_ptr(), brokers.as_ptr()) };
     }
 }
 

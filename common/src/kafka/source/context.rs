@@ -52,6 +52,8 @@ pub(super) struct GroupContext {
     is_leaving: AtomicBool,
     /// Whether the coordinator has refused the session timeout.
     is_session_refused: AtomicBool,
+    /// Whether the last statistics of the client had no address of a broker.
+    has_no_broker: AtomicBool,
 }
 
 impl AsRef<SignalledEnd> for GroupContext {
@@ -76,6 +78,7 @@ impl GroupContext {
             end: SignalledEnd::default(),
             is_leaving: AtomicBool::new(false),
             is_session_refused: AtomicBool::new(false),
+            has_no_broker: AtomicBool::new(false),
         }
     }
 
@@ -89,6 +92,16 @@ impl GroupContext {
             self.kafka.with_long_session()
         } else {
             None
+        }
+    }
+
+    /// Bootstraps again if the client has forgotten all brokers.
+    ///
+    /// A broker that has stood still for some seconds first answers with a list of no brokers. librdkafka
+    /// then drops all addresses, and never connects again (confluentinc/librdkafka#5301).
+    pub(super) fn keep_brokers(&self, consumer: &BaseConsumer<Self>) {
+        if self.has_no_broker.swap(false, Ordering::Relaxed) {
+            native::add_brokers(consumer, &self.kafka.brokers);
         }
     }
 
@@ -320,6 +333,10 @@ impl ClientContext for GroupContext {
     }
 
     fn stats(&self, found: Statistics) {
+        let mut sources = found.brokers.values().map(|broker| broker.source.as_str());
+        let has_broker = sources.any(|source| matches!(source, "learned" | "configured"));
+        self.has_no_broker.store(!has_broker, Ordering::Relaxed);
+
         let state = self.state();
         statistics::export(&found);
         *self.lag.lock() = statistics::export_lag(&found, &state.topic, &state.done_offsets());

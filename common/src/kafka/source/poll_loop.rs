@@ -51,6 +51,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     let mut owners = OwnerCheck::new(group);
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
+        group.keep_brokers(consumer);
         group.store_offsets(consumer);
         if group.membership.is_starting_over() {
             group.state().start_over();
