@@ -211,7 +211,8 @@ def test_only_the_default_session_gives_way_if_the_broker_refuses_it(world):
 
 
 def test_the_broker_gets_the_timeout_of_a_transaction(world):
-    world.route("-Xtransaction.timeout.ms=999999999", code=2).says("transaction.max.timeout.ms")
+    world.route("-Xtransaction.timeout.ms=999999999", code=2).says("lower transaction.timeout.ms")
+    world.route("-Xtransaction.timeout.ms=1000")
     world.send(upsert("a", "a", shapely.Point(1, 1)))
-    world.route("-Xtransaction.timeout.ms=20000")
+    world.route("-Xtransaction.timeout.ms=20000", "-Xsocket.timeout.ms=30000", "-Xmax.poll.interval.ms=20000")
     assert world.latest("west") == {"a": "a"}

@@ -99,7 +99,7 @@ fn remedy_for(code: Code) -> Option<&'static str> {
             "hint: set session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
         }
         Code::InvalidTransactionTimeout => {
-            "hint: raise the broker's transaction.max.timeout.ms to 60000 or more"
+            "hint: lower transaction.timeout.ms, which is 60000 by default, or raise the broker's transaction.max.timeout.ms"
         }
         Code::InvalidGroupId => "hint: choose another name for the consumer group",
         Code::InconsistentGroupProtocol => {

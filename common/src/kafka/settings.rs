@@ -198,6 +198,8 @@ impl KafkaSettings {
             .set("client.id", "geoclaim")
             // Gateways and cloud services drop idle connections without a word.
             .set("socket.keepalive.enable", "true")
+            // Also a client without a group compares it with the caller's `max.poll.interval.ms`.
+            .set("session.timeout.ms", self.default_session_ms())
             .set("allow.auto.create.topics", "false");
         // Log only errors. The client also returns each error to the caller, so more log lines
         // would repeat them.
@@ -257,7 +259,6 @@ impl KafkaSettings {
             .set("enable.auto.commit", "true")
             .set("auto.commit.interval.ms", "1000")
             .set("auto.offset.reset", "earliest")
-            .set("session.timeout.ms", self.default_session_ms())
             .set("statistics.interval.ms", statistics::INTERVAL_MS)
             .set("heartbeat.interval.ms", HEARTBEAT_MS)
             .set("max.poll.interval.ms", POLL_INTERVAL_MS)

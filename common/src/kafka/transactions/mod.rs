@@ -356,8 +356,16 @@ impl TransactionalWriter {
             .set("retry.backoff.ms", "10")
             .set("transaction.timeout.ms", TRANSACTION_MS);
         let mut config = self.settings.finish(config);
-        // librdkafka rejects a message timeout above the transaction timeout.
-        let delivery = self.timeout() * 5 / 6;
+
+        // librdkafka rejects a wait that outlasts the transaction, and a linger time that outlasts the delivery.
+        let timeout = self.timeout();
+        for (name, longest) in [("socket.timeout.ms", timeout), ("linger.ms", timeout / 2)] {
+            let given = config.get(name).and_then(|text| text.trim().parse().ok());
+            if given > Some(longest.as_millis()) {
+                config.set(name, longest.as_millis().to_string());
+            }
+        }
+        let delivery = timeout * 5 / 6;
         config
             .set("transactional.id", id)
             .set("message.timeout.ms", delivery.as_millis().to_string());
