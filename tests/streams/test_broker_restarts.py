@@ -34,7 +34,13 @@ def test_routers_and_handlers_neither_resync_nor_call_themselves_incomplete(prog
             traffic.wait_for_routers(*routers)
             checkpoints = world.checkpoints()
             for number in range(1, BROKERS + 1):
-                cluster.restart(number)
+                if BROKERS > 1:
+                    cluster.restart(number)
+                else:
+                    # The only broker can stop with a transaction that it calls committed, but whose markers it never writes.
+                    with traffic.pause:
+                        world.wait_for(*routers)
+                        cluster.restart(number)
                 traffic.wait_for_routers(*routers)
         world.wait_for(*routers)
 

@@ -15,6 +15,8 @@ class Traffic:
         self.world = world
         self.rounds = 0
         self.is_over = threading.Event()
+        # Nothing is sent while a test holds it.
+        self.pause = threading.Lock()
         self.thread = threading.Thread(target=self.send)
 
     def __enter__(self):
@@ -28,8 +30,9 @@ class Traffic:
     def send(self):
         point = self.world.areas["west"].centroid
         while not self.is_over.wait(0.2):
-            self.world.send(*(upsert(f"f{number}", f"{number}-{self.rounds}", point) for number in range(FEATURES)))
-            self.rounds += 1
+            with self.pause:
+                self.world.send(*(upsert(f"f{number}", f"{number}-{self.rounds}", point) for number in range(FEATURES)))
+                self.rounds += 1
 
     def wait_for_routers(self, *routers):
         """Waits until each partition has routed an event that is sent after this call."""
