@@ -1,6 +1,9 @@
 """Steady events, each of which must arrive once."""
 
+import contextlib
 import threading
+
+from confluent_kafka import KafkaException
 
 from program import wait_until
 from regional import upsert
@@ -36,13 +39,20 @@ class Traffic:
 
     def wait_for_routers(self, *routers):
         """Waits until each partition has routed an event that is sent after this call."""
-        ends = [end for _, _, end in self.world.positions()]
+
+        def positions():
+            assert not any(router.has_ended() for router in routers), [router.output(1) for router in routers]
+            # A broker that has just started is neither a leader nor a coordinator.
+            with contextlib.suppress(KafkaException):
+                return self.world.positions_from(client)
+            return None
 
         def has_passed():
-            assert not any(router.has_ended() for router in routers), [router.output(1) for router in routers]
-            return all(at > end for (_, at, _), end in zip(self.world.positions_from(client), ends, strict=True))
+            now = positions()
+            return now and all(at > end for (_, at, _), (_, _, end) in zip(now, before, strict=True))
 
         with self.world.client() as client:
+            before = wait_until(positions, 0.2)
             wait_until(has_passed, 0.2)
 
     def check_region(self):
