@@ -104,8 +104,7 @@ def test_a_group_is_incomplete_after_a_repair_of_its_state(shard):
     shard.catch_up()
     # A retention deletes records that no snapshot has.
     ends = [TopicPartition(shard.world.name, number, end) for number, (end, _) in enumerate(shard.offsets(LATEST))]
-    for done in shard.world.admin().delete_records(ends).values():
-        done.result(PATIENCE)
+    shard.world.delete_records(ends)
     shard.run(code=1).says(PUBLISH_WHOLE)
 
     del shard.source["f0"]

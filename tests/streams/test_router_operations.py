@@ -7,7 +7,6 @@ import time
 import pytest
 import shapely
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
 
 from program import PATIENCE, wait_until
 from regional import PARTITIONS, SHORT_SESSION, RoutedTopic, deletion, feature, upsert
@@ -112,10 +111,7 @@ def test_the_advice_for_a_regional_topic_that_has_lost_records_works(world):
 
     # That retention deletes a record that no snapshot has.
     world.send_bytes("stray", json.dumps(upsert("stray", "expired", EAST)), topic=topic)
-    # The shared client can still remember the topic as deleted.
-    admin = AdminClient({"bootstrap.servers": world.brokers})
-    for deleted in admin.delete_records([TopicPartition(topic, it, -1) for it in range(PARTITIONS)]).values():
-        deleted.result(PATIENCE)
+    world.delete_records([TopicPartition(topic, it, -1) for it in range(PARTITIONS)])
     program.run("sweep", code=(1, 2)).says(REFILLING)
     world.route(code=2).says(topic, "retention.ms", "delete it")
     world.delete_topic(topic)

@@ -261,8 +261,7 @@ class HandlerHistory:
 
     def delete_before(self, offsets):
         ends = [TopicPartition(self.world.name, number, end) for number, (end, _) in enumerate(offsets)]
-        for deleted in self.world.admin().delete_records(ends).values():
-            deleted.result(PATIENCE)
+        self.world.delete_records(ends)
 
     def trim(self):
         """While the members are away, the topic deletes some or all of their unread records."""

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 import shapely
 from confluent_kafka import TopicPartition
 
-from program import PATIENCE
 from regional import deletion, feature, upsert
 
 FEATURES = 60
@@ -89,8 +88,7 @@ class RandomSource:
         world = self.world
         self.change(15)
         ends = [TopicPartition(world.name, it, -1) for it in range(world.partitions(world.name))]
-        for deleted in world.admin().delete_records(ends).values():
-            deleted.result(PATIENCE)
+        world.delete_records(ends)
         self.go_on_after_loss(self.random.choice([0, 15]))
 
     def go_on_after_loss(self, count):

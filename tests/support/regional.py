@@ -121,6 +121,12 @@ class RoutedTopic:
         group = self.admin().describe_consumer_groups([name])[name].result(PATIENCE)
         return sum(bool(member.assignment.topic_partitions) for member in group.members)
 
+    def delete_records(self, ends):
+        # The shared client can still remember a recreated topic as deleted.
+        admin = AdminClient({"bootstrap.servers": self.brokers})
+        for deleted in admin.delete_records(ends).values():
+            deleted.result(PATIENCE)
+
     def wait_for_empty_group(self, name=None):
         name = name or self.group
         wait_until(lambda: not self.admin().describe_consumer_groups([name])[name].result(PATIENCE).members, 0.2)

@@ -8,7 +8,7 @@ import shapely
 from confluent_kafka import TopicPartition
 
 import group_offsets
-from program import PATIENCE, Run, wait_until
+from program import Run, wait_until
 from regional import RoutedTopic, deletion, upsert
 
 AREAS = {"west": shapely.box(0, 0, 5, 5), "east": shapely.box(5, 0, 10, 5)}
@@ -89,5 +89,4 @@ class Shard:
     def trim(self):
         self.program.run("snapshot")
         ends = [TopicPartition(self.world.name, number, end) for number, (end, _) in enumerate(self.offsets(LATEST))]
-        for done in self.world.admin().delete_records(ends).values():
-            done.result(PATIENCE)
+        self.world.delete_records(ends)
