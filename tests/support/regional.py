@@ -80,6 +80,8 @@ class RoutedTopic:
     def create_plain(self, topic, settings=None):
         admin = self.admin()
         admin.create_topics([NewTopic(topic, PARTITIONS, config=settings or {})])[topic].result(PATIENCE)
+        # The controller confirms a new topic before the broker has learnt of it.
+        wait_until(lambda: topic in admin.list_topics(timeout=PATIENCE).topics)
 
     def delete_topic(self, topic):
         admin = self.admin()
