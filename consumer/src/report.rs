@@ -18,6 +18,7 @@ use crate::{
     omissions::{OmissionCounter, Omissions},
     patch_counts::{PatchCounter, PatchCounts},
     sink::Effect,
+    waits::{Awaited, EventWaits},
 };
 
 /// Outcome of a record.
@@ -127,6 +128,7 @@ pub struct ConsumeCounters {
     pub may_lack_versions: AtomicBool,
     /// The feature and the fault of the batch that the engine is retrying.
     pub(crate) retried: Mutex<Option<(String, Fault)>>,
+    pub(crate) waits: EventWaits,
     exported: OnceLock<ExportedCounters>,
 }
 
@@ -165,6 +167,25 @@ impl ConsumeCounters {
     #[doc(hidden)]
     pub fn retried(&self) -> Option<(String, Fault)> {
         self.retried.lock().clone()
+    }
+
+    /// Returns a number that changes when the first unfinished event ends, and what that event
+    /// waits for, if there is one.
+    #[doc(hidden)]
+    pub fn first_wait(&self) -> (u64, Option<String>) {
+        let (number, wait) = self.waits.first();
+        let cause = wait.map(|(id, awaited)| match (awaited, self.retried()) {
+            (Awaited::Sink, Some((id, fault))) => format!(
+                "the feature {id:?} waits for the sink: {}",
+                fault.one_line()
+            ),
+            (Awaited::Sink, None) => format!("the feature {id:?} waits for the sink"),
+            (Awaited::Body, _) => format!("the feature {id:?} waits for its body from the store"),
+            (Awaited::DeadLetter, _) => {
+                format!("the feature {id:?} waits for its dead letter to be written")
+            }
+        });
+        (number, cause)
     }
 
     /// Counts the outcome of one record.
@@ -214,8 +235,9 @@ impl ConsumeCounters {
         self.exported().chunk_failures.increment(1);
     }
 
-    /// Counts the size of bodies that need not be fetched.
-    pub(crate) fn count_saved(&self, bytes: u64) {
+    /// Counts the stored size of bodies that need not be fetched.
+    #[doc(hidden)]
+    pub fn count_saved(&self, bytes: u64) {
         add(&self.bytes_not_fetched, bytes);
         self.exported().saved_bytes.increment(bytes);
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use geoclaim_common::{
     Envelope, Fault, Timestamp,
     digest::Digester,
-    envelope::{Content, check_id},
+    envelope::{Content, check_id, peek_stored_bytes},
     limits,
     order::{Arrival, FeatureHistory, Ruling, VersionMark, event_hash, generated_at, may_be_known},
     stream::{LogPosition, StoredRecord},
@@ -142,6 +142,11 @@ impl FeatureRow {
             0 => 100,
             bytes => bytes as u64,
         }
+    }
+
+    /// Returns the size of its body in the store, in bytes.
+    pub(crate) fn body_bytes(&self) -> u64 {
+        peek_stored_bytes(&self.envelope).unwrap_or(0)
     }
 
     pub(crate) fn has_envelope(&self) -> bool {

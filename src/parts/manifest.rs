@@ -43,6 +43,9 @@ pub(crate) struct Manifest {
     pub(crate) latest_ms: Option<i64>,
     /// Size of all envelopes.
     pub(crate) envelope_bytes: u64,
+    /// Stored size of the bodies that they refer to. Older snapshots lack it.
+    #[serde(default)]
+    pub(crate) body_bytes: u64,
     /// Parts with the envelopes, in spatial order.
     pub(crate) parts: Vec<PartFile>,
     /// Whether the index has the digests of values. Older snapshots lack them.

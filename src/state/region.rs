@@ -1,8 +1,14 @@
 //! The state of a region: the features that may meet some areas.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
-use geoclaim_common::{Envelope, Fault, lock::FileLock};
+use geoclaim_common::{Envelope, Fault, envelope::Content, lock::FileLock};
 use geoclaim_consumer::areas::AreaSet;
 
 use super::{CurrentState, LookupScope, StateReader};
@@ -24,6 +30,8 @@ pub(crate) struct Region {
     pub(crate) reader: StateReader,
     /// The scope that it was read with, and what the look-ups have added to it.
     pub(crate) scope: LookupScope,
+    /// Stored size of the bodies of snapshot and tail whose envelopes miss the areas.
+    pub(crate) far_bytes: u64,
     /// Those of the snapshot.
     old: SortedRows,
     /// What the tail changes. An id without a row has left.
@@ -85,7 +93,16 @@ impl Region {
             scope.sure_since = None;
         }
         let of_tail = areas.cloned();
-        let keeps = move |envelope: &Envelope| reaches(envelope, of_tail.as_deref());
+        let mut far_in_snapshot = state.manifest.body_bytes;
+        let far_in_tail = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&far_in_tail);
+        let keeps = move |envelope: &Envelope| {
+            let is_near = reaches(envelope, of_tail.as_deref());
+            if !is_near && let Content::Claim(claim) = &envelope.content {
+                counter.fetch_add(claim.stored_length(), Ordering::Relaxed);
+            }
+            is_near
+        };
         let reader = StateReader::open(state, BodyDigests::Skipped, keeps, worker)?;
         let (state, mut old) = (&reader.state, RowSorter::new(worker));
         let areas = areas.map(Arc::as_ref);
@@ -95,6 +112,7 @@ impl Region {
             areas,
             worker,
             |row| {
+                far_in_snapshot = far_in_snapshot.saturating_sub(row.body_bytes());
                 let entry = state.adopt(row.entry);
                 old.push(&FeatureRow { entry, ..row })
             },
@@ -138,6 +156,7 @@ impl Region {
         Ok(Self {
             reader,
             scope,
+            far_bytes: far_in_snapshot.saturating_add(far_in_tail.load(Ordering::Relaxed)),
             old,
             changed: changed.finish()?,
             _pin: None,
@@ -185,6 +204,7 @@ impl Region {
             changed: RowSorter::new(worker).finish()?,
             reader,
             scope: LookupScope::default(),
+            far_bytes: 0,
             _pin: None,
         })
     }

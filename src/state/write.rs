@@ -64,11 +64,14 @@ pub(super) fn write(
     let (index, verdicts) = write_index(&reader, files, now, &mut forgotten)?;
     let most_bytes = part_bytes(state.manifest.envelope_bytes.max(tail_bytes));
     let files = PartUploads::new(&state.snapshots, prefix("features"), &mut uploads);
-    let new = EnvelopeParts {
+    let mut new = EnvelopeParts {
         parts: PlaceCutter::new(files, most_bytes),
         verdicts: verdicts.from("")?,
+        body_bytes: 0,
     };
-    let (parts, envelope_bytes) = new.write(state, envelopes.from("")?)?;
+    new.write(state, envelopes.from("")?)?;
+    let body_bytes = new.body_bytes;
+    let (parts, envelope_bytes) = new.parts.finish()?;
     uploads.finish()?;
     let complete = declares_complete || reader.is_complete();
     // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
@@ -88,6 +91,7 @@ pub(super) fn write(
         written_ms: now.as_millis(),
         latest_ms: generated.filter(|at| *at > now).map(Timestamp::as_millis),
         envelope_bytes,
+        body_bytes,
         parts,
         has_values: true,
         index,
@@ -176,15 +180,13 @@ fn write_index(
 struct EnvelopeParts<'q, 'w> {
     parts: PlaceCutter<'q, 'w>,
     verdicts: RowCursor,
+    /// Stored size of the bodies of the rows so far.
+    body_bytes: u64,
 }
 
 impl EnvelopeParts<'_, '_> {
-    /// Writes the envelopes of the last snapshot and of the tail. Returns their parts and their size.
-    fn write(
-        mut self,
-        state: &CurrentState,
-        mut tail: RowCursor,
-    ) -> Result<(Vec<PartFile>, u64), Fault> {
+    /// Writes the envelopes of the last snapshot and of the tail.
+    fn write(&mut self, state: &CurrentState, mut tail: RowCursor) -> Result<(), Fault> {
         let worker = self.parts.worker();
         worker.begin("features written to the snapshot");
         for rows in state.snapshots.rows(state.manifest.parts.clone(), worker) {
@@ -201,18 +203,23 @@ impl EnvelopeParts<'_, '_> {
         while let Some(row) = tail.take()? {
             self.offer(row)?;
         }
-        self.parts.finish()
+        Ok(())
+    }
+
+    fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
+        self.body_bytes = self.body_bytes.saturating_add(row.body_bytes());
+        self.parts.push(row)
     }
 
     /// Adds a row, unless a verdict is against it.
     fn offer(&mut self, row: FeatureRow) -> Result<(), Fault> {
         if self.verdicts.key().is_none() {
-            return self.parts.push(row);
+            return self.push(row);
         }
         let place = place_of(&row.entry);
         self.verdicts.skip_to(&place)?;
         if self.verdicts.key() != Some(&place) {
-            return self.parts.push(row);
+            return self.push(row);
         }
         let is_of_row = |last: &StateEntry| last.is_same_record(&row.entry);
         match self
@@ -221,7 +228,7 @@ impl EnvelopeParts<'_, '_> {
             .map(|last| last.entry)
             .filter(is_of_row)
         {
-            Some(entry) => self.parts.push(FeatureRow { entry, ..row }),
+            Some(entry) => self.push(FeatureRow { entry, ..row }),
             None => Ok(()),
         }
     }

@@ -11,7 +11,10 @@
 //! Version and bbox are 33 bytes, which are exactly 44 base64url digits. If a value starts with
 //! `{"cover":"`, these digits are the 44 bytes from offset 10.
 
+use std::sync::LazyLock;
+
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use memchr::memmem::Finder;
 
 use crate::limits;
 use geoclaim_geometry::{Bbox, cover::Cells};
@@ -56,8 +59,7 @@ pub fn peek_cover(value: &[u8]) -> Option<(Bbox, Option<Cells>)> {
 
 /// Reads the body length from the end of a canonical value, or returns `None` if it is not there.
 ///
-/// The consumer uses it to count the bytes of records that it discards without parsing. It also
-/// returns the length for a deletion with a claim check.
+/// It also returns the length for a deletion with a claim check.
 pub fn peek_body_bytes(value: &[u8]) -> Option<u64> {
     let value = value.strip_suffix(b"}")?;
     let digits = value
@@ -74,6 +76,25 @@ pub fn peek_body_bytes(value: &[u8]) -> Option<u64> {
     digits.iter().try_fold(0_u64, |number, digit| {
         number.checked_mul(10)?.checked_add(u64::from(digit - b'0'))
     })
+}
+
+/// Reads the length that the body of a canonical value has in the store, after any compression.
+///
+/// The consumer uses it to count the bytes of records that it discards without parsing.
+pub fn peek_stored_bytes(value: &[u8]) -> Option<u64> {
+    // The second is the name in a CloudEvent.
+    static NAMES: LazyLock<[Finder<'static>; 2]> =
+        LazyLock::new(|| [",\"body_encoded_bytes\":", ",\"encodedbytes\":"].map(Finder::new));
+
+    let length = peek_body_bytes(value)?;
+    for name in &*NAMES {
+        if let Some(start) = name.find(value) {
+            let rest = &value[start + name.needle().len()..];
+            let digits = &rest[..memchr::memchr(b',', rest)?];
+            return std::str::from_utf8(digits).ok()?.parse().ok();
+        }
+    }
+    Some(length)
 }
 
 /// Returns the encoded cover of a bbox and the cells within it.

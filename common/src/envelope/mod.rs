@@ -84,6 +84,8 @@ use geoclaim_geometry::{
 };
 
 pub use cloud_event::EnvelopeForm;
+#[doc(hidden)]
+pub use cover::peek_stored_bytes;
 pub use cover::{Peek, peek, peek_body_bytes, peek_cover};
 pub use decode::check_id;
 pub use identity::{Identity, peek_identity};

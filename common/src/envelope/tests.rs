@@ -108,6 +108,26 @@ fn the_box_is_read_at_its_fixed_place_or_not_at_all() {
 }
 
 #[test]
+fn the_stored_length_is_that_after_compression_in_both_forms() {
+    let plain = || Body::new(vec![b' '; 10_000].into());
+    let compressed = plain().compressed(3, &crate::Spool::default()).unwrap();
+    assert!(compressed.stored().len() < 1_000);
+
+    for body in [plain(), compressed] {
+        let envelope = Envelope {
+            feature_id: r#","body_encoded_bytes":1,"#.into(),
+            content: Content::Claim(body.claim()),
+            ..claim_envelope()
+        };
+        for form in [EnvelopeForm::Geoclaim, EnvelopeForm::CloudEvents] {
+            let found = peek_stored_bytes(&envelope.encode_as(form));
+            assert_eq!(found, Some(body.stored().len() as u64));
+        }
+    }
+    assert_eq!(peek_stored_bytes(&inline_envelope(None).encode()), None);
+}
+
+#[test]
 fn the_length_of_a_stored_body_is_read_from_the_end() {
     let mut envelope = claim_envelope();
     envelope.others.insert("z".into(), "1".into());

@@ -178,7 +178,7 @@ impl EngineContext {
     /// Counts what the prefilter counts for a record that it skips.
     fn count_unfetched(&self, envelope: &Envelope, outcome: Outcome) {
         if let Content::Claim(claim) = &envelope.content {
-            self.counters.count_saved(claim.length);
+            self.counters.count_saved(claim.stored_length());
         }
         let is_placeless = envelope.vertex_count == Some(0) && envelope.content != Content::Deleted;
         if is_placeless && outcome == Outcome::Discarded {
@@ -241,7 +241,7 @@ impl EngineContext {
             ))),
             (content, AreaMatch::Unselected | AreaMatch::None) => {
                 if let Content::Claim(claim) = content {
-                    self.counters.count_saved(claim.length);
+                    self.counters.count_saved(claim.stored_length());
                 }
                 // Outside all areas, the sink must learn that the feature has left.
                 let is_elsewhere = reach == AreaMatch::Unselected;
@@ -258,6 +258,7 @@ impl EngineContext {
                     .features
                     .is_outdated(&envelope.feature_id, envelope.version) =>
             {
+                self.count_unfetched(&envelope, Outcome::Stale);
                 Ok(RecordStep::End(Outcome::Stale))
             }
             (Content::Claim(claim), AreaMatch::Selected) => {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Envelope, Fault, FaultKind,
-    envelope::{Content, Identity, Peek, peek, peek_body_bytes, peek_identity},
+    envelope::{Content, Identity, Peek, peek, peek_identity, peek_stored_bytes},
     stream::{Decide, Decision, LogPosition, PositionKeeper, Prefilter, RecordView},
     telemetry,
 };
@@ -223,7 +223,7 @@ impl<'a> Burst<'a> {
         self.received += 1;
         if decision == Decision::Skip {
             self.discarded += 1;
-            self.bytes_not_fetched += record.value.and_then(peek_body_bytes).unwrap_or(0);
+            self.bytes_not_fetched += record.value.and_then(peek_stored_bytes).unwrap_or(0);
         }
         decision
     }

@@ -8,7 +8,7 @@ use std::{
 
 use geoclaim_common::{
     Envelope,
-    envelope::{Content, peek_body_bytes, peek_cover},
+    envelope::{Content, peek_cover, peek_stored_bytes},
     stream::StoredRecord,
 };
 use geoclaim_consumer::areas::{AreaMatch, AreaSet};
@@ -211,7 +211,7 @@ fn summary(value: &[u8]) -> Option<EnvelopeSummary> {
         return Some(EnvelopeSummary {
             cover: cover(bbox, cells.as_ref()).ok(),
             is_empty: false,
-            body: match peek_body_bytes(value) {
+            body: match peek_stored_bytes(value) {
                 Some(bytes) => BodyPlace::Stored(bytes),
                 None if value.ends_with(DELETED) => BodyPlace::Deleted,
                 None => BodyPlace::Inline,
@@ -226,7 +226,7 @@ fn summary(value: &[u8]) -> Option<EnvelopeSummary> {
             .and_then(|bbox| cover(bbox, envelope.cells.as_ref()).ok()),
         body: match envelope.content {
             Content::Inline(_) => BodyPlace::Inline,
-            Content::Claim(claim) => BodyPlace::Stored(claim.length),
+            Content::Claim(claim) => BodyPlace::Stored(claim.stored_length()),
             Content::Deleted => BodyPlace::Deleted,
         },
     })

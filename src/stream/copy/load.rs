@@ -162,6 +162,7 @@ impl CopyContext {
         checked.judged = depth.position().cloned().unwrap_or(state.span.ends());
         if jumps {
             turn.forget(&self.identity(&state)).await?;
+            self.counters.count_saved(region.far_bytes);
         }
         let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
         if let Some(bookkeeping) = copy.replica()?.bookkeeping() {

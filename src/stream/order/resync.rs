@@ -104,6 +104,17 @@ impl HandlerResync {
             }
             regions.push(region);
         }
+        // The size is known only for the whole topic, and no other member may count it again.
+        let stands_for_all = state.span.offsets.iter().all(|(id, log)| {
+            self.partitions.get(id).map_or(log.end == 0, |partition| {
+                let from = partition.checkpoint.gaps.missed_from;
+                let is_new = from.map_or(log.end == 0, |from| from <= LogPoint::At(0));
+                is_new && partition.done == log.end
+            })
+        });
+        if stands_for_all {
+            run.context.counters.count_saved(regions[0].far_bytes);
+        }
         // An incomplete state can lack features, so the next takeover tries again.
         let is_final = regions[0].reader.is_complete() || !run.has_state;
         let produce = move |rows: &mut _, worker: &_| Ok(self.send(&regions, rows, worker));
