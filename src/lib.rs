@@ -181,10 +181,13 @@ pub use {
         ReleaseChoice, ReleaseDate,
     },
     state::{SnapshotJob, SnapshotReport},
-    status::{DatasetStatus, GroupLag, ReleaseSummary, RouterStatus, StoreStatus},
+    status::{DatasetStatus, GroupLag, GroupStatus, ReleaseSummary, RouterStatus, StoreStatus},
     stream::{
         changes::{ChangeBatch, ChangeBatches, ChangeEvent},
-        consume::{ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, VerifyJob},
+        consume::{
+            ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, FeatureQuestion, FeatureVerdict,
+            OpenConsume, VerifyJob,
+        },
         handler::{RegionEvent, SendHandler},
         owners::LayerOwners,
         publish::{

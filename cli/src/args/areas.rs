@@ -114,6 +114,15 @@ impl FilterArgs {
         Ok(self.filter.last().map(|it| it.parse()).transpose()?)
     }
 
+    /// Returns the words for the events that a consumer has discarded.
+    pub(crate) fn words_for_discarded(&self) -> &'static str {
+        if self.filter.is_empty() {
+            "outside your areas"
+        } else {
+            "outside your areas or not matching the filter"
+        }
+    }
+
     /// Gives a pull the filters of --where.
     pub(crate) fn applied_to(&self, job: PullJob) -> Result<PullJob, Failure> {
         let named = self.of_tables()?.into_iter();

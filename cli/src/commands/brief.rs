@@ -45,8 +45,8 @@ const COMMANDS: [Brief; 26] = [
         "copy: FILE.gpkg or postgres://…", "store: Directory, bucket or https://… of the dataset", "topic: Name, or URL: STORE/releases/NAME/",
         "aoi", "tables: Only these tables", "filter", "columns", "to_crs", "layer", "clip", "follow: Keep pulling each new release",
     ]),
-    ("status", "Describe a store, a dataset with its releases, or a copy", &[
-        "store: Directory, bucket or https://… of the datasets", "topic: Name, or URL: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
+    ("status", "Show the lag of a stream, or describe a dataset or a copy", &[
+        "store: Directory, bucket or https://…", "topic: Topic, dataset, or URL: STORE/releases/NAME/", "copy: Describe this copy", "local", "brokers", "report",
     ]),
     ("diff", "Show the changes between releases, or of the next pull", &[
         "from: Old release: a number or a date; or a pulled copy", "to: New release [default: the latest]", "since: From this release to the latest; 0 for all", "all: List all changes, not only the first 10", "output: FILE.csv, .geojson, .parquet, or a map: .html",
@@ -66,7 +66,7 @@ const COMMANDS: [Brief; 26] = [
         "create_topic: Create the Kafka topic", "dry_run: Only count the changes",
     ]),
     ("consume", "Keep a copy of the features in your areas up to date", &[
-        "aoi", "sink", "layer", "group", "clip", "local", "brokers", "topic", "store",
+        "aoi", "sink: FILE.gpkg, postgres://…, http://…, kafka:TOPIC, stdout:", "layer", "group", "clip", "local", "brokers", "topic", "store",
         "until_end: Stop at the end of the topic",
     ]),
     ("verify", "Check that a copy is complete and current", &[
@@ -85,7 +85,8 @@ const COMMANDS: [Brief; 26] = [
         "files", "aoi", "id_property", "crs", "input_layer", "report",
     ]),
     ("inspect", "Print envelopes, and what happened to a feature", &[
-        "feature: Only the events of this feature", "event: Only this event", "sink: Also look into this sink",
+        "feature: Only this feature, with a verdict", "event: Only this event", "sink: Also look into this sink",
+        "layer: Layer or table of the sink", "aoi: Areas of its consumer", "filter: Filter of its consumer",
         "resolve: Download and verify the bodies", "limit: Stop after this many", "json: Print JSON",
         "local", "brokers", "topic", "store",
     ]),

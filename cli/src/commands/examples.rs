@@ -17,6 +17,7 @@ pub(super) const PULL: &str = "Examples:
   geoclaim pull postgres://me@db/gis --store https://example.org --dataset town";
 
 pub(super) const STATUS: &str = "Examples:
+  geoclaim status --brokers kafka:9092 --store s3://geo --topic zones
   geoclaim status https://example.org/releases/trees/
   geoclaim status alps.gpkg
   geoclaim status --store store --dataset countries
@@ -91,7 +92,7 @@ pub(super) const INSPECT: &str = "Examples:
   geoclaim inspect --local data --limit 5
   geoclaim inspect --feature zurich --json
   geoclaim inspect --resolve
-  geoclaim inspect --feature zurich --sink gpkg:alps.gpkg";
+  geoclaim inspect --feature zurich --sink gpkg:alps.gpkg --aoi=5,43,11,48";
 
 pub(super) const REDRIVE: &str = "Examples:
   geoclaim redrive

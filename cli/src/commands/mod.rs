@@ -53,7 +53,7 @@ pub(crate) enum Command {
     #[command(after_help = examples::PULL, mut_args(for_datasets), mut_args(address::described))]
     #[command(override_usage = "geoclaim pull [OPTIONS] [URL] <COPY>")]
     Pull(pull::PullArgs),
-    /// Describe the datasets of a store, one dataset with its releases, or the layers of a copy
+    /// Show how far the groups of a stream are behind, or describe a store, a dataset or a copy
     #[command(after_help = examples::STATUS, mut_args(push::naming_dataset), mut_args(diff::naming_sources), mut_args(address::described))]
     #[command(override_usage = "geoclaim status [OPTIONS] [URL | COPY]")]
     Status(status::StatusArgs),
@@ -90,7 +90,7 @@ pub(crate) enum Command {
     /// Estimate before you publish: how much a consumer of each area would download
     #[command(after_help = examples::PLAN)]
     Plan(plan::PlanArgs),
-    /// Print the envelopes of a topic
+    /// Print the envelopes of a topic, or say why a copy lacks a feature
     #[command(after_help = examples::INSPECT)]
     Inspect(inspect::InspectArgs),
     /// Print the bounding box, vertex count and size of each feature, one JSON line each

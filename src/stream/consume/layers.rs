@@ -55,13 +55,8 @@ impl ConsumedLayer {
     #[inline(never)]
     fn of_layer<'a>(url: &'a SinkUrl, name: &'a str) -> BoxedJob<'a, Vec<Self>> {
         Box::pin(async move {
-            let sink = read(url, name, "").await?;
-            let owners = match sink.replica().and_then(|it| it.bookkeeping()) {
-                Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
-                None => Ok(Vec::new()),
-            };
             let mut all = Vec::new();
-            for owner in sink.close().await.and(owners)? {
+            for owner in owners(url, name).await? {
                 // A sink shows the status and the bookmarks of only its own consumer.
                 let sink = read(url, name, &owner.key().consumer).await?;
                 let described = Self::of(&*sink, name, &owner).await;
@@ -97,7 +92,22 @@ impl ConsumedLayer {
     }
 }
 
-async fn read(url: &SinkUrl, layer: &str, consumer: &str) -> Result<Arc<dyn Sink>, Fault> {
+/// Returns the owners of a layer.
+pub(super) async fn owners(url: &SinkUrl, layer: &str) -> Result<Vec<KnownOwner>, Fault> {
+    let sink = read(url, layer, "").await?;
+    let owners = match sink.replica().and_then(|replica| replica.bookkeeping()) {
+        Some(bookkeeping) => KnownOwner::all(bookkeeping).await,
+        None => Ok(Vec::new()),
+    };
+    sink.close().await.and(owners)
+}
+
+/// Opens a layer without changing it.
+pub(super) async fn read(
+    url: &SinkUrl,
+    layer: &str,
+    consumer: &str,
+) -> Result<Arc<dyn Sink>, Fault> {
     let options = SinkOptions {
         layer: Some(layer.to_owned()),
         is_read_only: true,

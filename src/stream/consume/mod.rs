@@ -10,6 +10,7 @@ mod explain;
 mod facts;
 mod filter;
 mod following;
+mod gap_report;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
@@ -29,10 +30,14 @@ mod route_watch;
 #[cfg(feature = "kafka")]
 mod routing;
 mod run;
+#[cfg(feature = "http")]
+mod service;
 mod shared_group;
+mod stall;
 mod start;
 mod status;
 mod steps;
+mod verdict;
 mod verify;
 #[cfg(feature = "kafka")]
 mod waiting;
@@ -56,6 +61,7 @@ use crate::{
 pub use layers::ConsumedLayer;
 pub use opened::OpenConsume;
 pub use status::{ConsumeStatus, Consumed};
+pub use verdict::{FeatureQuestion, FeatureVerdict};
 pub use verify::VerifyJob;
 
 /// Job that applies the events of some areas to a sink. Await it, or [open](Self::open) it to watch
@@ -100,7 +106,7 @@ pub struct ConsumeJob {
     cache: Option<BodyCache>,
     /// Whether the job applies the ordering rule for its sink; `None` if the caller has not chosen.
     is_ordered: Option<bool>,
-    /// The sink, for [`Connection::consume_with`].
+    /// The sink, for [`Connection::consume_with`] and for a service.
     handler: Option<Arc<HandlerSink>>,
     concurrent_calls: usize,
     /// For [`Connection::changes`].
@@ -114,6 +120,9 @@ impl Connection {
     ///
     /// With `kafka:PREFIX{area}`, the job is a *router*. It copies each envelope to the topic of each area that the
     /// feature may touch, and fetches no body. Several routers of one group share the work.
+    ///
+    /// With `http://HOST/PATH` or `https://…`, the job is an ordered [handler](Self::consume_with) whose call is a
+    /// POST. It takes [`http`](ConsumeJob::http) and [`concurrent_calls`](ConsumeJob::concurrent_calls).
     pub fn consume(&self, sink: impl Into<SinkUrl>) -> ConsumeJob {
         ConsumeJob::new(self, Some(sink.into()), None)
     }
@@ -232,13 +241,14 @@ impl ConsumeJob {
     ///
     /// Default: `true` for a [handler](Connection::consume_with), side effects and lines, except in a
     /// [replay](Self::replay). For another sink of your own it is `false`, with a [`Notice`](crate::Notice).
+    /// A sink `http://…` is ordered by default, also in a replay.
     /// The other built-in sinks have their own ledgers, and ignore this setting.
     pub fn ordered(mut self, is_ordered: bool) -> Self {
         self.is_ordered = Some(is_ordered);
         self
     }
 
-    /// Allows a [handler](Connection::consume_with) this number of calls at once, from 1 to 1,024. It never gets
+    /// Allows a [handler](Connection::consume_with) or a service this number of calls at once, from 1 to 1,024. It never gets
     /// two for one feature, but different features lose their order. Other jobs refuse it. Default: 1.
     ///
     /// The calls share one task, so they overlap only while they await. A call that fails neither repeats nor
@@ -361,6 +371,12 @@ impl ConsumeJob {
     /// columns and ledger. Other sinks refuse it. Default: `features`.
     pub fn layer(mut self, layer: impl Into<String>) -> Self {
         self.options.layer = Some(layer.into());
+        self
+    }
+
+    /// Sets the options of a sink `http://…` or `https://…`. Other sinks do not use them.
+    pub fn http(mut self, options: crate::sink::HttpOptions) -> Self {
+        self.options.http = options;
         self
     }
 

@@ -2,6 +2,7 @@
 
 mod args;
 mod copies;
+mod http;
 mod output_topic;
 mod replay;
 mod report;
@@ -32,6 +33,9 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
             "cannot consume: no areas are given; hint: give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry",
         ));
     }
+    if args.group.is_some() {
+        output::require_reader();
+    }
     let health = args.monitoring.start().await?;
     let connection = args.connection.connect()?.on_notice(print_notice);
     let connection = args.dead_letters.apply(connection);
@@ -48,12 +52,17 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     let shows_backlog = args.until_end && !args.replay.is_given() && output::progress::is_wanted();
     let (mut consumed, failure) = tokio::select! {
         end = consume(job, &progress, &backlog, signals::shutdown()) => end,
-        never = status::print_regularly(args.status, &job_status) => match never {},
+        never = status::print_regularly(args.status, args.filters.words_for_discarded(), &job_status) => match never {},
         never = backlog.follow(&job_status), if shows_backlog => match never {},
     };
     // The failed write has ended the job, which has left its group.
     if output::is_closed() {
-        return Ok(ExitCode::SUCCESS);
+        return match args.group {
+            Some(_) => Err(Failure::wrong(
+                "cannot write all features: the reader has closed the pipe, and the group may have passed lines that it never read; hint: start over with a new --group; to lose no change, append to a file, or use --sink http://…",
+            )),
+            None => Ok(ExitCode::SUCCESS),
+        };
     }
 
     let compared = match failure {
@@ -143,6 +152,8 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .when(args.clip, ConsumeJob::clip)
         .on_left(args.on_left)
         .given(args.layer.as_ref(), ConsumeJob::layer)
+        .http(args.http.options()?)
+        .concurrent_calls(args.http.concurrent_calls.map_or(1, usize::from))
         .copies(args.objects.options())
         .settings(args.settings()?)
         .order(args.order)

@@ -53,7 +53,7 @@ pub(super) fn print(
     status: &ConsumeStatus,
     letters: &str,
 ) {
-    print_counts(&consumed.report, &consumed.omissions, args.on_left);
+    print_counts(&consumed.report, &consumed.omissions, args);
     print_patches(&consumed.patches);
     let snapshot_bytes = status.state().bytes_read();
     if snapshot_bytes > 0 {
@@ -110,7 +110,7 @@ pub(super) fn print(
     output::line(&format!("the features are in {place}"));
 }
 
-fn print_counts(report: &ConsumeReport, omissions: &Omissions, on_left: OnLeft) {
+fn print_counts(report: &ConsumeReport, omissions: &Omissions, args: &ConsumeArgs) {
     let ConsumeReport {
         consumed,
         discarded,
@@ -129,9 +129,10 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, on_left: OnLeft) 
     } = report;
     let discarded = discarded.saturating_sub(omissions.without_geometry);
     output::line(&format!(
-        "consumed {} in {seconds:.1} s: {} applied, {discarded} outside your areas",
+        "consumed {} in {seconds:.1} s: {} applied, {discarded} {}",
         output::strong(output::counted(*consumed, "event", "events")),
-        output::strong(applied)
+        output::strong(applied),
+        args.filters.words_for_discarded()
     ));
     let others = [
         (&omissions.without_geometry, "without a geometry"),
@@ -140,7 +141,7 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, on_left: OnLeft) 
         (rejected, "refused by the sink"),
         (
             left,
-            match on_left {
+            match args.on_left {
                 OnLeft::Remove => "removed, because the feature was deleted or left your areas",
                 OnLeft::Mark => "deleted, or marked because the feature left your areas",
             },

@@ -35,7 +35,11 @@ impl Backlog {
 
 /// Prints a line after each `period`. The line has the number of events that the group has not read
 /// yet.
-pub(super) async fn print_regularly(period: Duration, status: &ConsumeStatus) -> Infallible {
+pub(super) async fn print_regularly(
+    period: Duration,
+    outside: &str,
+    status: &ConsumeStatus,
+) -> Infallible {
     if period.is_zero() || output::quiet::is_on() {
         return std::future::pending().await;
     }
@@ -46,7 +50,7 @@ pub(super) async fn print_regularly(period: Duration, status: &ConsumeStatus) ->
         ticks.tick().await;
         let now = status.now().report;
         let unread = status.unread().await.ok();
-        output::note(&line(&before, &now, period, unread));
+        output::note(&line(&before, &now, period, unread, outside));
         before = now;
     }
 }
@@ -56,6 +60,7 @@ fn line(
     now: &ConsumeReport,
     period: Duration,
     unread: Option<u64>,
+    outside: &str,
 ) -> String {
     let consumed = now.consumed - before.consumed;
     let waiting = match unread {
@@ -83,7 +88,7 @@ fn line(
         .map(|(count, name)| format!(", {count} {name}"))
         .collect();
     format!(
-        "{} ({rate:.1}/s): {} applied, {} outside your areas{others}; {} downloaded, {} not needed{waiting}",
+        "{} ({rate:.1}/s): {} applied, {} {outside}{others}; {} downloaded, {} not needed{waiting}",
         output::counted(consumed, "event", "events"),
         now.applied - before.applied,
         now.discarded - before.discarded,
@@ -114,11 +119,11 @@ mod tests {
         };
         let minute = Duration::from_secs(60);
         assert_eq!(
-            line(&before, &now, minute, Some(7)),
+            line(&before, &now, minute, Some(7), "outside your areas"),
             "120 events (2.0/s): 10 applied, 103 outside your areas, 6 already processed, 1 dead-lettered; 2.0 MB downloaded, 0 B not needed; at most 7 events to do"
         );
         assert_eq!(
-            line(&now, &now, minute, Some(0)),
+            line(&now, &now, minute, Some(0), ""),
             "no new event for 60 s; no event waits"
         );
     }

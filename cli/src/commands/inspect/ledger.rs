@@ -2,7 +2,6 @@
 //! whether an event was published twice or redelivered.
 
 use geoclaim::{
-    common::Fault,
     consumer::ledger::{LedgerEntry, LedgerKey},
     sink::SinkUrl,
 };
@@ -39,8 +38,8 @@ pub(super) async fn read(
     layer: &str,
     sought: &LedgerKey,
 ) -> Result<Vec<RecordedEvent>, Failure> {
-    let found: Result<_, Fault> = sink.ledger_of(layer).await?.find(sought).await;
-    Ok(found?.into_iter().map(RecordedEvent::from).collect())
+    let found = sink.ledger_entries(layer, sought).await?;
+    Ok(found.into_iter().map(RecordedEvent::from).collect())
 }
 
 /// Prints the entries. If all records were read, also prints how often an event was published.
@@ -51,16 +50,8 @@ pub(super) fn print(sought: &LedgerKey, report: &InspectOutput, is_complete: boo
             entry.consumer, entry.outcome, entry.recorded_at, entry.event_id
         )));
     }
-    let is_unknown = is_complete && report.envelopes == 0;
-    if report.ledger.as_ref().is_some_and(Vec::is_empty) && !is_unknown {
-        output::line(
-            "the ledger has no entry: the event is outside the areas, became a dead letter, or has expired; inspect the topic of the dead letters, too",
-        );
-    }
-    if is_complete && matches!(sought, LedgerKey::Feature(_)) && report.envelopes == 0 {
-        output::line(
-            "the topic has no record of this feature; check the id, or retention may have deleted the records",
-        );
+    if report.ledger.as_ref().is_some_and(Vec::is_empty) {
+        output::line("the ledger has no entry");
     }
     if is_complete && matches!(sought, LedgerKey::Event(_)) {
         output::line(match report.envelopes {

@@ -1,11 +1,13 @@
 //! `geoclaim inspect`.
 
 mod ledger;
+mod verdict;
 
 use std::{ops::ControlFlow, process::ExitCode, time::Duration};
 
 use clap::Args;
 use geoclaim::{
+    FeatureVerdict,
     common::{
         ClaimCheck, Envelope, Fault, envelope::Content, patch::PatchCheck, store::Bucket,
         stream::StoredRecord,
@@ -33,7 +35,8 @@ pub(crate) struct InspectArgs {
     /// Print a URL for each body, with which anyone can download it for 15 minutes
     #[arg(long)]
     urls: bool,
-    /// Print only envelopes of this feature
+    /// Print only envelopes of this feature, and end with a verdict: with --sink, whether that copy
+    /// has the feature, or why not
     #[arg(long, value_name = "ID", conflicts_with = "event")]
     feature: Option<String>,
     /// Print only envelopes with this event id, and say whether the event was published more than
@@ -47,6 +50,8 @@ pub(crate) struct InspectArgs {
     /// Layer or table of --sink whose ledger is printed
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER", default_value = DEFAULT_LAYER)]
     layer: String,
+    #[command(flatten)]
+    verdict: verdict::VerdictArgs,
     /// Maximum number of envelopes
     #[arg(short = 'n', long, value_name = "N")]
     limit: Option<u64>,
@@ -71,6 +76,8 @@ struct InspectOutput {
     /// Entries of the ledger, if one was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     ledger: Option<Vec<ledger::RecordedEvent>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verdict: Option<FeatureVerdict>,
 }
 
 impl InspectArgs {
@@ -110,6 +117,16 @@ pub(crate) async fn run(args: InspectArgs) -> Result<ExitCode, Failure> {
             let is_complete = args.limit.is_none();
             ledger::print(&sought, &report, is_complete);
         }
+    }
+    if let Some(id) = &args.feature {
+        let verdict = verdict::find(&args, id).await?;
+        if !args.report.is_json() {
+            output::line(&output::printable(&format!(
+                "verdict for {id}: {}",
+                verdict.message
+            )));
+        }
+        report.verdict = Some(verdict);
     }
     if args.report.is_json() {
         output::json(&report)?;

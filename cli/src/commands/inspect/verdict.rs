@@ -1,0 +1,55 @@
+//! Options of the verdict about a feature.
+
+use clap::Args;
+use geoclaim::{FeatureQuestion, FeatureVerdict, common::message::unmarked};
+
+use super::InspectArgs;
+use crate::{
+    args::{DeadLetterArgs, areas::FilterArgs},
+    failure::Failure,
+};
+
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(super) struct VerdictArgs {
+    /// Areas of the consumer of --sink. With them and its --where, the verdict says whether the
+    /// areas or the filter leave a feature out
+    #[arg(
+        long,
+        value_name = "BBOX|FILE",
+        visible_alias = "bbox",
+        allow_hyphen_values = true
+    )]
+    aoi: Option<String>,
+    #[command(flatten)]
+    filters: FilterArgs,
+    /// Consumer whose copy is meant, if the layer has several. Its name is usually its group
+    #[arg(long, value_name = "NAME", visible_alias = "group")]
+    consumer: Option<String>,
+    #[command(flatten)]
+    dead_letters: DeadLetterArgs,
+}
+
+/// Finds the verdict. Missing evidence is no failure, because the envelopes need neither a store
+/// nor the right to read other topics.
+pub(super) async fn find(args: &InspectArgs, id: &str) -> Result<FeatureVerdict, Failure> {
+    let own = &args.verdict;
+    let areas = own.aoi.as_deref().map(|aoi| own.filters.areas(aoi));
+    let question = FeatureQuestion {
+        feature_id: id.to_owned(),
+        sink: args.sink.clone(),
+        layer: args.layer.clone(),
+        consumer: own.consumer.clone(),
+        areas: areas.transpose()?,
+        filter: own.filters.of_stream()?,
+    };
+
+    let answer = async {
+        let connection = own.dead_letters.apply(args.connection.connect()?);
+        Ok(question.answer(connection).await?)
+    };
+    let unknown = |failure: Failure| FeatureVerdict::unknown(&failure.message);
+    let mut verdict = answer.await.unwrap_or_else(unknown);
+    verdict.message = unmarked(&verdict.message);
+    Ok(verdict)
+}

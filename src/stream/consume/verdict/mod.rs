@@ -1,0 +1,166 @@
+//! Answers why a copy has a feature, or lacks it.
+//!
+//! - `copy.rs`: what the sink has of the feature, and how far it has read.
+//! - `topic.rs`: what the state and the dead letters of a topic have of it.
+//!
+//! The copy is read first, then its topic, and then the source of a router. So none of them seems
+//! to be ahead of the one that feeds it.
+
+mod copy;
+mod topic;
+
+use std::sync::Arc;
+
+use geoclaim_common::{Fault, FeatureFilter};
+use geoclaim_consumer::{areas::AreaSet, ledger::LedgerKey};
+use serde::Serialize;
+
+use super::filter::FilterGuard;
+use crate::{Connection, JobFuture, sink::SinkUrl};
+use copy::CopiedFeature;
+use topic::TopicFeature;
+
+/// What `geoclaim inspect --feature` asks.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct FeatureQuestion {
+    pub feature_id: String,
+    pub sink: Option<SinkUrl>,
+    pub layer: String,
+    /// Chooses among several copies in the layer.
+    pub consumer: Option<String>,
+    /// The areas of the consumer. A copy keeps only a digest of its areas and its filter.
+    pub areas: Option<AreaSet>,
+    pub filter: Option<FeatureFilter>,
+}
+
+/// Answer to a [`FeatureQuestion`].
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+pub struct FeatureVerdict {
+    /// Stable name in the JSON report.
+    pub kind: &'static str,
+    /// The verdict for people.
+    pub message: String,
+}
+
+impl FeatureVerdict {
+    fn new(kind: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { kind, message }
+    }
+
+    /// Returns the verdict for a question that the evidence does not answer.
+    pub fn unknown(why: &str) -> Self {
+        Self::new("unknown", format!("unknown: {why}"))
+    }
+}
+
+impl FeatureQuestion {
+    /// Finds the verdict, and changes nothing. An error says why it cannot be known.
+    pub fn answer(self, connection: Connection) -> JobFuture<FeatureVerdict> {
+        Box::pin(async move {
+            let Some(sink) = &self.sink else {
+                let (own, routed) =
+                    TopicFeature::with_source(&connection, &self.feature_id, None).await?;
+                let found = routed.map_or(own, |routed| routed.source);
+                let message = format!(
+                    "in topic {}; hint: to ask about a copy, give --sink",
+                    found.connection.topic_name()
+                );
+                let present = FeatureVerdict::new("in_topic", message);
+                return Ok(found.exclusion().await?.unwrap_or(present));
+            };
+
+            let copy = CopiedFeature::read(&self, sink, connection.clone()).await?;
+            let judged = self.judge(sink, &copy, connection).await;
+            let mut verdict = judged.unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
+            if let Some(event) = &copy.row_event
+                && verdict.kind != "in_copy"
+            {
+                verdict.message += &format!("; the copy has a row from event {event}");
+            }
+            Ok(verdict)
+        })
+    }
+
+    async fn judge(
+        &self,
+        sink: &SinkUrl,
+        copy: &CopiedFeature,
+        asked: Connection,
+    ) -> Result<FeatureVerdict, Fault> {
+        let id = &self.feature_id;
+        let store = asked.readable_store().await?;
+        let topic = copy.connection.topic_name();
+        let guard = FilterGuard::new(&store, topic);
+        let filter = guard.adopt(self.filter.clone()).await?;
+        let given = self.areas.as_ref();
+        let given = given.map(|areas| Arc::new(areas.matching(filter.as_ref())));
+        let areas = given.filter(|areas| copy.has_areas(areas));
+
+        let (own, routed) = TopicFeature::with_source(&copy.connection, id, areas.clone()).await?;
+        let source = routed.as_ref().map_or(&own, |routed| &routed.source);
+        if ![topic, source.connection.topic_name()].contains(&asked.topic_name()) {
+            let why = format!("the layer is a copy of topic {topic}; hint: inspect that topic");
+            return Ok(FeatureVerdict::unknown(&why));
+        }
+        if copy.stamp.has_state && !own.state.is_kept() {
+            let why = "cannot find the snapshots of the topic; hint: check the store, and the right to list it";
+            return Ok(FeatureVerdict::unknown(why));
+        }
+
+        let is_routed = own.content() == source.content();
+        let last_event = own.last.as_ref().map(|last| &last.event_id);
+        if is_routed && copy.row_event.is_some() && copy.row_event.as_ref() == last_event {
+            let message = "in the copy, with its last change";
+            return Ok(FeatureVerdict::new("in_copy", message));
+        }
+
+        // The fault of a body waits, because a dead letter explains more.
+        let exclusion = match source.exclusion().await {
+            Ok(Some(verdict)) if copy.row_event.is_none() => return Ok(verdict),
+            exclusion => exclusion,
+        };
+        if !is_routed
+            && let Some(routed) = &routed
+            && let Some(verdict) = routed.obstacle().await?
+        {
+            return Ok(verdict);
+        }
+        if let Some(verdict) = own.obstacle("copy", &copy.consumer, &copy.offsets).await? {
+            return Ok(verdict);
+        }
+
+        let sought = LedgerKey::Feature(id.clone());
+        for entry in sink.ledger_entries(&self.layer, &sought).await? {
+            let is_last = entry.consumer == copy.consumer && Some(&entry.event_id) == last_event;
+            if is_last && entry.outcome == "rejected" {
+                let message = "refused by the sink; hint: the log of the consumer has the reason";
+                return Ok(FeatureVerdict::new("rejected", message));
+            }
+        }
+
+        exclusion?;
+        if !is_routed {
+            let why = "the router has read its last change, but the regional topic lacks that";
+            return Ok(FeatureVerdict::unknown(why));
+        }
+        if areas.is_some() || copy.is_held || copy.row_event.is_some() {
+            let why = "the copy differs from the state, and no record says why; hint: run geoclaim verify";
+            return Ok(FeatureVerdict::unknown(why));
+        }
+
+        let hint = if self.areas.is_some() {
+            "it was filled with other areas or another filter than the given ones"
+        } else {
+            "hint: for the cause, give the --aoi and --where of its consumer"
+        };
+        let facts = format!("the copy has read its last change, and has no row; {hint}");
+        if copy.is_current && own.state.has_basis(&copy.stamp.basis) {
+            let message = format!("not selected: {facts}");
+            return Ok(FeatureVerdict::new("not_selected", message));
+        }
+        Ok(FeatureVerdict::unknown(&facts))
+    }
+}
