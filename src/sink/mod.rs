@@ -6,6 +6,7 @@
 mod context;
 #[cfg(feature = "objects")]
 mod copies;
+mod http;
 mod open;
 #[cfg(feature = "kafka")]
 mod topic;
@@ -15,8 +16,11 @@ pub use geoclaim_consumer::sink::*;
 
 #[cfg(feature = "objects")]
 pub use copies::CopyOptions;
+pub use http::HttpOptions;
 pub use open::open;
 #[cfg(feature = "kafka")]
 pub use topic::OutputOptions;
 pub use url::SinkUrl;
+#[cfg(all(feature = "http", any(feature = "kafka", feature = "gpkg")))]
+pub(crate) use url::service_url;
 pub(crate) use {context::SinkContext, open::SinkOptions};

@@ -4,6 +4,7 @@
 #![cfg_attr(
     not(all(
         feature = "gpkg",
+        feature = "http",
         feature = "kafka",
         feature = "objects",
         feature = "postgis"
@@ -31,6 +32,7 @@ pub(crate) struct SinkOptions {
     pub(crate) layer: Option<String>,
     /// Whether a GeoPackage or PostGIS is only compared, and must stay as it is.
     pub(crate) is_read_only: bool,
+    pub(crate) http: super::HttpOptions,
     #[cfg(feature = "objects")]
     pub(crate) copies: super::CopyOptions,
     #[cfg(feature = "kafka")]
@@ -41,7 +43,7 @@ pub(crate) struct SinkOptions {
 /// under which a ledger records the events.
 ///
 /// `Connection::consume` takes the URL itself. Only it can open `kafka:TOPIC`, because that sink
-/// commits the offsets of its consumer.
+/// commits the offsets of its consumer, and `http://…`, which needs an ordered job.
 ///
 /// ```
 /// # #[tokio::main]
@@ -130,7 +132,11 @@ impl SinkUrl {
             #[cfg(feature = "kafka")]
             Self::Topic(topic) => Arc::new(options.output.open(topic, context).await?),
             Self::StandardOutput => Arc::new(LineSink::stdout()),
-            _ => return Err(self.refusal("cannot open the sink")),
+            _ => {
+                return Err(self.refusal(
+                    "cannot open the sink: it needs a job; hint: use `Connection::consume`",
+                ));
+            }
         })
     }
 }

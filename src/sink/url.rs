@@ -18,7 +18,7 @@ use geoclaim_consumer::{
 };
 
 const EXPECTED: &str = "unknown kind of sink; hint: give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
-     gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)";
+     gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), http://HOST/PATH (a POST for each change), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)";
 
 /// Destination of a consumer. Any text converts into it; [`SinkUrl::check`] reports a wrong one.
 ///
@@ -39,6 +39,9 @@ pub enum SinkUrl {
     StandardOutput,
     /// Any other text. It is not kept, because it can contain a password.
     Unknown,
+    /// `http://HOST/PATH` or `https://…`: a service that gets each change as a CloudEvent. Needs the
+    /// Cargo feature `http`.
+    Http(String),
 }
 
 impl From<&String> for SinkUrl {
@@ -73,6 +76,7 @@ impl From<&str> for SinkUrl {
             }
             "postgres" | "postgresql" if is_url => Self::Postgis(format!("{scheme}:{rest}")),
             "file" | "s3" | "gs" | "az" if is_url => Self::Objects(format!("{scheme}:{rest}")),
+            "http" | "https" if is_url => Self::Http(text.to_owned()),
             "kafka" if !name.is_empty() => Self::Topic(name.to_owned()),
             "stdout" if rest.is_empty() => Self::StandardOutput,
             _ if text.to_ascii_lowercase().ends_with(".gpkg") && !is_url => {
@@ -92,6 +96,7 @@ impl std::fmt::Debug for SinkUrl {
             Self::Topic(_) => "Topic",
             Self::StandardOutput => "StandardOutput",
             Self::Unknown => "Unknown",
+            Self::Http(_) => "Http",
         })
     }
 }
@@ -112,6 +117,10 @@ impl SinkUrl {
             Self::Postgis(_) => ("postgis", cfg!(feature = "postgis")),
             Self::Objects(_) => ("objects", cfg!(feature = "objects")),
             Self::Topic(_) => ("kafka", cfg!(feature = "kafka")),
+            Self::Http(url) => {
+                service_url(url)?;
+                ("http", cfg!(feature = "http"))
+            }
             Self::StandardOutput => return Ok(()),
             Self::Unknown => return Err(wrong(format!("cannot use the sink: {EXPECTED}"))),
         };
@@ -216,6 +225,15 @@ impl SinkUrl {
             )),
         }
     }
+}
+
+/// Parses the URL of a service. The error does not quote it, because it can contain a secret.
+pub(crate) fn service_url(text: &str) -> Result<url::Url, Fault> {
+    text.parse().map_err(|error| {
+        wrong(format!(
+            "cannot use the URL of the sink: {error}; hint: give http://HOST:PORT/PATH"
+        ))
+    })
 }
 
 /// Returns the error for a sink that cannot be used.

@@ -1,4 +1,4 @@
-//! A sink that is an async closure.
+//! A sink that makes one call for each change, such as that of an async closure.
 
 use std::{
     cmp::Reverse,
@@ -123,9 +123,37 @@ where
     }
 }
 
-/// Passes each change to a closure. The changes of one feature follow each other.
+/// What a [`HandlerSink`] does with one change.
+#[async_trait]
+pub(crate) trait ChangeCall: Send + Sync + 'static {
+    async fn call(&self, change: &Change, spool: Spool) -> Result<(), Fault>;
+}
+
+#[async_trait]
+impl ChangeCall for Mutex<Box<dyn SendHandler>> {
+    async fn call(&self, change: &Change, spool: Spool) -> Result<(), Fault> {
+        let event = convert(change, spool, RegionEvent::of).await?;
+        let handling = self.lock().start(event);
+        handling.await
+    }
+}
+
+/// Converts a change for its call. A large one takes a thread that may block.
+pub(super) async fn convert<T: Send + 'static>(
+    change: &Change,
+    spool: Spool,
+    conversion: fn(&Change, &Spool) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    if change.body_bytes() <= SMALL_BODY_BYTES {
+        return conversion(change, &spool);
+    }
+    let change = change.clone();
+    blocking(move || conversion(&change, &spool)).await
+}
+
+/// Passes each change to a handler. The changes of one feature follow each other.
 pub(crate) struct HandlerSink {
-    handler: Mutex<Box<dyn SendHandler>>,
+    handler: Box<dyn ChangeCall>,
     /// The job sets it when it opens.
     pub(crate) spool: Mutex<Spool>,
     /// Maximum number of concurrent calls. The job sets it when it opens.
@@ -134,8 +162,13 @@ pub(crate) struct HandlerSink {
 
 impl HandlerSink {
     pub(crate) fn new(handler: impl SendHandler) -> Self {
+        let closure: Box<dyn SendHandler> = Box::new(handler);
+        Self::calling(Mutex::new(closure))
+    }
+
+    pub(crate) fn calling(handler: impl ChangeCall) -> Self {
         Self {
-            handler: Mutex::new(Box::new(handler)),
+            handler: Box::new(handler),
             spool: Mutex::default(),
             calls: AtomicUsize::new(1),
         }
@@ -144,21 +177,10 @@ impl HandlerSink {
     /// Passes on the changes of one feature, up to the first that fails.
     async fn call_in_order(&self, changes: Vec<&Change>) -> Result<(), Fault> {
         for change in changes {
-            call_once(change, self.call(change)).await?;
+            let spool = self.spool.lock().clone();
+            call_once(change, self.handler.call(change, spool)).await?;
         }
         Ok(())
-    }
-
-    async fn call(&self, change: &Change) -> Result<(), Fault> {
-        let spool = self.spool.lock().clone();
-        let event = if change.body_bytes() <= SMALL_BODY_BYTES {
-            RegionEvent::of(change, &spool)?
-        } else {
-            let change = change.clone();
-            blocking(move || RegionEvent::of(&change, &spool)).await?
-        };
-        let handling = self.handler.lock().start(event);
-        handling.await
     }
 }
 

@@ -12,6 +12,8 @@ pub(crate) mod consume;
 pub(crate) mod copy;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod handler;
+#[cfg(all(feature = "http", any(feature = "kafka", feature = "gpkg")))]
+mod http_handler;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod order;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]

@@ -4,9 +4,13 @@ use std::ffi::OsString;
 
 use crate::failure::Failure;
 
+/// Variable with further headers for a sink `http://…`, one on each line.
+pub(crate) const SINK_HEADERS: &str = "GEOCLAIM_SINK_HEADERS";
+
 /// Checks the arguments that the user typed.
 pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
     let texts = args.iter().skip(1).filter_map(|arg| arg.to_str());
+    let mut previous = "";
     for text in texts.take_while(|text| *text != "--") {
         #[cfg(feature = "kafka")]
         if let Some(name) = secret_property(text) {
@@ -15,6 +19,18 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
                  --kafka-config FILE, or set GEOCLAIM_KAFKA_PROPERTIES"
             )));
         }
+        let header = match previous {
+            "--sink-header" => text,
+            _ => text.strip_prefix("--sink-header=").unwrap_or_default(),
+        };
+        if header.to_ascii_lowercase().contains("authorization:") {
+            return Err(Failure::misuse(format!(
+                "cannot take the header Authorization from the command line, where other users can see it; hint: write it into \
+                 a file and give --sink-header-file FILE, or set {SINK_HEADERS}"
+            )));
+        }
+        previous = text;
+
         if has_password(text) {
             let advice = match text.contains("http://") || text.contains("https://") {
                 true => "write the password of a web server into ~/.netrc",

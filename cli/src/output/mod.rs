@@ -4,6 +4,7 @@ pub(crate) mod answer;
 mod download;
 pub(crate) mod escape;
 pub(crate) mod failures;
+pub(crate) mod group_table;
 mod json_log;
 mod json_progress;
 pub(crate) mod logging;
@@ -214,7 +215,15 @@ impl serde_json::ser::Formatter for PrintableJson {
 /// Whether a write to [`StandardOutput`] has found that the reader has closed the pipe.
 static IS_CLOSED: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether the reader of standard output has gone. A command then ends silently with 0.
+/// Whether a closed pipe is a failure.
+static NEEDS_READER: AtomicBool = AtomicBool::new(false);
+
+/// Makes a closed pipe a failure. By default, it ends the command silently with 0.
+pub(crate) fn require_reader() {
+    NEEDS_READER.store(true, Ordering::Relaxed);
+}
+
+/// Returns whether the reader of standard output has gone.
 pub(crate) fn is_closed() -> bool {
     IS_CLOSED.load(Ordering::Relaxed)
 }
@@ -266,9 +275,9 @@ pub(crate) fn out(text: &str) -> Result<(), Failure> {
         .map_err(unwritten)
 }
 
-/// Returns the failure of a write. Ends the program silently if the reader has closed the pipe.
+/// Returns the failure of a write. Ends the program silently if the reader may close the pipe, and has.
 fn unwritten(error: io::Error) -> Failure {
-    if is_closed_pipe(&error) {
+    if is_closed_pipe(&error) && !NEEDS_READER.load(Ordering::Relaxed) {
         std::process::exit(0);
     }
     Failure::wrong(format!("cannot write to standard output: {error}"))

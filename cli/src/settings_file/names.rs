@@ -4,10 +4,15 @@ use clap::{Arg, Command};
 use geoclaim::common::message::unmarked;
 use strsim::levenshtein;
 
-use crate::args::KAFKA_PROPERTIES;
+use crate::args::{KAFKA_PROPERTIES, SINK_HEADERS};
 
 /// Variables that belong to no option.
-const OTHERS: [&str; 3] = [KAFKA_PROPERTIES, "GEOCLAIM_LOG", "GEOCLAIM_GDAL_FOLDER"];
+const OTHERS: [&str; 4] = [
+    KAFKA_PROPERTIES,
+    SINK_HEADERS,
+    "GEOCLAIM_LOG",
+    "GEOCLAIM_GDAL_FOLDER",
+];
 
 /// What is wrong with the name of a variable.
 pub(super) struct UnknownName {

@@ -88,10 +88,14 @@ pub(super) fn dismissal_of(answer: &Response) -> Option<String> {
     ))
 }
 
+pub(super) fn is_this_machine(url: &Url) -> bool {
+    matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
+}
+
 /// Returns the user and the password for an address, if nobody can read them on their way.
 pub(super) fn login_for(url: &Url) -> Option<(String, String)> {
     let host = url.host_str().unwrap_or_default();
-    let is_private = url.scheme() == "https" || matches!(host, "localhost" | "127.0.0.1" | "[::1]");
+    let is_private = url.scheme() == "https" || is_this_machine(url);
     super::netrc::login(host).filter(|_| is_private)
 }
 

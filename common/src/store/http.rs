@@ -115,11 +115,11 @@ pub(super) fn input_client(uses_tls: bool) -> Result<reqwest::Client, Fault> {
 }
 
 /// Without TLS, a client needs no certificate authorities.
-fn any_web_client(
+pub(super) fn any_web_client(
     uses_tls: bool,
-    with_timeouts: fn(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+    configure: impl Fn(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
 ) -> Result<reqwest::Client, Fault> {
-    let start = || builder(false).map(with_timeouts);
+    let start = || builder(false).map(&configure);
     if uses_tls {
         return check_system_file().and_then(|()| built(start()?));
     }

@@ -71,6 +71,8 @@ mod web_limits;
 #[cfg(feature = "cloud")]
 mod web_meter;
 #[cfg(feature = "cloud")]
+mod web_receiver;
+#[cfg(feature = "cloud")]
 mod web_transfer;
 
 use std::sync::Arc;
@@ -111,6 +113,7 @@ pub use {
     patience::Patience,
     setback::{Setback, WebFailure},
     web_input::WebInput,
+    web_receiver::WebReceiver,
     web_transfer::SavedFile,
 };
 

@@ -16,7 +16,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind, task::blocking};
+use bytes::Bytes;
+use geoclaim_common::{Fault, FaultKind, Spool, spool::SpoolBuffer, task::blocking};
 use geoclaim_geometry::geojson::{BodyCrs, GeoJsonType, member, scalar_text};
 use parking_lot::Mutex;
 
@@ -275,6 +276,34 @@ pub(super) fn line_of(feature_id: &str, state: &FeatureState) -> Vec<u8> {
     // Writing to a `Vec` cannot fail.
     let _ = write_line(&mut line, feature_id, state);
     line
+}
+
+/// Returns the feature as its line has it. A large text that differs from the body is kept in a file.
+#[doc(hidden)]
+pub fn feature_text(feature_id: &str, state: &FeatureState, spool: &Spool) -> io::Result<Bytes> {
+    let body = state.body.bytes();
+    if unchanged_line(feature_id, state).is_some() {
+        return Ok(body.clone());
+    }
+
+    let mut text = SpoolWriter(SpoolBuffer::new(spool.clone(), body.len() + 128));
+    write_line(&mut text, feature_id, state)?;
+    text.0.finish()
+}
+
+/// Pushes small pieces, because the buffer holds each in memory first.
+struct SpoolWriter(SpoolBuffer);
+
+impl Write for SpoolWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(BUFFER);
+        self.0.push(&bytes[..length]);
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Returns the body if it already is the line of [`write_line`], without the line break.

@@ -74,6 +74,12 @@ impl ConsumeJob {
                 let copies = format!("{url} {areas:?} {:?}", self.options.copies.parameters);
                 (url, eight_digits(&copies))
             }
+            SinkUrl::Http(url) => {
+                // Without the user and the password.
+                let url = url::Url::parse(url).ok()?;
+                let service = &url[url::Position::BeforeHost..];
+                return Some(format!("http-{}", eight_digits(service)));
+            }
             SinkUrl::StandardOutput => return Some("stdout".to_owned()),
             _ => return None,
         };

@@ -66,6 +66,8 @@ impl ConsumeJob {
     }
 
     async fn open_all(mut self) -> Result<OpenConsume, Fault> {
+        #[cfg(feature = "http")]
+        self.open_service()?;
         self.check()?;
         self.read_selection();
         self.check_start()?;
@@ -199,7 +201,7 @@ impl ConsumeJob {
         let calls = self.concurrent_calls;
         if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
             return Err(Fault::configuration(format!(
-                "cannot allow {calls} concurrent calls: only the closure of `consume_with` takes them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
+                "cannot allow {calls} concurrent calls: only the closure of `consume_with` and a sink http://… take them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
             )));
         }
         let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);

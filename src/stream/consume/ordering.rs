@@ -16,11 +16,19 @@ use crate::{
 };
 
 impl ConsumeJob {
+    /// Returns whether the job can order for its sink. The other built-in sinks have their own ledgers.
+    fn takes_ordering(&self) -> bool {
+        matches!(
+            self.url,
+            None | Some(SinkUrl::StandardOutput | SinkUrl::Http(_))
+        )
+    }
+
     /// Checks that a start from the state fits the sink and the other settings.
     pub(super) fn check_start(&self) -> Result<(), Fault> {
         let is_copy = self.url.as_ref().is_some_and(SinkUrl::keeps_state)
             || self.sink.as_ref().is_some_and(|it| it.replica().is_some());
-        let can_order = matches!(self.url, None | Some(SinkUrl::StandardOutput))
+        let can_order = self.takes_ordering()
             && self.is_ordered != Some(false)
             && self.areas.selected_digests().count() == self.areas.digests().len();
         let cause = if !self.starts_from_state {
@@ -30,7 +38,7 @@ impl ConsumeJob {
         } else if is_copy && self.uncommitted.is_some() {
             "a copy outlasts its job, so it needs a group; hint: give it one"
         } else if !is_copy && !can_order {
-            "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout: or an ordered handler with all its areas"
+            "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout:, http://… or an ordered handler with all its areas"
         } else {
             return Ok(());
         };
@@ -65,11 +73,7 @@ impl ConsumeJob {
             );
         }
         let sink = &context.sink;
-        let is_built_in = self
-            .url
-            .as_ref()
-            .is_some_and(|it| *it != SinkUrl::StandardOutput);
-        if is_built_in
+        if !self.takes_ordering()
             || sink.replica().is_some()
             || !self.is_ordered.unwrap_or(self.replay.is_none())
         {

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import failover
+import http_sink
 import live_router
 import small_events
 from figures import BASELINE, Figures
@@ -29,6 +30,11 @@ def arguments() -> argparse.Namespace:
     events.add_argument("--rounds", type=int, default=3, help="runs of each job")
     readers = small_events.READERS
     events.add_argument("--readers", nargs="*", choices=readers, default=readers, help="jobs after publish")
+
+    http = command("http", "the rate of --sink http://, with answers after 5 ms")
+    http.add_argument("--count", type=int, default=20_000, help="number of buildings")
+    http.add_argument("--rounds", type=int, default=3, help="runs of the job")
+    http.add_argument("--calls", type=int, default=16, help="concurrent calls")
 
     router = command("router", "a router with live positions, and its restart")
     router.add_argument("--rounds", type=int, default=3, help="rounds of each router")
@@ -71,6 +77,9 @@ def main() -> None:
     figures = Figures()
     if args.command == "events":
         small_events.measure(variants, args.count, args.rounds, args.readers, figures)
+    elif args.command == "http":
+        for variant in variants:
+            http_sink.measure(variant, args.count, args.rounds, args.calls, figures)
     else:
         for variant in variants:
             with new_site(variant) as site:

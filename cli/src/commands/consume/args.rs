@@ -10,7 +10,7 @@ use geoclaim::{
     sink::{OnLeft, SinkUrl},
 };
 
-use super::{copies::ObjectArgs, output_topic::TopicArgs, replay::ReplayArgs};
+use super::{copies::ObjectArgs, http::HttpArgs, output_topic::TopicArgs, replay::ReplayArgs};
 use crate::{
     args::{
         ConnectionArgs, DeadLetterArgs, LedgerArgs, ReportArgs, SpoolArgs, areas::AreaArgs, time,
@@ -39,7 +39,8 @@ pub(crate) struct ConsumeArgs {
     /// Destination of the features: gpkg:FILE, postgres://USER@HOST/DATABASE (password in
     /// PGPASSWORD), kafka:TOPIC, kafka:PREFIX{area} (a router, with a topic for each area),
     /// file:///DIR, s3://BUCKET/PREFIX, gs://… or az://… (one clipped
-    /// copy per body and area), or stdout: for lines of GeoJSON on standard output
+    /// copy per body and area), http://HOST/PATH or https://… (a POST for each change),
+    /// or stdout: for lines of GeoJSON on standard output
     #[arg(
         long,
         alias = "output",
@@ -58,11 +59,11 @@ pub(crate) struct ConsumeArgs {
     #[arg(short = 'e', long, visible_alias = "exit-at-end")]
     pub(super) until_end: bool,
     /// Give a new group the features of the snapshot, and then the later changes, instead of each
-    /// change in the log. A group that has run before continues. For stdout:, a GeoPackage and
+    /// change in the log. A group that has run before continues. For stdout:, http://…, a GeoPackage and
     /// PostGIS
     #[arg(long)]
     pub(super) from_state: bool,
-    /// With --sink stdout:, start from the state each time, and leave no offsets or checkpoints.
+    /// With --sink stdout: or http://…, start from the state each time, and leave no offsets or checkpoints.
     /// For a reader that keeps its table in memory
     #[arg(long)]
     pub(super) without_group: bool,
@@ -119,6 +120,8 @@ pub(crate) struct ConsumeArgs {
     pub(super) objects: ObjectArgs,
     #[command(flatten)]
     pub(super) output: TopicArgs,
+    #[command(flatten)]
+    pub(super) http: HttpArgs,
 }
 
 #[derive(Debug, Args)]
@@ -153,6 +156,11 @@ impl ConsumeArgs {
         if self.output.is_given() && !matches!(self.sink, SinkUrl::Topic(_)) {
             return Err(Failure::misuse(
                 "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; hint: give --sink kafka:TOPIC",
+            ));
+        }
+        if self.http != HttpArgs::default() && !matches!(self.sink, SinkUrl::Http(_)) {
+            return Err(Failure::misuse(
+                "cannot use these options: --concurrent-calls, --sink-timeout, --sink-header and --sink-header-file need a service; hint: give --sink http://HOST/PATH",
             ));
         }
         self.replay.check(&self.sink)

@@ -46,7 +46,7 @@ pub(crate) struct VerifyArgs {
 /// serves both commands.
 pub(crate) fn without_effect(option: Arg) -> Arg {
     let option = crate::args::tables::for_datasets(option);
-    let headings = ["Replay", "Clipped copies", "Another topic"];
+    let headings = ["Replay", "Clipped copies", "Another topic", "A service"];
     let names = [
         "until_end",
         "from_state",

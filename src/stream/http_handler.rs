@@ -1,0 +1,64 @@
+//! The handler that posts each change to a service, as a CloudEvent in the binary mode of the HTTP binding.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use geoclaim_common::{Fault, Setting, Spool, store::WebReceiver};
+use geoclaim_consumer::sink::{Change, ChangeKind, lines::feature_text};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+use super::handler::{ChangeCall, convert};
+
+/// What the binding escapes besides non-ASCII, and `+`, which many decoders take for a space.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b'+');
+
+pub(crate) struct HttpHandler {
+    pub(crate) receiver: WebReceiver,
+    pub(crate) topic: String,
+}
+
+#[async_trait]
+impl ChangeCall for HttpHandler {
+    async fn call(&self, change: &Change, spool: Spool) -> Result<(), Fault> {
+        let body = convert(change, spool, body_of).await?;
+        self.receiver
+            .post(headers_of(change, &self.topic), body)
+            .await
+    }
+}
+
+fn headers_of(change: &Change, topic: &str) -> Vec<(&'static str, String)> {
+    let escaped = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+    let kind = match change.kind {
+        ChangeKind::Upsert(_) => "upsert",
+        ChangeKind::Leave => "left",
+        ChangeKind::Delete => "deleted",
+    };
+
+    let mut headers = vec![
+        ("ce-specversion", "1.0".to_owned()),
+        ("ce-type", format!("geoclaim.feature.{kind}")),
+        ("ce-source", format!("/geoclaim/{}", escaped(topic))),
+        ("ce-subject", escaped(&change.feature_id)),
+        ("ce-id", escaped(&change.event_id)),
+    ];
+    if let Some(version) = change.version {
+        headers.push(("ce-sequence", version.to_string()));
+    }
+    if let Some(time) = change.occurred_at {
+        headers.push(("ce-time", time.to_rfc3339()));
+    }
+    if change.state().is_some() {
+        headers.push(("content-type", "application/geo+json".to_owned()));
+    }
+    headers
+}
+
+fn body_of(change: &Change, spool: &Spool) -> Result<Bytes, Fault> {
+    let Some(state) = change.state() else {
+        return Ok(Bytes::new());
+    };
+    feature_text(&change.feature_id, state, spool).map_err(|error| {
+        Fault::configuration(format!("cannot keep a large feature in a file: {error}"))
+            .about(Setting::SpoolDirectory)
+    })
+}
