@@ -1,6 +1,12 @@
 //! Overview of a store and its datasets. Of a dataset, it reads only manifests; of a stream, also the tail.
 
-use std::collections::BTreeSet;
+mod groups;
+#[cfg(feature = "kafka")]
+mod kafka_groups;
+#[cfg(feature = "gpkg")]
+mod local_groups;
+
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
@@ -21,8 +27,9 @@ use crate::{
         no_dataset, released,
     },
     state::{CurrentState, StateExtent},
-    topics::blocking,
+    topics::TopicPlace,
 };
+pub use groups::GroupStatus;
 
 /// Most tables whose lists of parts are read at the same time.
 const TABLES_AT_ONCE: usize = 8;
@@ -87,6 +94,9 @@ pub struct DatasetStatus {
     pub downloads: Vec<DatasetDownload>,
     /// The consumer groups that have read its topic.
     pub groups: Vec<GroupLag>,
+    /// These groups in detail, and those of the regional topics behind its routers. The worst comes first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub consumers: Vec<GroupStatus>,
     /// The router that fills its topic, if that is a regional one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub router: Option<RouterStatus>,
@@ -221,6 +231,19 @@ impl StoreStatus {
 }
 
 impl DatasetStatus {
+    fn set_groups(&mut self, mut rows: Vec<GroupStatus>) {
+        rows.sort_by_key(|row| (row.topic.clone(), row.group.clone()));
+        for row in rows.iter().filter(|row| row.topic == self.topic) {
+            if let Some((group, lag)) = row.group.clone().zip(row.lag) {
+                self.groups.push(GroupLag { group, lag });
+            }
+        }
+
+        rows.retain(|row| !row.is_ended_replay());
+        rows.sort_by_key(|row| Reverse(row.severity()));
+        self.consumers = rows;
+    }
+
     /// Reads the releases down to the number `first`.
     async fn of(store: &Store, name: &str, first: u64) -> Result<Option<Self>, Fault> {
         let files = ReleaseFiles::of(store, name);
@@ -327,7 +350,7 @@ impl Connection {
     /// # Errors
     /// Returns an error if there is neither a dataset nor a topic of this name, or one cannot be read.
     pub async fn status(&self) -> Result<DatasetStatus, Fault> {
-        self.boxed_status().await
+        self.for_job().boxed_status().await
     }
 
     #[inline(never)]
@@ -356,11 +379,15 @@ impl Connection {
                 }
             };
             if has_topic {
-                let groups = blocking(move || place.lags(&name)).await?;
-                status.groups = groups
-                    .into_iter()
-                    .map(|(group, lag)| GroupLag { group, lag })
-                    .collect();
+                status.set_groups(match &place {
+                    #[cfg(feature = "kafka")]
+                    TopicPlace::Kafka(kafka) => kafka_groups::read(kafka, &store, &name).await?,
+                    #[cfg(feature = "gpkg")]
+                    TopicPlace::Local(directory) => {
+                        local_groups::read(directory, &store, &name).await?
+                    }
+                    TopicPlace::Nowhere => Vec::new(),
+                });
                 #[cfg(feature = "kafka")]
                 {
                     status.router = self.router_status(&store).await;

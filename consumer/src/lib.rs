@@ -68,6 +68,7 @@ pub mod report;
 pub mod resolve;
 mod settings;
 pub mod sink;
+mod waits;
 
 #[cfg(feature = "postgis")]
 use geoclaim_common::postgres;

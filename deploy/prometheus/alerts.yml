@@ -13,6 +13,13 @@ groups:
           summary: "Consumer {{ $labels.instance }} does not answer"
           runbook_url: docs/guides/monitoring.md#geoclaimdown
 
+      - alert: GeoclaimStalled
+        expr: geoclaim_consumer_stalled_seconds > 300
+        labels: { severity: critical }
+        annotations:
+          summary: "A job of {{ $labels.instance }} has been stuck for {{ $value | humanizeDuration }}; its log says why"
+          runbook_url: docs/guides/monitoring.md#geoclaimstalled
+
       - alert: GeoclaimStuck
         # After a transaction, one record of a partition always counts as unread.
         expr: |

@@ -14,6 +14,7 @@ tests:
       - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="a",outcome="applied"}', values: "0+60x30" }
       - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="a",outcome="dead_lettered"}', values: "3x30" }
       - { series: 'geoclaim_consumer_oldest_event_age_seconds{job="geoclaim",instance="a"}', values: "2x30" }
+      - { series: 'geoclaim_consumer_stalled_seconds{job="geoclaim",instance="a"}', values: "0x22 30 90 150 0x5" }
       - { series: 'geoclaim_retries_total{job="geoclaim",instance="a",operation="fetch",reason="unavailable"}', values: "4x30" }
       - { series: 'geoclaim_consumer_rebalances_total{job="geoclaim",instance="a",change="assigned"}', values: "1x30" }
       - { series: 'geoclaim_consumer_expired_total{job="geoclaim",instance="a"}', values: "0x30" }
@@ -30,6 +31,7 @@ tests:
       - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="b",outcome="dead_lettered"}', values: "0x20 1x10" }
       - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="b",outcome="rejected"}', values: "0x20 2x10" }
       - { series: 'geoclaim_consumer_oldest_event_age_seconds{job="geoclaim",instance="b"}', values: "700x30" }
+      - { series: 'geoclaim_consumer_stalled_seconds{job="geoclaim",instance="b"}', values: "0x15 30+60x15" }
       - { series: 'geoclaim_retries_total{job="geoclaim",instance="b",operation="fetch",reason="unavailable"}', values: "0+10x30" }
       - { series: 'geoclaim_consumer_rebalances_total{job="geoclaim",instance="b",change="assigned"}', values: "0+1x30" }
       - { series: 'geoclaim_consumer_expired_total{job="geoclaim",instance="b"}', values: "0x20 1x10" }
@@ -40,6 +42,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="GeoclaimDown",instance="a"}', value: 1 }
           - { labels: '{alertname="GeoclaimStuck",instance="a"}', value: 1 }
+          - { labels: '{alertname="GeoclaimStalled",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimLate",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimRecordsExpired",instance="b"}', value: 1 }
           - { labels: '{alertname="GeoclaimCopyIncomplete",instance="b"}', value: 1 }

@@ -33,6 +33,8 @@ pub(crate) fn record_metrics() -> Result<PrometheusHandle> {
 pub(crate) fn of(shards: Vec<Shard>, metrics: PrometheusHandle) -> Router {
     Router::new()
         .route("/health", get(health))
+        // For a liveness probe. A restart would cure nothing that `/health` reports.
+        .route("/alive", get(async || "ok\n"))
         .route("/metrics", get(move |shards| render(shards, metrics)))
         .route("/shards/{name}", put(move_border))
         .route("/shards/{name}/caught-up", get(caught_up))
@@ -58,6 +60,8 @@ async fn render(State(shards): Shards, metrics: PrometheusHandle) -> String {
         counter!("shard_applied_events_total", &labels).absolute(report.applied);
         counter!("shard_fetched_bytes_total", &labels).absolute(report.bytes_fetched);
         gauge!("shard_healthy", &labels).set(u8::from(shard.trouble().is_none()));
+        gauge!("shard_stalled_seconds", &labels)
+            .set(shard.status.stalled_for().unwrap_or_default());
     }
     metrics.render()
 }

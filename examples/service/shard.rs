@@ -11,9 +11,6 @@ use tokio::sync::Mutex;
 
 use crate::{Result, variable};
 
-/// Time without a poll of Kafka after which a shard counts as stuck.
-const STUCK: Duration = Duration::from_secs(120);
-
 /// Longest time for which a request waits for a shard to catch up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -84,13 +81,14 @@ impl Shard {
 
     /// Returns why the shard is not healthy, if it is not.
     pub(crate) fn trouble(&self) -> Option<String> {
-        if let Some(gap) = self.status.now().gap {
+        if let Some((time, cause)) = self.status.stalled_for().zip(self.status.stall_cause()) {
+            Some(format!("stuck for {} s: {cause}", time.as_secs()))
+        } else if let Some(gap) = self.status.now().gap {
             Some(format!("the copy is incomplete: {gap}"))
         } else if !self.status.has_joined() {
             Some("starting".to_owned())
         } else {
-            let silence = self.status.since_last_poll().filter(|it| *it > STUCK)?;
-            Some(format!("no poll of Kafka for {} s", silence.as_secs()))
+            None
         }
     }
 }

@@ -23,6 +23,7 @@
 mod equal;
 mod extent;
 mod forgetting;
+mod group_gaps;
 mod job;
 mod known;
 mod lookups;
@@ -37,6 +38,7 @@ mod write;
 
 pub(crate) use extent::StateExtent;
 pub(crate) use forgetting::ForgottenDeletions;
+pub(crate) use group_gaps::{GroupGaps, group_file};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use known::{Encounter, KnownFeatures};
 pub(crate) use lookups::{CheckedTail, LookupScope};

@@ -263,41 +263,6 @@ Self::Nowhere => Err(no_topic()),
         }
     }
 
-    /// Returns each group that has read a topic, with the number of records that it has not read. Blocks.
-    pub(crate) fn lags(&self, topic: &str) -> Result<Vec<(String, u64)>, Fault> {
-        let groups = match self {
-            Self::Nowhere => return Err(no_topic()),
-            #[cfg(feature = "kafka")]
-            Self::Kafka(kafka) => kafka::group_names(kafka)?,
-            #[cfg(feature = "gpkg")]
-            Self::Local(directory) => directory.open(topic)?.groups()?,
-        };
-        let mut lags = Vec::new();
-        // Each group needs a client of its own, which mostly waits.
-        for some in groups.chunks(16) {
-            let progress = |group: &str| {
-                Ok::<_, Fault>(GroupProgress::of(self.positions(topic, group)?()?.values()))
-            };
-            let all = std::thread::scope(|scope| {
-                let threads =
-                    Vec::from_iter(some.iter().map(|group| scope.spawn(|| progress(group))));
-                Vec::from_iter(threads.into_iter().map(|it| {
-                    it.join()
-                        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-                }))
-            });
-            for (group, progress) in some.iter().zip(all) {
-                let progress = progress?;
-                // A group of Kafka that has committed nothing here reads other topics.
-                if self.is_local() || progress.read + progress.deleted > progress.missed {
-                    lags.push((group.clone(), progress.unread + progress.missed));
-                }
-            }
-        }
-        lags.sort();
-        Ok(lags)
-    }
-
     /// Returns how much of a topic a group has read.
     pub async fn progress(&self, topic: &str, group: &str) -> Result<GroupProgress, Fault> {
         let place = self.clone();

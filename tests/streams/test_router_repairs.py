@@ -236,6 +236,7 @@ def test_a_router_whose_transaction_reaches_no_broker_shows_that_and_can_be_stop
         wait_until(lambda: proxy.is_down)
         world.wait_until_said(router, "the router makes no progress")
         assert age() >= 30
+        assert re.search(rb"\ngeoclaim_consumer_stalled_seconds [1-9]", fetch(f"http://{address}/metrics"))
         with pytest.raises(HTTPError) as probe:
             fetch(f"http://{address}/readyz")
         assert b"no progress for" in probe.value.read()

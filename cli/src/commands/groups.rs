@@ -7,8 +7,8 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("First steps", &["demo", "schema"]),
     ("Streams", &["publish", "consume"]),
-    ("Datasets", &["push", "pull", "status", "diff", "log", "rollback"]),
-    ("Streams and datasets", &["verify", "export", "sweep"]),
+    ("Datasets", &["push", "pull", "diff", "log", "rollback"]),
+    ("Streams and datasets", &["status", "verify", "export", "sweep"]),
     ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),
     ("Operating a stream", &["snapshot", "redrive", "audit", "owners", "janitor", "load"]),
     ("Setup", &["config", "completions"]),

@@ -13,7 +13,7 @@ use crate::{
     args::{ConnectionArgs, Given as _, ReportArgs},
     failure::Failure,
     invocation,
-    output::{self, one_line},
+    output::{self, group_table, one_line},
     settings_file::env::is_typed,
 };
 
@@ -95,7 +95,7 @@ fn print_store(store: &StoreStatus) {
         match store.stream_details.iter().find(|it| it.topic == *name) {
             Some(stream) => print_heading(stream),
             None => output::line(&format!(
-                "{}: a stream; with its brokers and --topic, status counts its features",
+                "{}: a stream; with its brokers and --topic, status counts its features and lists its groups",
                 output::strong(one_line(name))
             )),
         }
@@ -208,6 +208,7 @@ fn print_dataset(dataset: &DatasetStatus) {
             .trim_end(),
         );
     }
+    group_table::print(&dataset.consumers);
     if let Some(it) = &dataset.router {
         let state = match it.lag {
             _ if it.is_retired => "no longer has that area".to_owned(),
@@ -218,13 +219,6 @@ fn print_dataset(dataset: &DatasetStatus) {
             "it has the area {} of the topic {}; the router {} {state}",
             it.area, it.source, it.group
         )));
-    }
-    for it in &dataset.groups {
-        output::line(&format!(
-            "the group {} is {} behind",
-            one_line(&it.group),
-            output::counted(it.lag, "event", "events")
-        ));
     }
 }
 

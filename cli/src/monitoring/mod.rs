@@ -75,32 +75,32 @@ impl Health {
 
     /// Returns why the service must be restarted, if it must.
     fn check_alive(&self) -> Result<(), String> {
-        match self.0.get().and_then(|it| it.as_ref()?.since_last_poll()) {
-            Some(silent) if silent > LONGEST_POLL => {
+        let Some(Some(status)) = self.0.get() else {
+            return Ok(());
+        };
+        match status.since_last_poll() {
+            // In a rebalance, the polls wait for the sink. A restart would not end its outage.
+            Some(silent) if silent > LONGEST_POLL && status.stalled_for().is_none() => {
                 Err(format!("no poll for {} s", silent.as_secs()))
-            }
-            _ => self.check_progress(LONGEST_POLL),
-        }
-    }
-
-    /// Fails if the service is a router that has stalled for longer than `patience`.
-    fn check_progress(&self, patience: Duration) -> Result<(), String> {
-        match self.0.get().and_then(|it| it.as_ref()?.stalled_for()) {
-            Some(stall) if stall > patience => {
-                Err(format!("no progress for {} s", stall.as_secs()))
             }
             _ => Ok(()),
         }
     }
 
-    /// Returns why the service does not process events yet, if so.
+    /// Returns why the service does not process events, if so.
     fn check_ready(&self) -> Result<(), String> {
+        // The cause stays in the log, because this port has no authentication.
+        if let Some(Some(status)) = self.0.get()
+            && let Some(stall) = status.stalled_for()
+        {
+            return Err(format!("no progress for {} s", stall.as_secs()));
+        }
         match self.0.get() {
             None => Err("starting".to_owned()),
             Some(Some(status)) if !status.has_joined() => {
                 Err("waiting for the consumer group".to_owned())
             }
-            Some(_) => self.check_alive().and(self.check_progress(Duration::ZERO)),
+            Some(_) => self.check_alive(),
         }
     }
 }

@@ -23,6 +23,7 @@ mod fault;
 mod follower;
 mod follower_offsets;
 mod group;
+mod group_list;
 mod iam;
 #[cfg(feature = "msk")]
 mod iam_token;
@@ -35,6 +36,7 @@ mod progress;
 mod properties;
 mod ranges;
 mod reader;
+mod record_times;
 mod replay;
 mod scan;
 mod security;
@@ -56,12 +58,16 @@ pub use extent::{RecreationWatch, TopicExtent, topic_extent};
 pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_names, group_state};
+#[doc(hidden)]
+pub use group_list::{ListedGroup, list_groups};
 pub use offsets::OpenTransactions;
 pub use partitioner::{PARTITION_NOTICE_TIME, partition_of_key};
 pub use progress::{GroupReader, group_progress};
 pub use properties::{KafkaProperties, REFUSED_PROPERTIES};
 pub use ranges::read_ranges;
 pub use reader::{read_everything, read_topic, readable_partitions};
+#[doc(hidden)]
+pub use record_times::record_times;
 pub use replay::{begin_at, commit_offsets};
 pub use settings::KafkaSettings;
 pub use source::Membership;

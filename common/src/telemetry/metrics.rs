@@ -76,6 +76,8 @@ metrics! {
         "Memory reserved for bodies, in bytes";
     OLDEST_EVENT_AGE = Gauge "geoclaim_consumer_oldest_event_age_seconds" []
         "Age of the oldest event that was received and is not finished; 0 if there is none";
+    STALLED = Gauge "geoclaim_consumer_stalled_seconds" []
+        "Time for which a job has been stuck, once that is 30 seconds; otherwise 0";
     LAG = Gauge "geoclaim_consumer_lag_records" ["topic", "partition"]
         "Records that the consumer group has not finished, for each assigned partition of Kafka";
     REBALANCES = Counter "geoclaim_consumer_rebalances_total" ["change"]

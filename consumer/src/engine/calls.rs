@@ -24,7 +24,7 @@ use super::{
     ordering::OrderingFilter,
     record::{EngineContext, PendingChange},
 };
-use crate::sink::Change;
+use crate::{report::ConsumeCounters, sink::Change};
 
 tokio::task_local! {
     pub(super) static CALLS: Arc<BatchCalls>;
@@ -36,6 +36,7 @@ struct CalledRecord {
     position: LogPosition,
     span: Span,
     assignment: Arc<Assignment>,
+    wait: u64,
 }
 
 /// The place of a change in its batch, and the result of its call.
@@ -44,6 +45,7 @@ type EndedCall = (usize, Result<(), Fault>);
 /// The calls for one batch, through all its retries and parts.
 pub(super) struct BatchCalls {
     records: Vec<CalledRecord>,
+    counters: Arc<ConsumeCounters>,
     ordering: Option<Arc<dyn OrderingFilter>>,
     /// The last call for each feature.
     ended: Mutex<HashMap<String, EndedCall>>,
@@ -53,16 +55,18 @@ pub(super) struct BatchCalls {
 
 impl BatchCalls {
     pub(super) fn of(context: &EngineContext, batch: &[PendingChange]) -> Arc<Self> {
-        let record = |it: &PendingChange| CalledRecord {
-            feature_id: it.change.feature_id.clone(),
-            position: it.change.position,
-            span: it.in_flight.ticket.span().clone(),
-            assignment: Arc::clone(it.in_flight.ticket.assignment()),
+        let record = |PendingChange { change, in_flight }: &PendingChange| CalledRecord {
+            feature_id: change.feature_id.clone(),
+            position: change.position,
+            span: in_flight.ticket.span().clone(),
+            assignment: Arc::clone(in_flight.ticket.assignment()),
+            wait: in_flight.ticket.wait,
         };
         // A replica makes no calls, and has large batches.
         let batch = context.sink.replica().map_or(batch, |_| &[]);
         Arc::new(Self {
             records: batch.iter().map(record).collect(),
+            counters: Arc::clone(&context.counters),
             ordering: context.ordering.clone(),
             ended: Mutex::default(),
             is_cut_short: AtomicBool::new(false),
@@ -124,6 +128,10 @@ pub async fn call_once(
         _ => {}
     }
     let result = call.instrument(calls.records[place].span.clone()).await;
+    if result.is_ok() {
+        // The record ends only with its batch, but is not what that waits for.
+        calls.counters.waits.end(calls.records[place].wait);
+    }
     let ended = (place, result.clone());
     calls.ended.lock().insert(change.feature_id.clone(), ended);
     result

@@ -24,6 +24,7 @@ use crate::{
         AdmittedFetch, BodyBytes, BodyReservation, FetchFailure, OfferedPatch, rest_while_assigned,
     },
     sink::{MatchedEnvelope, Sink as _},
+    waits::Awaited,
 };
 
 impl EngineContext {
@@ -43,6 +44,7 @@ impl EngineContext {
             self.end_as_duplicate(request);
             return Ok(RecordResult::Ended);
         }
+        request.in_flight.ticket.wait_for(Awaited::Body);
         let reservation = Arc::new(reservation);
         // If later records wait for this one, it keeps its memory while its body is missing.
         // Otherwise, later records could take the memory, and no record could continue.
@@ -104,6 +106,9 @@ impl EngineContext {
         fetched: Result<FetchResult, FetchFailure>,
         kept: Option<Arc<BodyReservation>>,
     ) -> Result<RecordResult, Fault> {
+        if fetched.is_ok() {
+            request.in_flight.ticket.wait_for(Awaited::Sink);
+        }
         match fetched {
             Ok(FetchResult::Checked(kind)) => {
                 let change = kind.map(|kind| request.wanted.into_change(request.position, kind));

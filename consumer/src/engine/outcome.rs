@@ -14,6 +14,7 @@ use super::ticket::RecordTicket;
 use crate::{
     dead_letter::{FinalFault, Origin},
     report::Outcome,
+    waits::Awaited,
 };
 
 impl EngineContext {
@@ -80,6 +81,7 @@ impl EngineContext {
                 .map_or(ticket.offset(), |defect| defect.first_offset),
             timestamp_ms: timestamp.map(Timestamp::as_millis),
         };
+        ticket.wait_for(Awaited::DeadLetter);
         trace::fail(ticket.span(), &failed.fault.detail);
         telemetry::dead_lettered(
             &failed.fault,

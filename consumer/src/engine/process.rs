@@ -35,12 +35,22 @@ fn compare(
 impl EngineContext {
     /// Executes the next step of a record, or returns the work that is left.
     pub(super) fn process(self: &Arc<Self>, parsed: ParsedRecord) -> Processing {
-        let in_flight = parsed.in_flight;
+        let mut in_flight = parsed.in_flight;
         let position = parsed.position;
         // Fencing: dropping the record leaves its offset unfinished for the new owner.
         if in_flight.ticket.is_fenced() {
             return Processing::Done(RecordResult::Ended);
         }
+
+        in_flight.ticket.begin_work(match &parsed.step {
+            RecordStep::Tell(change) => change.feature_id.clone(),
+            RecordStep::Examine(wanted, _) | RecordStep::Fetch(wanted, _) => {
+                wanted.envelope.feature_id.clone()
+            }
+            _ => String::from_utf8_lossy(in_flight.record.key.as_deref().unwrap_or_default())
+                .into_owned(),
+        });
+
         let context = Arc::clone(self);
         let fault = match parsed.step {
             RecordStep::End(outcome) => {

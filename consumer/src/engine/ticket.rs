@@ -12,7 +12,10 @@ use geoclaim_common::{
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::Span;
 
-use crate::report::{ConsumeCounters, Outcome, add};
+use crate::{
+    report::{ConsumeCounters, Outcome, add},
+    waits::Awaited,
+};
 
 /// What waits for the end of a record or a row.
 #[derive(Debug)]
@@ -44,6 +47,8 @@ pub(super) struct RecordTicket {
     since: Timestamp,
     counters: Arc<ConsumeCounters>,
     span: Span,
+    /// Number of the record among the waits of the counters; 0 before its work begins.
+    pub(super) wait: u64,
 }
 
 impl RecordTicket {
@@ -77,7 +82,17 @@ impl RecordTicket {
             since,
             counters: Arc::clone(counters),
             span,
+            wait: 0,
         }
+    }
+
+    /// Notes that the work on the record begins. From now on, it can make its job stuck.
+    pub(super) fn begin_work(&mut self, feature_id: String) {
+        self.wait = self.counters.waits.begin(feature_id);
+    }
+
+    pub(super) fn wait_for(&self, awaited: Awaited) {
+        self.counters.waits.change(self.wait, awaited);
     }
 
     /// Returns the span of the record. It ends when the ticket is dropped.
@@ -136,6 +151,7 @@ impl RecordTicket {
 impl Drop for RecordTicket {
     fn drop(&mut self) {
         self.counters.in_flight.end(self.since);
+        self.counters.waits.end(self.wait);
         if let Some(receipt) = &self.receipt {
             if let Receipt::Row { has_unfinished, .. } = receipt {
                 has_unfinished.store(true, Ordering::Relaxed);

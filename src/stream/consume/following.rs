@@ -176,6 +176,7 @@ impl<'a> EngineRun<'a> {
             .parts
             .ordered_run(self.start.kind != StateKind::Plain, &self.start.first)
             .await;
+        *status.copy.order.lock() = order.as_ref().map(Arc::downgrade).unwrap_or_default();
         let outdated = async {
             let bookmarks = self.start.bookmarks.as_deref();
             if bookmarks.is_none() && order.is_none() && !self.start.watches_output(self.parts) {

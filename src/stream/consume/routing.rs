@@ -19,6 +19,7 @@ use super::{
     live::LiveSelection,
     questions::QuestionsEnd,
     route_watch::RouteWatch,
+    stall::StallDisplay,
     status::{ConsumeStatus, Consumed},
 };
 use crate::{
@@ -337,8 +338,10 @@ impl OpenRouter {
     }
 
     async fn show_progress(&self) -> Infallible {
+        let mut display = StallDisplay::of(&self.status);
         let show = |stall: Option<Duration>| {
-            let before = std::mem::replace(&mut *self.status.copy.stall.lock(), stall);
+            let before = self.status.stalled_for();
+            display.show(stall, "the router waits for the brokers or the store");
             if before.is_none() && stall.is_some() {
                 let cause = "the router makes no progress, so the regions get no events; check the brokers and the store".to_owned();
                 self.status.notices.give(Notice::Routing { cause });

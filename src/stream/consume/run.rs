@@ -1,6 +1,11 @@
 //! Run of a consume job: takes one [planned](super::plan) step after the other.
 
-use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, telemetry};
@@ -8,10 +13,12 @@ use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause,
 use super::{
     control::RunControl,
     following::EngineRun,
+    gap_report::GapReport,
     live::LiveSelection,
     parts::JobParts,
     plan::{Reading, Step},
     questions::QuestionsEnd,
+    stall,
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };
@@ -75,6 +82,8 @@ impl SinkJob {
         #[cfg(feature = "kafka")]
         let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));
+        let mut gap_report = GapReport::of(&self.parts, &self.start.state);
+        status.copy.is_paused.store(true, Ordering::Relaxed);
         let stopping = async {
             shutdown.await;
             control.stop();
@@ -86,7 +95,10 @@ impl SinkJob {
             ended = self.run_to_true_end(&control).boxed() => ended,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
+            never = stall::watch(&status).boxed() => match never {},
+            never = gap_report.follow().boxed() => match never {},
         };
+        gap_report.save().boxed().await;
         let ended = ended.and(sink.close().await);
         #[cfg(feature = "kafka")]
         let ended = match ended {
@@ -167,6 +179,7 @@ impl SinkJob {
         let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
         while step != Step::Done {
             tracing::info!("{}", step.in_words());
+            *self.parts.status.copy.step.lock() = Some(step);
             step = match step {
                 Step::Follow => {
                     let started = Stopwatch::start();

@@ -3,8 +3,8 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -18,10 +18,11 @@ use geoclaim_common::{
 use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions, PatchCounts};
 use parking_lot::Mutex;
 
-use super::questions::CatchUpQuestions;
+use super::{plan::Step, questions::CatchUpQuestions};
 use crate::{
-    Connection, CopyGap, Notice, StateProgress, notice::NoticeList,
-    stream::order::UncommittedOffsets,
+    Connection, CopyGap, Notice, StateProgress,
+    notice::NoticeList,
+    stream::order::{OrderedRun, UncommittedOffsets},
 };
 
 /// Result of a consume job. The copy can be incomplete although the job has no error, so
@@ -113,8 +114,14 @@ pub(super) struct CopyHealth {
     pub(super) is_paused: AtomicBool,
     pub(super) gauges: JobGauges,
     pub(super) regional_topics: Mutex<Vec<String>>,
-    /// See [`ConsumeStatus::stalled_for`].
-    pub(super) stall: Mutex<Option<Duration>>,
+    /// For how long the job has been stuck, and why.
+    pub(super) stall: Mutex<Option<(Duration, String)>>,
+    /// The step that the job takes.
+    pub(super) step: Mutex<Option<Step>>,
+    /// The ordering rule of the running engine.
+    pub(super) order: Mutex<Weak<OrderedRun>>,
+    /// Number of times that the job has come to a new verdict on its copy.
+    pub(super) verdicts: AtomicU64,
 }
 
 impl ConsumeStatus {
@@ -122,13 +129,15 @@ impl ConsumeStatus {
     pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
         let incomplete = f64::from(gap.is_some() || is_unchecked || self.is_unrouted());
         self.copy.gauges.set_in_max(COPY_INCOMPLETE, incomplete);
-        self.copy
-            .is_unchecked
-            .store(is_unchecked, Ordering::Relaxed);
+        let was_unchecked = self.copy.is_unchecked.swap(is_unchecked, Ordering::Relaxed);
         if is_unchecked {
             return;
         }
         let before = std::mem::replace(&mut *self.copy.gap.lock(), gap);
+        let verdicts = &self.copy.verdicts;
+        if was_unchecked || gap != before || verdicts.load(Ordering::Relaxed) == 0 {
+            verdicts.fetch_add(1, Ordering::Relaxed);
+        }
         if let Some(cause) = gap.filter(|_| gap != before) {
             self.notices.give(Notice::IncompleteCopy { cause });
         }
@@ -203,10 +212,18 @@ impl ConsumeStatus {
         self.copy.regional_topics.lock().clone()
     }
 
-    /// Returns for how long a router has made no progress, once that is half a minute.
-    #[doc(hidden)]
+    /// Returns for how long the job has been stuck, once that is half a minute. A job that is idle, or
+    /// works off a backlog, is not stuck.
+    ///
+    /// Use it for alerts and readiness, but not for liveness. The job goes on by itself after an outage.
     pub fn stalled_for(&self) -> Option<Duration> {
-        *self.copy.stall.lock()
+        self.copy.stall.lock().as_ref().map(|(time, _)| *time)
+    }
+
+    /// Returns what a [stuck](Self::stalled_for) job waits for, with the feature if there is one.
+    /// The text is for people, and can change.
+    pub fn stall_cause(&self) -> Option<String> {
+        self.copy.stall.lock().clone().map(|(_, cause)| cause)
     }
 
     /// Returns the name of the consumer in the ledger.

@@ -6,12 +6,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use geoclaim_common::{
-    Clock as _, Digest, Fault, FaultKind,
-    clock::SystemClock,
-    retention::{output_status, without_colon},
-    store::Store,
-};
+use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, store::Store};
 use object_store::{ObjectStoreExt as _, memory::InMemory, path::Path};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -28,7 +23,7 @@ use crate::{
     base::selection::Selection,
     notice::NoticeList,
     release::ReleaseFiles,
-    state::CurrentState,
+    state::{CurrentState, group_file},
     stream::copy::CopyContext,
     stream::stored_json::{FILE_BYTES, JsonContent, StoredJson, WritePermission},
 };
@@ -205,8 +200,7 @@ impl CheckpointStore {
     }
 
     fn key_in(&self, folder: &str, name: &str) -> Path {
-        let names = format!("{folder}\n{}\n\n{name}", self.group);
-        without_colon(&output_status(Digest::of(names.as_bytes())))
+        group_file(folder, &self.group, name)
     }
 
     /// Changes a file. If the store allows this client to read only, keeps the result in memory.

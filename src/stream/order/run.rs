@@ -1,6 +1,6 @@
 //! What the polling thread, the engine and the takeovers of one run share.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use futures_util::future::try_join_all;
 use geoclaim_common::{Fault, FaultKind};
@@ -30,6 +30,8 @@ pub(crate) struct OrderedRun {
     pub(super) state: Mutex<OrderState>,
     /// Signals a new partition, or a record that waits for more of the state.
     pub(super) work: Arc<Notify>,
+    /// Whether this work is under way, or is being retried.
+    pub(crate) is_working: AtomicBool,
     /// Signals that this work has failed for good, or that the run is fenced or must restart.
     pub(super) failed: Notify,
     /// Held while the sink applies a batch.
@@ -55,6 +57,7 @@ impl OrderedRun {
             has_state,
             state: Mutex::new(state),
             work,
+            is_working: AtomicBool::new(false),
             failed: Notify::new(),
             applying: Default::default(),
             saving: Default::default(),

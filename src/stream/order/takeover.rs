@@ -1,6 +1,12 @@
 //! The work beside the engine: takes assigned partitions over, and reads the parts of the index that records need.
 
-use std::{collections::BTreeMap, convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use geoclaim_common::{
     Fault, FaultKind,
@@ -73,7 +79,9 @@ impl OrderedRun {
         let mut damaged = BTreeMap::new();
         loop {
             if failures == 0 {
+                self.is_working.store(false, Ordering::Relaxed);
                 self.work.notified().await;
+                self.is_working.store(true, Ordering::Relaxed);
             }
             // A takeover also lists the snapshots. Without a new partition, it then only catches up
             // with the records that the other members have read.

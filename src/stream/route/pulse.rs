@@ -61,7 +61,7 @@ impl RouterPulse {
     pub(crate) async fn follow(
         &self,
         steps: &StateProgress,
-        show: impl Fn(Option<Duration>),
+        mut show: impl FnMut(Option<Duration>),
     ) -> Infallible {
         let gauges = JobGauges::default();
         let mut silence = Stopwatch::start();

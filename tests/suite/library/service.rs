@@ -186,7 +186,10 @@ async fn shards_end_right_after_a_kill_and_a_moved_border_and_fetch_only_their_b
             positions.values().all(|at| at.next == at.end)
         });
         shard.wait_until("health", || ask(&shard, "/health", None).ends_with("200"));
-        assert!(ask(&shard, "/metrics", None).contains("geoclaim_consumer_fetched_bytes_total"));
+        assert!(ask(&shard, "/alive", None).ends_with("200"));
+        let metrics = ask(&shard, "/metrics", None);
+        assert!(metrics.contains("geoclaim_consumer_fetched_bytes_total"));
+        assert!(metrics.contains("shard_stalled_seconds"));
         let url = site.postgres.url(&site.database);
         let verify = [
             "verify", "--sink", &url, "--layer", name, "--group", &group, "--aoi", areas,

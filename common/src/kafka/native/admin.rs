@@ -25,7 +25,10 @@ pub(super) struct NativeObject<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
 impl<T> NativeObject<T> {
     /// # Safety
     /// `object` is null, or belongs to the caller and can be passed to `destroy`.
-    unsafe fn new(object: *mut T, destroy: unsafe extern "C" fn(*mut T)) -> Option<Self> {
+    pub(super) unsafe fn new(
+        object: *mut T,
+        destroy: unsafe extern "C" fn(*mut T),
+    ) -> Option<Self> {
         NonNull::new(object).map(|object| Self(object, destroy))
     }
 

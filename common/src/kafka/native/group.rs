@@ -1,6 +1,7 @@
-//! Asks the coordinator of a group for its members. The binding can only ask all brokers for all groups.
+//! Asks the coordinator of a group for its members and its offsets. The binding can only ask all
+//! brokers for all members, and needs a client for the offsets of each group.
 
-use std::{collections::BTreeMap, ffi::CString, slice, time::Duration};
+use std::{collections::BTreeMap, ffi::CString, ptr, slice, time::Duration};
 
 use rdkafka::{
     ClientContext,
@@ -9,7 +10,7 @@ use rdkafka::{
     types::RDKafkaErrorCode as Code,
 };
 
-use super::admin::{ask, check, copy, items};
+use super::admin::{NativeObject, ask, check, copy, items};
 
 /// Returns the partitions of a topic that each member has, by its id, or `None` while the group rebalances.
 pub(in crate::kafka) fn group_members<C: ClientContext>(
@@ -22,7 +23,7 @@ pub(in crate::kafka) fn group_members<C: ClientContext>(
     // Only the options for any operation take a timeout that this request has no use for.
     let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
     // SAFETY: the request copies the name. The event is the answer to this request, and owns
-    // everything that is read from it. A list has `cnt` elements.
+    // everything that is read from it.
     unsafe {
         let event = ask(client, operation, None, timeout, |options, queue| {
             let names = &mut name.as_ptr();
@@ -54,17 +55,68 @@ pub(in crate::kafka) fn group_members<C: ClientContext>(
             let member = bindings::rd_kafka_ConsumerGroupDescription_member(found, index);
             let id = copy(bindings::rd_kafka_MemberDescription_consumer_id(member));
             let assignment = bindings::rd_kafka_MemberDescription_assignment(member);
-            let elements = match bindings::rd_kafka_MemberAssignment_partitions(assignment).as_ref()
-            {
-                Some(list) if list.cnt > 0 => slice::from_raw_parts(list.elems, list.cnt as usize),
-                _ => &[],
-            };
-            let of_topic = elements
+            let of_topic = elements(bindings::rd_kafka_MemberAssignment_partitions(assignment))
                 .iter()
                 .filter(|element| copy(element.topic).as_deref() == Some(topic));
             let partitions = of_topic.map(|element| element.partition);
             members.insert(id.unwrap_or_default(), partitions.collect());
         }
         Ok(Some(members))
+    }
+}
+
+/// Returns each committed offset of a group, after its topic and its partition.
+pub(in crate::kafka) fn group_offsets<C: ClientContext>(
+    client: &Client<C>,
+    group: &str,
+    timeout: Duration,
+) -> Result<Vec<(String, i32, i64)>, Code> {
+    let name = CString::new(group).map_err(|_| Code::InvalidGroupId)?;
+    let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
+    // SAFETY: the question copies the name, and the request copies the question. The event is the
+    // answer to this request, and owns everything that is read from it.
+    unsafe {
+        let question = bindings::rd_kafka_ListConsumerGroupOffsets_new(name.as_ptr(), ptr::null());
+        let question = NativeObject::new(
+            question,
+            bindings::rd_kafka_ListConsumerGroupOffsets_destroy,
+        )
+        .ok_or(Code::Fail)?;
+        let event = ask(client, operation, None, timeout, |options, queue| {
+            bindings::rd_kafka_ListConsumerGroupOffsets(
+                client.native_ptr(),
+                &mut question.get(),
+                1,
+                options,
+                queue,
+            );
+        })?;
+        let result = bindings::rd_kafka_event_ListConsumerGroupOffsets_result(event.get());
+        let found =
+            items(|count| bindings::rd_kafka_ListConsumerGroupOffsets_result_groups(result, count));
+        let found = *found.first().ok_or(Code::BadMessage)?;
+
+        let mut offsets = Vec::new();
+        for element in elements(bindings::rd_kafka_group_result_partitions(found)) {
+            if element.offset >= 0 {
+                let topic = copy(element.topic).unwrap_or_default();
+                offsets.push((topic, element.partition, element.offset));
+            }
+        }
+        Ok(offsets)
+    }
+}
+
+/// # Safety
+/// The list is null, or outlives the result.
+unsafe fn elements<'a>(
+    list: *const bindings::rd_kafka_topic_partition_list_t,
+) -> &'a [bindings::rd_kafka_topic_partition_t] {
+    // SAFETY: the condition of this function. A list has `cnt` elements.
+    unsafe {
+        match list.as_ref() {
+            Some(list) if list.cnt > 0 => slice::from_raw_parts(list.elems, list.cnt as usize),
+            _ => &[],
+        }
     }
 }

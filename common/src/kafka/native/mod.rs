@@ -26,9 +26,9 @@ use rdkafka::{
     types::RDKafkaErrorCode,
 };
 
-use crate::stream::Header;
+use crate::{Timestamp, clock::Stopwatch, stream::Header};
 pub(super) use admin::{TopicSettings, create_topic, delete_records, topic_id, topic_settings};
-pub(super) use group::group_members;
+pub(super) use group::{group_members, group_offsets};
 pub(super) use gzip::allow_unpacked;
 
 /// Converts a timeout for librdkafka.
@@ -134,6 +134,30 @@ pub(super) fn poll<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duratio
         };
         bindings::rd_kafka_message_destroy(message);
         polled
+    }
+}
+
+/// Waits for a record, an end or an error of any partition. Returns the topic and the partition,
+/// and the timestamp if it is a record. The binding drops the topic of an end or an error.
+pub(super) fn poll_time<C: ConsumerContext>(
+    consumer: &BaseConsumer<C>,
+    wait: Duration,
+) -> Option<((String, i32), Option<Timestamp>)> {
+    let waiting = Stopwatch::start();
+    loop {
+        let rest = milliseconds(wait.checked_sub(waiting.elapsed())?);
+        // SAFETY: the client is alive for the whole call. The message is ours, and keeps its topic alive.
+        unsafe {
+            let message = bindings::rd_kafka_consumer_poll(consumer.client().native_ptr(), rest);
+            let message = admin::NativeObject::new(message, bindings::rd_kafka_message_destroy)?;
+            let found = &*message.get();
+            if !found.rkt.is_null() {
+                let topic = admin::copy(bindings::rd_kafka_topic_name(found.rkt))?;
+                let millis = bindings::rd_kafka_message_timestamp(message.get(), ptr::null_mut());
+                let time = (millis >= 0).then(|| Timestamp::from_millis(millis));
+                return Some(((topic, found.partition), time));
+            }
+        }
     }
 }
 
