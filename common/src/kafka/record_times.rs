@@ -12,7 +12,7 @@ use super::{
 use crate::{Fault, Timestamp};
 
 /// A topic, a partition and an offset.
-type RecordPlace = (String, i32, i64);
+type TopicOffset = (String, i32, i64);
 
 /// Returns the timestamp of the first committed record at or after each place. Leaves out a place
 /// that has no such record, or whose record this client cannot read. Blocks.
@@ -21,8 +21,8 @@ type RecordPlace = (String, i32, i64);
 /// Returns an error if the client refuses the settings.
 pub fn record_times(
     settings: &KafkaSettings,
-    places: impl Iterator<Item = RecordPlace>,
-) -> Result<BTreeMap<RecordPlace, Timestamp>, Fault> {
+    places: impl Iterator<Item = TopicOffset>,
+) -> Result<BTreeMap<TopicOffset, Timestamp>, Fault> {
     let mut wanted = BTreeMap::<_, BTreeSet<i64>>::new();
     for (topic, partition, offset) in places {
         wanted.entry((topic, partition)).or_default().insert(offset);
