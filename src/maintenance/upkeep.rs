@@ -32,7 +32,7 @@ impl Upkeep {
     }
 
     /// Deletes what a local directory no longer needs. With Kafka, the sweep does that.
-    async fn clean(&self) {
+    pub(crate) async fn clean(&self) {
         #[cfg(feature = "gpkg")]
         if let Err(fault) = crate::maintenance::clean_local(&self.connection, false).await {
             let cause = fault.one_line();

@@ -165,7 +165,8 @@ def test_idle_jobs_ask_the_store_rarely_and_still_notice_a_snapshot_and_a_route(
         start = time.monotonic()
 
         def asked(name):
-            return [it for it in proxies[name].requests if it[0] > time.monotonic() - 60]
+            # Exactly a minute could fall between the looks of a job, and miss one of those that each minute has.
+            return [it for it in proxies[name].requests if it[0] > time.monotonic() - (65 if name == "feed" else 60)]
 
         # The last requests of the start, and for the last event, must first be a minute old.
         time.sleep(60)

@@ -19,9 +19,21 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 impl Upkeep {
     /// Writes the snapshots that become due beside a feed.
     pub(super) async fn keep_regularly(&self) -> Infallible {
+        let mut known: Option<CurrentState> = None;
         loop {
             tokio::time::sleep(FEED_INTERVAL).await;
-            if !self.keep_by(SnapshotRule::Feed).await {
+            // A known manifest is not read again, so a look costs the store one listing.
+            let found = match known.take() {
+                Some(state) => state.again().await,
+                None => CurrentState::find(&self.connection, &self.store).await,
+            };
+
+            if let Ok(state) = found
+                && !state.is_due(SnapshotRule::Feed)
+            {
+                known = Some(state);
+                self.clean().await;
+            } else if !self.keep_by(SnapshotRule::Feed).await {
                 tokio::time::sleep(FAILURE_PAUSE).await;
             }
         }
