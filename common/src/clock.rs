@@ -190,6 +190,11 @@ impl Moment {
     }
 }
 
+/// Returns a new unique name for a run.
+pub fn new_run() -> String {
+    uuid::Uuid::now_v7().to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,6 +29,7 @@ pub mod fault;
 pub mod fetch;
 mod filter;
 mod full_disk;
+mod input_note;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod key;
@@ -75,5 +76,6 @@ pub use fault::{Fault, FaultKind};
 pub use filter::FeatureFilter;
 #[doc(hidden)]
 pub use filter::FilteredRows;
+pub use input_note::{InputNote, NoteKind};
 pub use setting::Setting;
 pub use spool::Spool;

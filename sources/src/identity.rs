@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+pub use geoclaim_common::clock::new_run;
 use geoclaim_common::{
     Clock as _, Digest, Setting, clock::SystemClock, envelope::check_id, limits,
 };
@@ -135,11 +136,6 @@ pub(crate) fn id_of_properties(
 pub fn number_id(number: String) -> String {
     let whole = number.trim_end_matches('0').strip_suffix('.');
     whole.map(str::to_owned).unwrap_or(number)
-}
-
-/// Returns a new unique name for a run.
-pub fn new_run() -> String {
-    uuid::Uuid::now_v7().to_string()
 }
 
 /// Source of unique event ids: the time in milliseconds, then consecutive numbers from a random one on.

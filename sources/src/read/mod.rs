@@ -39,7 +39,8 @@ use geoclaim_geometry::geojson::{BodyCrs, ScanError};
 
 pub use accept::InputBody;
 pub use crs::with_conversion;
-pub use notes::{InputNote, InputNotes, NoteKind};
+pub use geoclaim_common::{InputNote, NoteKind};
+pub use notes::InputNotes;
 #[cfg(feature = "http")]
 pub(crate) use object_ids::RowExclusion;
 pub use other_formats::{file_start, is_compressed, other_format};

@@ -1,170 +1,14 @@
-//! What a person should know about input that was published nevertheless.
+//! Collects the notes about an input, and the facts that show a missing page.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use geoclaim_common::{Setting, message::unmarked};
-use geoclaim_geometry::geojson::Flaw;
+use geoclaim_common::{InputNote, NoteKind, Setting};
 use parking_lot::Mutex;
-use serde::Serialize;
 
 use super::{
     answers::{AnswerPage, AnswerTally},
     pages::{PageFacts, PageTally},
 };
-
-/// Kind of an [`InputNote`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum NoteKind {
-    /// Features with NaN or an infinite number in a property, which became null.
-    NotFinite,
-    /// Features with a height or a measure that is no number, and was left out.
-    MissingOrdinate,
-    /// Features with a latitude just beyond a pole, which became the pole.
-    BeyondPole,
-    /// Features with an empty list as their properties.
-    ListOfProperties,
-    /// Features with a null or empty geometry.
-    NoGeometry,
-    /// Features in a projected system whose coordinates look like degrees.
-    LikeDegrees,
-    /// Files whose geometries have measures, which were left out.
-    Measures,
-    /// Files whose curves or geodesic edges became straight lines.
-    Curves,
-    /// Files with a binary column, whose values became text.
-    BinaryColumn,
-    /// Files whose features are identified by their position.
-    RowNumbers,
-    /// Files for which geoclaim had to choose, as among several geometry columns.
-    Choice,
-    /// Warnings of GDAL.
-    Converter,
-    /// Columns of CSV files that stay text, because it is not clear how their numbers are written.
-    NumbersAsText,
-    /// Columns of CSV files that stay text, because a value such as `NA` stands for a missing number.
-    MissingValueMarks,
-    /// Files whose ids have a prefix, because an earlier file has the same numbers.
-    PrefixedIds,
-    /// Pipes in which no feature has had a column that is chosen or dropped.
-    UnknownColumn,
-    /// Rows of CSV files that were skipped as a title or as tags, although they are as wide as the table.
-    SkippedRows,
-    /// Features with a member beside their id, their geometry and their properties.
-    OtherMembers,
-    /// Datasets whose files all lie in one folder `NAME=value`, which became a property.
-    SharedFolder,
-    /// Files with a date that is not in the form of its column, and was changed.
-    ChangedDates,
-    /// Columns of CSV files in which different texts become one number.
-    CodesAsNumbers,
-    /// Columns that got another name, because their file has theirs twice.
-    RenamedColumn,
-    /// Tables that do not say which reference system they have.
-    UndefinedSystem,
-    /// Features of a table with an open ring, which was closed.
-    MendedGeometry,
-    /// Fields of an ArcGIS layer that are left out, because they are binary, no row has them, or the layer does not declare them.
-    FieldLeftOut,
-    /// ArcGIS layers in which some rows lack the global id, or share it.
-    UnfitGlobalId,
-    /// Files with doubles in a `FLOAT` column, which was widened, or whose values were rounded.
-    ExcessDigits,
-    /// Files with a coordinate epoch, which was left out.
-    CoordinateEpoch,
-    /// Fields of an ArcGIS layer that have a wider type than the layer declares.
-    RetypedField,
-    /// Fields of an ArcGIS layer with values that are no number or no time, and became null.
-    NulledValues,
-    /// Fields of an ArcGIS layer whose domain is left out, because it depends on the subtype of a row.
-    SubtypeDomain,
-    /// ArcGIS layers whose reference system has a code without a known definition.
-    UndefinedCode,
-    /// Tables with columns whose values or files differ in their types.
-    MixedTypes,
-    /// ArcGIS layers that send heights without declaring them, so that these are left out.
-    UndeclaredHeights,
-    /// ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
-    CutCharacter,
-}
-
-impl From<Flaw> for NoteKind {
-    fn from(flaw: Flaw) -> Self {
-        match flaw {
-            Flaw::MissingOrdinate => Self::MissingOrdinate,
-            Flaw::BeyondPole => Self::BeyondPole,
-            Flaw::ListOfProperties => Self::ListOfProperties,
-            _ => Self::NotFinite,
-        }
-    }
-}
-
-/// Something that was changed or left out while the input was read. `Display` gives a sentence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct InputNote {
-    /// What has happened.
-    pub kind: NoteKind,
-    /// How often. The kind says what is counted.
-    pub count: u64,
-    /// Details of the first case, such as the name of a column; empty for some kinds.
-    pub detail: String,
-    /// Name of its table, in a push.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub table: Option<String>,
-}
-
-impl fmt::Display for InputNote {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { count, detail, .. } = self;
-        let features = match count {
-            1 => "1 feature".to_owned(),
-            _ => format!("{count} features"),
-        };
-        // Settings are recognised only at the end of a text.
-        let (sentence, settings) = detail.split_at(Setting::split(detail).0.len());
-        let first = match count {
-            1 => detail.clone(),
-            _ => format!("{sentence} (and {} more){settings}", count - 1),
-        };
-        if let Some(table) = &self.table {
-            write!(f, "in the table {table:?}: ")?;
-        }
-        f.write_str(&unmarked(&match self.kind {
-            NoteKind::NotFinite => format!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null"),
-            NoteKind::MissingOrdinate => format!("{features} with a height or a measure that is null or NaN; it is left out"),
-            NoteKind::BeyondPole => format!("{features} with a latitude just beyond a pole; it is rounded to the pole"),
-            NoteKind::ListOfProperties => format!("{features} with \"properties\": []; it is read as no properties"),
-            NoteKind::NoGeometry => format!("{features} without a geometry; such a feature is in no area, so no regional copy has it"),
-            NoteKind::LikeDegrees => Setting::IgnoreCrs.after(format!("{features} in {detail} with coordinates that look like degrees; if they are, publish again without a reference system")),
-            NoteKind::Measures => format!("the measures (M) of the geometries in {first} are left out, because GeoJSON has none"),
-            NoteKind::Curves => format!("the curved edges in {first} are replaced by short straight ones"),
-            NoteKind::BinaryColumn => format!("binary values are published as text: {first}"),
-            NoteKind::RowNumbers => Setting::IdRule.after(format!("{first} has no column \"id\" with a different value in each row, so its features are identified by their position, and a new row changes all after it; take the id from a property")),
-            NoteKind::Choice | NoteKind::UnknownColumn | NoteKind::SkippedRows | NoteKind::ChangedDates | NoteKind::RenamedColumn => first,
-            NoteKind::CodesAsNumbers => Setting::TextColumns.after(format!("{first}; if these are codes, name the column as one of text")),
-            NoteKind::OtherMembers => Setting::Columns.after(format!("{features} with members beside the properties, such as {detail}; each reader of the store or the topic can get them, but tables and exports leave them out; move them into \"properties\" to keep them, or give a push the list of its columns to withhold them, and then erase the older releases")),
-            NoteKind::SharedFolder => Setting::DropColumns.after(format!("the folder {detail} gives all features a property; if the next delivery has another value there, each feature changes, so then leave that property out")),
-            NoteKind::NumbersAsText => Setting::DecimalMark.after(format!("{first}, and stays text; if these are numbers, name their decimal mark")),
-            NoteKind::MissingValueMarks => format!("{first}; leave a cell empty if its value is missing"),
-            NoteKind::PrefixedIds => Setting::IdRule.after(format!("the ids of {first}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property")),
-            NoteKind::UndefinedSystem => Setting::Crs.after(format!("{first}; if you know the system, name it")),
-            NoteKind::ExcessDigits => first,
-            NoteKind::CoordinateEpoch => format!("the coordinate epoch {first} is left out, so copies and exports lack it; tell their users, who need it for precise transformations"),
-            NoteKind::MendedGeometry => format!("{features} with an open ring; databases refuse that, so it is closed"),
-            NoteKind::FieldLeftOut => format!("the field {first} is left out, because the service does not send its values, or does not declare it"),
-            NoteKind::UnfitGlobalId => format!("some rows lack or share the global id {first}, so by default the ids are the object ids, which a reload can renumber"),
-            NoteKind::RetypedField | NoteKind::NulledValues => first,
-            NoteKind::SubtypeDomain => format!("the coded values or the range of the field {first} are left out, because they depend on the subtype of a row; the cells keep their codes"),
-            NoteKind::UndefinedCode => format!("geoclaim has no definition of the CRS {first}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address"),
-            NoteKind::MixedTypes => first,
-            NoteKind::UndeclaredHeights => format!("the heights (Z) in {first} are left out, because the layer does not declare them; to keep them, push a file that its portal exports"),
-            NoteKind::CutCharacter => format!("a text in {first} has half of a character, which is replaced by U+FFFD"),
-            NoteKind::Converter => format!("GDAL warns: {first}"),
-        }))
-    }
-}
 
 /// Notes about the input of one run. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -221,12 +65,7 @@ impl InputNotes {
     /// Counts a case. Only the first one keeps its details.
     #[doc(hidden)]
     pub fn add(&self, kind: NoteKind, detail: impl fmt::Display) {
-        let first = || InputNote {
-            kind,
-            count: 0,
-            detail: detail.to_string(),
-            table: None,
-        };
+        let first = || InputNote::uncounted(kind, detail.to_string());
         self.0.lock().notes.entry(kind).or_insert_with(first).count += 1;
     }
 
