@@ -19,6 +19,8 @@ use geoclaim_consumer::resolve::{BodyBudgets, Resolver};
 #[cfg(feature = "gpkg")]
 use crate::topics::LocalDirectory;
 use crate::{
+    base::area_reader::AreaReader,
+    datasets::{ReleaseReader, is_dataset},
     notice::{Notice, NoticeHandler, log},
     topics::{TopicPlace, default_dead_letters},
 };
@@ -40,6 +42,8 @@ pub struct Connection {
     /// Client of the caller, which is used instead of opening the URL.
     client: Option<Store>,
     on_notice: NoticeHandler,
+    pub(crate) area_reader: AreaReader,
+    releases: Option<&'static dyn ReleaseReader>,
 }
 
 impl Connection {
@@ -84,6 +88,8 @@ impl Connection {
             memory: Arc::default(),
             client: None,
             on_notice: Arc::new(log),
+            area_reader: crate::base::areas_file::ALL_FORMATS,
+            releases: Some(&crate::read::StoredReleases),
         }
     }
 
@@ -196,11 +202,28 @@ impl Connection {
     /// Opens an existing store, and checks that it answers.
     ///
     /// # Errors
-    /// Returns an error if the URL is wrong or the check fails.
+    /// Returns an error if the URL is wrong, the check fails, or `push` feeds the topic.
     pub async fn readable_store(&self) -> Result<Store, Fault> {
         let store = self.open_store(store::open_existing)?;
         store::check(&store).await?;
+        // Each job begins here.
+        self.releases(&store).await?;
         Ok(store)
+    }
+
+    /// Returns the reader of releases. Without one, refuses a topic that needs it.
+    pub(crate) async fn releases(
+        &self,
+        store: &Store,
+    ) -> Result<Option<&dyn ReleaseReader>, Fault> {
+        if self.releases.is_none() && is_dataset(store, &self.topic).await? {
+            return Err(Fault::configuration(format!(
+                "cannot read topic {}: `push` feeds it, and the crate geoclaim-shard does not read the releases of a \
+                 dataset; hint: use the crate `geoclaim`, which has the same methods",
+                self.topic
+            )));
+        }
+        Ok(self.releases)
     }
 
     /// Returns the connection for one job, whose questions to Kafka share their clients. A job

@@ -140,6 +140,8 @@ mod connection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod dataset;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod datasets;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod parts;

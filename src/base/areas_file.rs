@@ -9,14 +9,21 @@ use std::{
 
 use geoclaim_common::{Fault, FeatureFilter, Setting};
 use geoclaim_consumer::areas::{
-    Area, AreaForms, AreaSet, LiveAreas, parse_areas_where,
-    watch::{Reload, watch_set},
+    Area, AreaForms, AreaSet, LiveAreas, parse_areas_where, watch::Reload,
 };
 use geoclaim_geometry::system::WGS_84;
 use geoclaim_producer::{
     Source,
     read::file_start,
     source::{FileOptions, split_layer},
+};
+
+use crate::base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas};
+
+/// The reader that each connection of this crate has.
+pub(crate) const ALL_FORMATS: AreaReader = AreaReader {
+    read: read_area_forms,
+    file_of: |path| split_layer(path).0,
 };
 
 /// Reads the areas of a file: GeoJSON or WKT as [`parse_areas`](crate::areas::parse_areas) describes it, or any other input of
@@ -28,7 +35,7 @@ use geoclaim_producer::{
 /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the file cannot be read or has
 /// no valid areas.
 pub fn read_areas(path: impl AsRef<Path>) -> Result<Vec<Area>, Fault> {
-    read_chosen(path.as_ref(), None)
+    ALL_FORMATS.areas(path.as_ref(), None)
 }
 
 /// Reads those areas of a file whose properties match a filter, such as `name = 'ZH'`.
@@ -39,7 +46,7 @@ pub fn read_areas_where(
     path: impl AsRef<Path>,
     filter: &FeatureFilter,
 ) -> Result<Vec<Area>, Fault> {
-    read_chosen(path.as_ref(), Some(filter))
+    ALL_FORMATS.areas(path.as_ref(), Some(filter))
 }
 
 /// Reads the areas of a file that match a filter, and keeps the coordinates that the file has.
@@ -69,10 +76,10 @@ pub fn read_area_forms(
     let checked = |forms: AreaForms| {
         forms
             .checked(needs_wgs84)
-            .map_err(|error| cannot(path, &error))
+            .map_err(|error| unreadable_areas(path, &error))
     };
-    if file_start(path).is_some_and(|start| is_typed(&start)) {
-        let text = std::fs::read(path).map_err(|error| cannot(path, &error))?;
+    if file_start(path).is_some_and(|start| begins_like_wkt(&start)) {
+        let text = std::fs::read(path).map_err(|error| unreadable_areas(path, &error))?;
         return checked(AreaForms::of_text(&text, filter, None));
     }
     let all = sources(path)?;
@@ -101,17 +108,6 @@ pub fn read_area_forms(
     checked(forms)
 }
 
-fn read_chosen(path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>, Fault> {
-    Ok(read_area_forms(path, filter, true)?.in_wgs84?)
-}
-
-fn cannot(path: &Path, cause: &dyn std::fmt::Display) -> Fault {
-    Fault::configuration(format!(
-        "cannot read areas from {}: {cause}",
-        path.display()
-    ))
-}
-
 fn sources(path: &Path) -> Result<Vec<Source>, Fault> {
     // An area has the id of its property `id` or `name`, and not the number of its row.
     let mut options = FileOptions::default();
@@ -129,9 +125,9 @@ fn text_of(
     let mut text = Vec::new();
     for source in sources {
         let read = open(source).and_then(|mut opened| opened.read_to_end(&mut text));
-        read.map_err(|error| cannot(path, &with_advice_for_areas(&error.to_string())))?;
+        read.map_err(|error| unreadable_areas(path, &with_advice_for_areas(&error.to_string())))?;
         if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
-            return Err(cannot(path, &with_advice_for_areas(&problem)));
+            return Err(unreadable_areas(path, &with_advice_for_areas(&problem)));
         }
         text.push(b'\n');
     }
@@ -155,25 +151,6 @@ fn with_advice_for_areas(problem: &str) -> String {
     format!("{cause}; hint: {advice}")
 }
 
-/// Returns whether a file begins like WKT or a box. Its commas would make it look like CSV.
-fn is_typed(start: &[u8]) -> bool {
-    let start = String::from_utf8_lossy(start).to_ascii_uppercase();
-    let start = start.trim_start_matches('\u{feff}').trim();
-    let word = start.split(['(', '=']).next().unwrap_or_default();
-    let is_word = word.len() < 25 && word.chars().all(|it| it.is_ascii_alphabetic() || it == ' ');
-    // The hint `sep=;` of Excel, or a title such as `Districts (2024)`, begins a CSV file.
-    let is_title = start[word.len()..].starts_with('(')
-        && word.ends_with(' ')
-        && start.lines().nth(1).is_some()
-        && ![
-            "POINT", "LINE", "POLY", "GEOM", "CURVE", "SURFACE", "CIRC", "TRIANGLE", "TIN ", "BOX",
-        ]
-        .iter()
-        .any(|part| word.contains(part));
-    let is_wkt = is_word && word.len() < start.len() && word.trim() != "SEP" && !is_title;
-    is_wkt || geoclaim_consumer::areas::parse_box(start).is_some()
-}
-
 /// Replaces `areas` by those of [`read_areas`] whenever the file changes, and passes each result to
 /// `report`. Invalid areas are not used.
 pub async fn reload_areas(
@@ -181,29 +158,5 @@ pub async fn reload_areas(
     areas: Arc<LiveAreas>,
     report: impl Fn(Reload),
 ) -> Infallible {
-    reload_chosen(path, None, areas, report).await
-}
-
-/// Does the same for the areas that match a filter.
-pub(crate) async fn reload_chosen(
-    path: &Path,
-    filter: Option<FeatureFilter>,
-    areas: Arc<LiveAreas>,
-    report: impl Fn(Reload),
-) -> Infallible {
-    let whole = path.to_owned();
-    let load = move || {
-        // The notice of a reload names the file.
-        let cause = |fault: Fault| {
-            fault
-                .detail
-                .split_once(": ")
-                .map_or(&*fault.detail, |it| it.1)
-                .to_owned()
-        };
-        read_area_forms(&whole, filter.as_ref(), true)
-            .map(AreaForms::into_set)
-            .map_err(cause)
-    };
-    watch_set(split_layer(path).0, load, areas, report).await
+    ALL_FORMATS.reload(path, None, areas, report).await
 }

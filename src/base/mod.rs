@@ -1,5 +1,6 @@
 //! Small types that several jobs use, and that know neither snapshots nor releases.
 
+pub(crate) mod area_reader;
 pub(crate) mod areas_file;
 pub(crate) mod owner;
 

@@ -12,8 +12,8 @@ use geoclaim_common::{
 use super::kept::delete_folder;
 use crate::{
     Connection, Notice,
+    datasets::is_dataset,
     parts::Snapshots,
-    release::ReleaseFiles,
     state::route::RouteRecord,
     topics::{blocking, default_dead_letters},
 };
@@ -187,7 +187,7 @@ async fn implied_topics(kafka: &KafkaSettings, store: &Store, named: &[String]) 
         if (is_of_load || has_letters)
             && named.iter().all(|topic| topic != name)
             // The sweep would apply its options to the releases of a dataset.
-            && ReleaseFiles::of(store, name).is_dataset().await == Ok(false)
+            && is_dataset(store, name).await == Ok(false)
             && let Ok(Some(facts)) = facts_of(kafka, name).await
             && (listed == name || listed == listed_name(name, facts.cluster.as_deref()))
         {

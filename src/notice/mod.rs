@@ -13,7 +13,7 @@ mod text;
 
 use std::time::Duration;
 
-use geoclaim_producer::read::InputNote;
+use geoclaim_common::InputNote;
 
 use crate::base::owner::SinkOwner;
 pub(crate) use gap::{COMPLETING, REFILLING};

@@ -160,9 +160,11 @@ impl RegionFeature {
             true => (&self.id).into(),
             false => serde_json::to_string(&self.id)?.into(),
         };
-        let geometry = self.wkb.as_deref().map(geoclaim_producer::geojson_of_wkb);
-        let geometry = geometry.transpose().map_err(io::Error::other)?;
-        let geometry = geometry.as_deref().unwrap_or("null");
+        let geometry = self.wkb.as_deref().map(geoclaim_geometry::wkb::to_geojson);
+        let geometry = geometry
+            .transpose()
+            .map_err(|error| io::Error::other(String::from(error)))?;
+        let geometry = geometry.as_ref().map_or("null", |text| &text.geojson);
         // A string in JSON has no line break of its own.
         let properties = self.properties.as_deref().unwrap_or("null");
         let properties = properties.replace(['\n', '\r'], " ");

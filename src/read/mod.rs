@@ -7,6 +7,7 @@ mod batches;
 #[cfg(feature = "parquet")]
 pub(crate) mod export;
 mod feature;
+mod for_consumers;
 mod geometry;
 mod held;
 mod received;
@@ -39,6 +40,7 @@ pub(crate) use sender::{RowSender, apply_rows};
 pub use stream::FeatureStream;
 pub(crate) use {
     batches::PropertyForm,
+    for_consumers::StoredReleases,
     held::{FindHeld, GeometryMarks, HeldGeometries},
     rows::RowReading,
     table::RowOrigin,

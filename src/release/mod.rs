@@ -52,7 +52,7 @@ pub(crate) use stage::compare::{Comparer, TableComparison};
 pub(crate) use stage::digests::{DigestScheme, digest_of_entry};
 pub(crate) use stage::spill::spilled_bytes;
 pub(crate) use stage::table::{RowProblem, StagedTable, Staging};
-pub(crate) use store::announced::{Announced, ReleaseAhead};
+pub(crate) use store::announced::Announced;
 pub use store::catalog::DatasetDownload;
 pub(crate) use store::catalog::{DatasetList, ListedDataset, read_derived};
 pub(crate) use store::claims::{BodyStorage, GEOMETRY_LEVEL, GeometryClaim, fetch_body};

@@ -144,7 +144,9 @@ impl SinkUrl {
 /// Checks that a GeoPackage can be opened or created.
 #[cfg(feature = "gpkg")]
 fn check_file(path: &std::path::Path) -> Result<(), Fault> {
-    use geoclaim_producer::read::{file_start, other_format};
+    use std::{fs::File, io::Read as _};
+
+    const SQLITE: &[u8] = b"SQLite format 3\0";
 
     let cannot = |why| {
         Err(super::url::wrong(format!(
@@ -162,10 +164,13 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
     if geoclaim_common::sqlite::log_of(path).exists() {
         return Ok(());
     }
+
+    let mut start = Vec::new();
+    let read = |file: &File| file.take(SQLITE.len() as u64).read_to_end(&mut start);
+    let is_read = path.is_file() && geoclaim_common::platform::peek(path, read).is_ok();
     // A new database is empty at first.
-    let start = file_start(path).filter(|start| !start.is_empty());
-    match start.is_some_and(|start| other_format(&start) != Some("GeoPackage")) {
-        true => cannot("it is not a GeoPackage; hint: choose another name"),
-        false => Ok(()),
+    if is_read && !start.is_empty() && start != SQLITE {
+        return cannot("it is not a GeoPackage; hint: choose another name");
     }
+    Ok(())
 }

@@ -14,13 +14,13 @@ use geoclaim_consumer::areas::AreaSet;
 use super::{CurrentState, LookupScope, StateReader};
 use crate::{
     base::worker::{StateProgress, Worker},
+    datasets::ReleaseAhead,
     parts::{
         BodyDigests, FeatureRow, StateEntry,
         entry::{content_of, fold},
         near::{near_rows, reaches},
         sorted::{RowCursor, RowSorter, SortedRows},
     },
-    release::{EnvelopeMaker, ReleaseAhead},
 };
 
 /// Features whose envelopes meet some areas. Their exact geometry may miss them. The rows of the
@@ -85,7 +85,7 @@ impl Region {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         if let Some(ahead) = state.ahead.clone() {
-            return Self::of_release(state, &ahead, areas, worker);
+            return Self::of_release(state, &*ahead, areas, worker);
         }
         // A damaged or deleted snapshot has been replaced by another one.
         if scope.checked.state != state.identity() {
@@ -166,25 +166,13 @@ impl Region {
     /// Takes the features from a release. Those that the topic has already keep their events.
     fn of_release(
         state: CurrentState,
-        ahead: &ReleaseAhead,
+        ahead: &dyn ReleaseAhead,
         areas: Option<&Arc<AreaSet>>,
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let reader = StateReader::of_digests(state, worker)?;
         let (mut lookup, mut rows) = (reader.lookup(worker), RowSorter::new(worker));
-        // A consumer cannot store a body, so each feature is inline.
-        let settings = geoclaim_producer::PublishSettings {
-            inline_limit_bytes: usize::MAX,
-            ..Default::default()
-        };
-        let maker = EnvelopeMaker {
-            table: Arc::new(ahead.release.first_table().clone()),
-            store: Arc::clone(&ahead.files.0.store),
-            settings,
-            bodies: None,
-        };
-        for row in maker.of_region(&ahead.files, areas, &mut Default::default(), worker)? {
-            let mut row = row?;
+        ahead.each_row(areas, worker, &mut |mut row| {
             let mut envelope = Envelope::decode(&row.envelope)?;
             let content = content_of(&envelope);
             match lookup
@@ -196,8 +184,8 @@ impl Region {
             }
             envelope.event_id.clone_from(&row.entry.event_id);
             row.envelope = envelope.encode().into();
-            rows.push(&row)?;
-        }
+            rows.push(&row)
+        })?;
         drop(lookup);
         Ok(Self {
             old: rows.finish()?,

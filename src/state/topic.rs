@@ -13,6 +13,7 @@ use geoclaim_common::{
 use crate::{
     Connection, Notice,
     base::worker::{StateProgress, Worker},
+    datasets::ReleaseAhead,
     parts::{Manifest, Snapshots, snapshots::SnapshotList},
     topics::{LogSpan, blocking},
 };
@@ -53,7 +54,7 @@ pub(crate) struct CurrentState {
     /// Why no snapshot can be used, although the topic has some.
     pub(crate) damage: Option<Fault>,
     /// The release that a region has instead, because the log is not exactly at it.
-    pub(crate) ahead: Option<std::sync::Arc<crate::release::ReleaseAhead>>,
+    pub(crate) ahead: Option<std::sync::Arc<dyn ReleaseAhead>>,
     /// Whether the log has the last records of the snapshot; `None` until they are compared.
     is_tied: Option<bool>,
 }

@@ -6,10 +6,7 @@ use geoclaim_common::{Fault, FaultKind, store};
 use serde::{Deserialize, Serialize};
 
 use super::files::{NOTE_BYTES, ReleaseFiles};
-use crate::{
-    release::{Release, ReleaseTally},
-    topics::LogSpan,
-};
+use crate::{release::ReleaseTally, topics::LogSpan};
 
 /// What the records of a topic lead to, up to some offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,15 +15,6 @@ pub(crate) struct Announced {
     pub(crate) tally: Option<ReleaseTally>,
     pub(crate) topic_id: String,
     pub(crate) offsets: BTreeMap<i32, i64>,
-}
-
-/// A release that the records which a copy has read do not lead to.
-#[derive(Debug)]
-pub(crate) struct ReleaseAhead {
-    pub(crate) files: ReleaseFiles,
-    pub(crate) release: Release,
-    /// Text that changes with the release, and with each record that the copy reads.
-    pub(crate) identity: String,
 }
 
 impl Announced {
@@ -56,28 +44,5 @@ impl ReleaseFiles {
         self.0
             .put(&self.0.below("announced.json"), text.into())
             .await
-    }
-
-    /// Returns the latest release, unless the log ends with it, and a copy has read the log. `next` is
-    /// the position of the copy, unless it is going to begin at the end.
-    pub(crate) async fn ahead_of(
-        self,
-        announced: &Announced,
-        span: &LogSpan,
-        next: Option<BTreeMap<i32, i64>>,
-    ) -> Result<Option<ReleaseAhead>, Fault> {
-        let Some(pointer) = self.pointer().await? else {
-            return Ok(None);
-        };
-        let release = self.release(&pointer.sha256).await?;
-        let next = next.unwrap_or_else(|| span.ends());
-        let is_there = release.first_table().has_tally(announced.tally)
-            && announced.is_at(span)
-            && next == announced.offsets;
-        Ok((!is_there).then(|| ReleaseAhead {
-            identity: format!("{} after {}", release.digest, next.values().sum::<i64>()),
-            files: self,
-            release,
-        }))
     }
 }

@@ -11,6 +11,7 @@ use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    datasets::POINTER_FILE,
     parts::{
         Snapshots,
         fetched::FetchedFiles,
@@ -139,15 +140,7 @@ impl ReleaseFiles {
     }
 
     pub(crate) fn pointer_key(&self) -> Path {
-        self.0.below("latest.json")
-    }
-
-    /// Returns whether there is a release. A client that may not look counts it as none.
-    pub(crate) async fn is_dataset(&self) -> Result<bool, Fault> {
-        match store::exists(&self.0.store, &self.pointer_key()).await {
-            Err(fault) if fault.kind == FaultKind::Configuration => Ok(false),
-            exists => exists,
-        }
+        self.0.below(POINTER_FILE)
     }
 
     pub(crate) async fn pointer(&self) -> Result<Option<ReleasePointer>, Fault> {

@@ -4,22 +4,24 @@ use geoclaim_common::{Fault, FeatureFilter, store::Store};
 use geoclaim_consumer::RemovalGuard;
 use parking_lot::Mutex;
 
-use crate::{base::selection::filter_for, release::ReleaseFiles};
+use crate::Connection;
 
 /// A filter that must fit the latest release. If its column is gone or has another type, all features would leave.
 /// A release is committed before its changes are sent, so the check comes in time.
 #[derive(Debug)]
 pub(super) struct FilterGuard {
-    files: ReleaseFiles,
+    connection: Connection,
+    store: Store,
     /// The filter, and the digest of the last release that it fits.
     checked: Mutex<Option<(FeatureFilter, String)>>,
 }
 
 impl FilterGuard {
     /// Creates a guard without a filter.
-    pub(super) fn new(store: &Store, topic: &str) -> Self {
+    pub(super) fn new(connection: &Connection, store: &Store) -> Self {
         Self {
-            files: ReleaseFiles::of(store, topic),
+            connection: connection.clone(),
+            store: Store::clone(store),
             checked: Mutex::default(),
         }
     }
@@ -44,18 +46,13 @@ impl FilterGuard {
         filter: &FeatureFilter,
         checked: &str,
     ) -> Result<Option<(FeatureFilter, String)>, Fault> {
-        if checked.is_empty() && !self.files.is_dataset().await? {
-            return Ok(None);
-        }
-        let pointer = self.files.pointer().await?;
-        let Some(pointer) = pointer.filter(|it| it.sha256 != checked) else {
+        let Some(releases) = self.connection.releases(&self.store).await? else {
             return Ok(None);
         };
-        let release = self.files.release(&pointer.sha256).await?;
-        Ok(Some((
-            filter_for(filter, &release.first_table().schema)?,
-            pointer.sha256,
-        )))
+        let topic = self.connection.topic_name();
+        releases
+            .fit_filter(&self.store, topic, filter, checked)
+            .await
     }
 }
 

@@ -10,7 +10,7 @@ use geoclaim_consumer::areas::{AreaSet, LiveAreas, watch::Reload};
 use tokio::sync::{Notify, watch};
 
 use super::{ConsumeJob, filter::FilterGuard};
-use crate::{Notice, SelectionHandle, base::areas_file::reload_chosen, notice::NoticeList};
+use crate::{Notice, SelectionHandle, base::area_reader::AreaReader, notice::NoticeList};
 
 /// Pause before a filter is checked again after an outage of the store.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -24,6 +24,7 @@ pub(super) struct LiveSelection {
     /// Version of the handle that was judged last, and why it was refused, if it was.
     judged: watch::Sender<Option<(u64, Option<Fault>)>>,
     file: Option<(PathBuf, Option<FeatureFilter>)>,
+    area_reader: AreaReader,
     /// `None` if the selection cannot change.
     guard: Option<Arc<FilterGuard>>,
     first_filter: Option<FeatureFilter>,
@@ -40,6 +41,7 @@ impl LiveSelection {
             handle: job.selection.clone().unwrap_or_else(own),
             judged: watch::Sender::new(None),
             file: job.areas_file.clone().zip(Some(job.areas_filter.clone())),
+            area_reader: job.connection.area_reader,
             guard: job.guard.clone().filter(|_| can_change),
             first_filter: job.filter.clone(),
         }
@@ -90,7 +92,9 @@ impl LiveSelection {
             }
             notices.give(Notice::of_reload(file, reload));
         };
-        reload_chosen(file, chosen.clone(), Arc::clone(&read), report).await
+        self.area_reader
+            .reload(file, chosen.clone(), Arc::clone(&read), report)
+            .await
     }
 
     async fn follow_handle(&self, guard: &FilterGuard, notices: &NoticeList) -> Infallible {

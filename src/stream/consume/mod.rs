@@ -274,7 +274,7 @@ impl ConsumeJob {
     /// has no valid areas.
     pub fn areas_file(self, path: impl Into<PathBuf>) -> Result<Self, Fault> {
         let path = path.into();
-        let areas = crate::read_area_forms(&path, None, true)?.into_set();
+        let areas = (self.connection.area_reader.read)(&path, None, true)?.into_set();
         Ok(self.areas(areas).reload_areas(path))
     }
 

@@ -283,10 +283,7 @@ impl ConsumeJob {
         notices: NoticeList,
     ) -> Result<CopyContext, Fault> {
         self.settings.topic = self.connection.topic_name().to_owned();
-        let guard = Arc::new(super::filter::FilterGuard::new(
-            &store,
-            &self.settings.topic,
-        ));
+        let guard = Arc::new(super::filter::FilterGuard::new(&self.connection, &store));
         if let Some(filter) = guard.adopt(self.filter.clone()).await? {
             self.areas = Arc::new(self.areas.matching(Some(&filter)));
         }

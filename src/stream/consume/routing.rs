@@ -117,7 +117,7 @@ impl ConsumeJob {
         let input = KafkaTopic::new(reading, self.connection.topic_name())
             .source_settings(self.source_settings());
         let store = self.connection.readable_store().await?;
-        self.guard = Some(Arc::new(FilterGuard::new(&store, input.name())));
+        self.guard = Some(Arc::new(FilterGuard::new(&self.connection, &store)));
         self.register_topics(&store, opened.cluster.as_deref(), &notices)
             .await;
 

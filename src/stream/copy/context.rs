@@ -10,7 +10,6 @@ use crate::{
     Connection, StateProgress,
     base::selection::Selection,
     notice::NoticeList,
-    release::ReleaseFiles,
     state::{CurrentState, LookupScope, Region},
     topics::blocking,
 };
@@ -58,18 +57,17 @@ impl CopyContext {
         &self,
         mut state: CurrentState,
     ) -> Result<CurrentState, Fault> {
-        let files = ReleaseFiles::of(&self.store, self.connection.topic_name());
-        let announced = match self.has_end {
-            true => files.announced_if_allowed().await?,
-            false => None,
-        };
-        if let Some(announced) = announced {
-            let bookmarks = self.bookmarks(&state).await?;
-            let next = bookmarks.and_then(|it| position_in_tail(&it, &state));
-            state.ahead = files
-                .ahead_of(&announced, &state.span, next)
-                .await?
-                .map(Arc::new);
+        if self.has_end
+            && let Some(releases) = self.connection.releases(&self.store).await?
+        {
+            let position = Box::pin(async {
+                let bookmarks = self.bookmarks(&state).await?;
+                Ok(bookmarks.and_then(|bookmarks| position_in_tail(&bookmarks, &state)))
+            });
+            let topic = self.connection.topic_name();
+            state.ahead = releases
+                .release_ahead(&self.store, topic, &state.span, position)
+                .await?;
         }
         Ok(state)
     }
@@ -98,7 +96,7 @@ impl CopyContext {
             snapshot: state
                 .ahead
                 .as_ref()
-                .map_or_else(|| state.manifest.identity(), |it| it.identity.clone()),
+                .map_or_else(|| state.manifest.identity(), |release| release.identity()),
             table,
             marks: self.marks,
             unsure_run: None,

@@ -21,8 +21,8 @@ use super::{
 use crate::{
     Notice,
     base::selection::Selection,
+    datasets::is_dataset,
     notice::NoticeList,
-    release::ReleaseFiles,
     state::{CurrentState, group_file},
     stream::copy::CopyContext,
     stream::stored_json::{FILE_BYTES, JsonContent, StoredJson, WritePermission},
@@ -176,8 +176,9 @@ impl CheckpointStore {
             return Ok(SelectionOutline::unknown());
         };
         // In a dataset, a filter depends on the types that the columns had at its time.
-        let files = ReleaseFiles::of(&context.store, context.connection.topic_name());
-        if stored.filter.is_some() && files.is_dataset().await? {
+        if stored.filter.is_some()
+            && is_dataset(&context.store, context.connection.topic_name()).await?
+        {
             stored.filter = None;
             stored.exact = false;
         }

@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     CopyGap, JobFuture, Notice, StateProgress,
+    datasets::is_dataset,
     notice::NoticeList,
     state::{CurrentState, span},
 };
@@ -181,10 +182,7 @@ impl PublishJob {
         let properties = writer.topic();
         settings.validate(properties.max_record_bytes)?;
         let store = connection.writable_store().await?;
-        if crate::release::ReleaseFiles::of(&store, topic)
-            .is_dataset()
-            .await?
-        {
+        if is_dataset(&store, topic).await? {
             let detail = format!(
                 "cannot publish to {topic}: it is a dataset, which only push changes; hint: push the whole table, or choose another topic"
             );

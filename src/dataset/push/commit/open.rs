@@ -2,7 +2,10 @@
 
 use geoclaim_common::{Fault, FaultKind, Setting, retention::states, store};
 
-use crate::{base::turn::Turn, dataset::push::PushJob, notice::NoticeList, release::ReleaseFiles};
+use crate::{
+    base::turn::Turn, dataset::push::PushJob, datasets::is_dataset, notice::NoticeList,
+    release::ReleaseFiles,
+};
 
 /// What a store has of a dataset.
 #[derive(Clone, Copy, PartialEq)]
@@ -56,7 +59,7 @@ impl PushJob {
 
     /// Finds what the store has of the dataset, and refuses to take over a stream without its topic.
     async fn find_folder(&self, files: &ReleaseFiles) -> Result<DatasetFolder, Fault> {
-        if files.is_dataset().await? {
+        if is_dataset(&files.0.store, self.connection.topic_name()).await? {
             return Ok(DatasetFolder::Released);
         }
         let topic = self.connection.topic_name();

@@ -93,7 +93,7 @@ impl FeatureQuestion {
         let id = &self.feature_id;
         let store = asked.readable_store().await?;
         let topic = copy.connection.topic_name();
-        let guard = FilterGuard::new(&store, topic);
+        let guard = FilterGuard::new(&copy.connection, &store);
         let filter = guard.adopt(self.filter.clone()).await?;
         let given = self.areas.as_ref();
         let given = given.map(|areas| Arc::new(areas.matching(filter.as_ref())));
