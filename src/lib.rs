@@ -142,6 +142,8 @@ mod dataset;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod datasets;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod jobs;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod parts;

@@ -209,25 +209,6 @@ impl StoreStatus {
             problems: damaged.iter().map(|it| it.message().to_owned()).collect(),
         })
     }
-
-    /// Adds the details of the streams, if a connection to the same store is local.
-    ///
-    /// # Errors
-    /// Returns an error if a topic cannot be read.
-    pub async fn with_streams(mut self, connection: Option<Connection>) -> Result<Self, Fault> {
-        let Some(local) = connection.filter(|it| it.place().is_local()) else {
-            return Ok(self);
-        };
-        for name in &self.streams {
-            let stream = local.clone().topic(name);
-            match stream.status().await {
-                // The store can also serve the topics of other directories.
-                Err(fault) if fault.kind == FaultKind::Configuration => {}
-                details => self.stream_details.push(details?),
-            }
-        }
-        Ok(self)
-    }
 }
 
 impl DatasetStatus {
@@ -343,89 +324,82 @@ fn summary(release: &Release) -> ReleaseSummary {
     }
 }
 
-impl Connection {
-    /// Describes the dataset with its kept releases, or the stream, and the consumer groups of its topic. Changes
-    /// nothing. To count the features of a stream, it reads the records after the last snapshot, and its index.
-    ///
-    /// # Errors
-    /// Returns an error if there is neither a dataset nor a topic of this name, or one cannot be read.
-    pub async fn status(&self) -> Result<DatasetStatus, Fault> {
-        self.for_job().boxed_status().await
-    }
-
-    #[inline(never)]
-    fn boxed_status(&self) -> BoxedJob<'_, DatasetStatus> {
-        Box::pin(async move {
-            let (place, name) = (self.place().clone(), self.topic_name().to_owned());
-            let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
-            let (store, _) = open_source(self.store_url(), self.held_store())?;
-            let mut status = match DatasetStatus::of(&store, &name, 0).await? {
-                Some(status) => status,
-                None if has_topic => {
-                    let extent = self.stream_extent(&store).await;
-                    DatasetStatus {
-                        topic: name.clone(),
-                        features: extent.as_ref().map(|it| it.features),
-                        extent: extent.and_then(|it| it.bbox),
-                        ..DatasetStatus::default()
-                    }
+/// Describes the dataset or the stream of a connection.
+#[inline(never)]
+pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> {
+    Box::pin(async move {
+        let (place, name) = (
+            connection.place().clone(),
+            connection.topic_name().to_owned(),
+        );
+        let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
+        let (store, _) = open_source(connection.store_url(), connection.held_store())?;
+        let mut status = match DatasetStatus::of(&store, &name, 0).await? {
+            Some(status) => status,
+            None if has_topic => {
+                let extent = stream_extent(connection, &store).await;
+                DatasetStatus {
+                    topic: name.clone(),
+                    features: extent.as_ref().map(|it| it.features),
+                    extent: extent.and_then(|it| it.bbox),
+                    ..DatasetStatus::default()
                 }
-                None => {
-                    #[cfg(feature = "kafka")]
-                    if let Some(fault) = crate::state::route::deleted_topic(self, &store).await {
-                        return Err(fault);
-                    }
-                    return Err(no_dataset(self.store_url(), Some(&name)));
-                }
-            };
-            if has_topic {
-                status.set_groups(match &place {
-                    #[cfg(feature = "kafka")]
-                    TopicPlace::Kafka(kafka) => kafka_groups::read(kafka, &store, &name).await?,
-                    #[cfg(feature = "gpkg")]
-                    TopicPlace::Local(directory) => {
-                        local_groups::read(directory, &store, &name).await?
-                    }
-                    TopicPlace::Nowhere => Vec::new(),
-                });
+            }
+            None => {
                 #[cfg(feature = "kafka")]
-                {
-                    status.router = self.router_status(&store).await;
+                if let Some(fault) = crate::state::route::deleted_topic(connection, &store).await {
+                    return Err(fault);
                 }
+                return Err(no_dataset(connection.store_url(), Some(&name)));
             }
-            Ok(status)
-        })
-    }
-
-    #[cfg(feature = "kafka")]
-    async fn router_status(&self, store: &Store) -> Option<RouterStatus> {
-        let kafka = self.place().kafka()?;
-        let record = crate::state::route::RouteRecord::read(store, self.topic_name()).await;
-        let record = record.ok()??;
-        let span = crate::state::span(self).await;
-        // A recreated topic lacks features, however far the router is.
-        let is_fed = span.is_ok_and(|it| it.has_id(&record.topic_id));
-        Some(RouterStatus {
-            lag: record.lag(kafka).await.filter(|_| is_fed),
-            source: record.source,
-            group: record.group,
-            area: record.area,
-            is_retired: record.is_retired,
-        })
-    }
-
-    /// Returns `None` for a plain topic, and if this client cannot read all of the state.
-    async fn stream_extent(&self, store: &Store) -> Option<StateExtent> {
-        let read = async {
-            let state = CurrentState::find(self, store).await?;
-            if !state.is_kept() {
-                return Ok(None);
-            }
-            state.read(&StateProgress::default(), StateExtent::of).await
         };
-        read.await.unwrap_or_else(|fault: Fault| {
-            tracing::warn!("cannot count the features: {}", fault.one_line());
-            None
-        })
-    }
+        if has_topic {
+            status.set_groups(match &place {
+                #[cfg(feature = "kafka")]
+                TopicPlace::Kafka(kafka) => kafka_groups::read(kafka, &store, &name).await?,
+                #[cfg(feature = "gpkg")]
+                TopicPlace::Local(directory) => {
+                    local_groups::read(directory, &store, &name).await?
+                }
+                TopicPlace::Nowhere => Vec::new(),
+            });
+            #[cfg(feature = "kafka")]
+            {
+                status.router = router_status(connection, &store).await;
+            }
+        }
+        Ok(status)
+    })
+}
+
+#[cfg(feature = "kafka")]
+async fn router_status(connection: &Connection, store: &Store) -> Option<RouterStatus> {
+    let kafka = connection.place().kafka()?;
+    let record = crate::state::route::RouteRecord::read(store, connection.topic_name()).await;
+    let record = record.ok()??;
+    let span = crate::state::span(connection).await;
+    // A recreated topic lacks features, however far the router is.
+    let is_fed = span.is_ok_and(|it| it.has_id(&record.topic_id));
+    Some(RouterStatus {
+        lag: record.lag(kafka).await.filter(|_| is_fed),
+        source: record.source,
+        group: record.group,
+        area: record.area,
+        is_retired: record.is_retired,
+    })
+}
+
+/// Returns `None` for a plain topic, and if this client cannot read all of the state.
+async fn stream_extent(connection: &Connection, store: &Store) -> Option<StateExtent> {
+    let read = async {
+        let state = CurrentState::find(connection, store).await?;
+        if !state.is_kept() {
+            return Ok(None);
+        }
+        state.read(&StateProgress::default(), StateExtent::of).await
+    };
+    read.await.unwrap_or_else(|fault: Fault| {
+        tracing::warn!("cannot count the features: {}", fault.one_line());
+        None
+    })
 }

@@ -8,8 +8,6 @@ use geoclaim_common::{
 };
 use percent_encoding::percent_decode_str;
 
-use crate::Connection;
-
 /// Checks that a name can be that of a folder and of a topic.
 pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
@@ -112,25 +110,6 @@ impl fmt::Debug for DatasetAddress {
         f.debug_struct("DatasetAddress")
             .field("name", &self.name)
             .finish_non_exhaustive()
-    }
-}
-
-impl Connection {
-    /// Connects to the [dataset](Self::dataset) at an address: `STORE/releases/NAME/`.
-    ///
-    /// The last slash can be missing, and `index.html` can follow it. The query of a web address goes with each request.
-    ///
-    /// ```
-    /// let trees = geoclaim::Connection::of_address("https://maps.example.org/site/releases/trees/")?;
-    /// assert_eq!(trees.topic_name(), "trees");
-    /// # Ok::<(), geoclaim::Fault>(())
-    /// ```
-    ///
-    /// # Errors
-    /// Returns an error if the text is no such address.
-    pub fn of_address(address: &str) -> Result<Self, Fault> {
-        let DatasetAddress { store, name } = address.parse()?;
-        Ok(Self::dataset(store, name))
     }
 }
 

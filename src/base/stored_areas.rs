@@ -5,7 +5,7 @@ use std::sync::Arc;
 use geoclaim_consumer::areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas};
 use geoclaim_geometry::system::ReferenceSystem;
 
-use super::rings::{PolygonRings, polygon_of, rings_of};
+use crate::base::rings::{PolygonRings, polygon_of, rings_of};
 
 /// Id of an area, and the rings of each of its polygons.
 pub(crate) type StoredArea = (String, Vec<PolygonRings>);

@@ -32,18 +32,15 @@ pub struct OpenAudit {
     connection: Connection,
 }
 
-impl Connection {
-    /// Prepares an audit of the topic, its dead letters, all `referrers`, their snapshots and the
-    /// store. Start it with [`OpenAudit::run`].
-    ///
-    /// # Errors
-    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory, and the
-    /// errors of the store and the broker.
-    pub async fn audit(&self, referrers: &Referrers) -> Result<OpenAudit, Fault> {
-        let connection = self.for_job();
+impl OpenAudit {
+    pub(crate) async fn open(
+        connection: &Connection,
+        referrers: &Referrers,
+    ) -> Result<Self, Fault> {
+        let connection = connection.for_job();
         let kafka = connection.place().kafka_to("audit")?;
-        let store = self.readable_store().await?;
-        let (topics, dead_letters) = referrers.topics(self, kafka, &store).await?;
+        let store = connection.readable_store().await?;
+        let (topics, dead_letters) = referrers.topics(&connection, kafka, &store).await?;
         let audit = Audit {
             settings: AuditSettings {
                 dead_letters,
@@ -51,10 +48,10 @@ impl Connection {
                 ..AuditSettings::new(kafka.clone(), topics)
             },
             store,
-            lifecycle: referrers.lifecycle(self).await?,
+            lifecycle: referrers.lifecycle(&connection).await?,
             counters: Arc::default(),
         };
-        Ok(OpenAudit { audit, connection })
+        Ok(Self { audit, connection })
     }
 }
 

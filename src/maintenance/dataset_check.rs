@@ -71,11 +71,10 @@ struct DatasetFindings {
     accepted: AcceptedDamage,
 }
 
-impl Connection {
-    /// Checks the dataset in its store, which can be a web server. Damage is no error, but part of the result.
-    pub fn verify_dataset(&self) -> DatasetCheck {
-        DatasetCheck {
-            connection: self.clone(),
+impl DatasetCheck {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        Self {
+            connection: connection.clone(),
             repairs: false,
             gives_up: false,
             progress: StateProgress::default(),

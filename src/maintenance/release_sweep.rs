@@ -42,12 +42,10 @@ pub struct ReleaseSweep {
     progress: StateProgress,
 }
 
-impl Connection {
-    /// Finds the old releases of the dataset, with the store alone. If the store has no topics, also finds
-    /// the bodies that no dataset needs. With Kafka, `Connection::sweep` does both.
-    pub fn sweep_releases(&self) -> ReleaseSweep {
-        ReleaseSweep {
-            connection: self.clone(),
+impl ReleaseSweep {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        Self {
+            connection: connection.clone(),
             rule: None,
             deletes: false,
             takes_all: false,

@@ -121,19 +121,13 @@ pub struct OpenSweep {
     status: SweepStatus,
 }
 
-impl Connection {
-    /// Prepares a sweep of the store, which reads the topic, its dead letters and all `referrers`,
-    /// with their snapshots. Start it with [`OpenSweep::run`].
-    ///
-    /// # Errors
-    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory or a
-    /// wrong setting, and the errors of the store and the broker.
-    pub async fn sweep(
-        &self,
+impl OpenSweep {
+    pub(crate) async fn open(
+        connection: &Connection,
         settings: SweepSettings,
         referrers: &Referrers,
-    ) -> Result<OpenSweep, Fault> {
-        let of_job = self.for_job();
+    ) -> Result<Self, Fault> {
+        let of_job = connection.for_job();
         let kafka = of_job.place().kafka_to("sweep")?;
         settings.validate()?;
         let deadline = settings.timing.publish_deadline;
@@ -147,13 +141,13 @@ impl Connection {
             ))
             .about(Setting::PublishDeadline));
         }
-        let store = self.readable_store().await?;
+        let store = connection.readable_store().await?;
         // The lease needs conditional creates.
         store::check_creates(&store).await?;
-        referrers.forget(self, kafka, &store).await?;
-        let lifecycle = referrers.lifecycle(self).await?;
+        referrers.forget(connection, kafka, &store).await?;
+        let lifecycle = referrers.lifecycle(connection).await?;
         let known = StoreTopics::read(&store).await?;
-        let (topics, _) = referrers.topics(self, kafka, &store).await?;
+        let (topics, _) = referrers.topics(connection, kafka, &store).await?;
         let status = SweepStatus {
             started: Stopwatch::start(),
             bodies: Arc::default(),
@@ -190,14 +184,14 @@ impl Connection {
         logs.extend(archives.map(|path| Arc::new(ArchiveLog::new(path)) as _));
         let sweep = Sweep {
             settings,
-            deleter: self.open_store(store::open_without_retries)?,
+            deleter: connection.open_store(store::open_without_retries)?,
             store,
             lifecycle,
             logs,
             spool_directory: None,
             counters: Arc::clone(&status.bodies),
         };
-        Ok(OpenSweep {
+        Ok(Self {
             connection: of_job,
             known,
             releases,

@@ -26,6 +26,7 @@ pub(crate) use text::named_features;
 /// Something that a job wants a person to know, although the job continues.
 ///
 /// `Display` gives a sentence. It can end with [settings](crate::Setting::split) that help.
+// The crate `geoclaim` can make only variants that are exhaustive. Those must get no further field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -139,7 +140,6 @@ pub enum Notice {
         needed_bytes: usize,
     },
     /// The default topic for dead letters does not exist, so a sweep or an audit does not read it.
-    #[non_exhaustive]
     NoDeadLetterTopic {
         /// Name of the missing topic.
         topic: String,
@@ -161,7 +161,6 @@ pub enum Notice {
         cause: String,
     },
     /// The job deletes more than half of the features, and has no limit for that.
-    #[non_exhaustive]
     LargeDeletion {
         /// Number of features that the input lacks.
         deleted: u64,
@@ -169,7 +168,6 @@ pub enum Notice {
         existing: u64,
     },
     /// A push deletes features that a pipe lacks. A pipe cannot prove that it is complete.
-    #[non_exhaustive]
     PipedDeletion {
         /// Number of these features.
         deleted: u64,
@@ -177,13 +175,11 @@ pub enum Notice {
     /// Something in the input was changed or left out.
     Input(InputNote),
     /// The input is only a part of a server's answer.
-    #[non_exhaustive]
     MissingPages {
         /// What shows it.
         cause: String,
     },
     /// Envelopes go to Kafka, but their bodies to a directory of this machine.
-    #[non_exhaustive]
     LocalStore {
         /// Path of the directory.
         directory: String,
@@ -205,37 +201,31 @@ pub enum Notice {
     /// The state of the topic may lack features, so no copy can be compared with it.
     IncompleteState,
     /// A snapshot was due, but is not written.
-    #[non_exhaustive]
     NoSnapshot {
         /// Why.
         cause: String,
     },
     /// A local directory has snapshots, records or bodies that it no longer needs, and keeps them.
-    #[non_exhaustive]
     NotCleaned {
         /// Why.
         cause: String,
     },
     /// Most features of a table have changed, and its ids are the numbers of its rows.
-    #[non_exhaustive]
     MaybeRenumbered {
         /// Number of these features.
         changed: u64,
     },
     /// The store has a page or a list that geoclaim has not written, at a place where it would write one.
-    #[non_exhaustive]
     ForeignPage {
         /// Its path in the store.
         path: String,
     },
     /// A page or a download of a dataset could not be written.
-    #[non_exhaustive]
     SiteBehind {
         /// Why.
         cause: String,
     },
     /// The format of a new download cannot hold some values as they are.
-    #[non_exhaustive]
     DownloadDiffers {
         /// Its path in the store.
         path: String,
@@ -243,13 +233,11 @@ pub enum Notice {
         cause: String,
     },
     /// The topic of a dataset had records of another writer, which a push has overruled.
-    #[non_exhaustive]
     ForeignRecords {
         /// Number of features that they had changed.
         features: u64,
     },
     /// The source offers an older release than the copy has, probably from a cache. The copy stays.
-    #[non_exhaustive]
     StaleSource {
         /// Number of the release that the source offers.
         offered: u64,
@@ -257,7 +245,6 @@ pub enum Notice {
         held: u64,
     },
     /// A pull has made an empty layer, or has deleted its last rows.
-    #[non_exhaustive]
     EmptyLayer {
         /// Name of the layer.
         layer: String,
@@ -265,13 +252,11 @@ pub enum Notice {
         release: u64,
     },
     /// A pull that keeps running has failed, and tries again.
-    #[non_exhaustive]
     NotPulled {
         /// Why.
         cause: String,
     },
     /// Features have changed, but their versions have not grown.
-    #[non_exhaustive]
     HiddenChanges {
         /// Number of these features.
         features: u64,
@@ -352,13 +337,11 @@ pub enum Notice {
         features: Vec<String>,
     },
     /// A push has made the first release of a dataset.
-    #[non_exhaustive]
     NewDataset {
         /// Name of the dataset.
         name: String,
     },
     /// The ids of a new dataset are numbers that the caller has not chosen, and that an export can give anew.
-    #[non_exhaustive]
     NumberedIds {
         /// Name that the numbers have in the source, such as `fid`.
         key: Option<String>,
@@ -390,7 +373,6 @@ pub enum Notice {
         cause: String,
     },
     /// A pull has a name of a dataset for one run, and leaves the other layers of the copy as they are.
-    #[non_exhaustive]
     OtherLayers {
         /// Layer that it pulls.
         layer: String,
@@ -398,19 +380,16 @@ pub enum Notice {
         others: Vec<String>,
     },
     /// The input has tables that the dataset does not know, and that are not released.
-    #[non_exhaustive]
     OtherTables {
         /// Their names.
         names: Vec<String>,
     },
     /// The source of a new dataset has descriptions, which are released only on request.
-    #[non_exhaustive]
     Undescribed {
         /// What it has, such as `styles`.
         kinds: Vec<String>,
     },
     /// A style or a document of the source is not released.
-    #[non_exhaustive]
     DescriptionLeftOut {
         /// Name of its table; empty for the only one of a dataset.
         table: String,
@@ -418,7 +397,6 @@ pub enum Notice {
         cause: String,
     },
     /// A layer lacks a description of its release, or a part of one.
-    #[non_exhaustive]
     DescriptionDiffers {
         /// Name of the layer.
         layer: String,
@@ -426,7 +404,6 @@ pub enum Notice {
         cause: String,
     },
     /// A pull keeps values of the user's own columns [aside](crate::PullJob::list_set_aside).
-    #[non_exhaustive]
     OwnValuesAside {
         /// Name of the layer.
         layer: String,
@@ -436,7 +413,6 @@ pub enum Notice {
         are_rejected: bool,
     },
     /// A pull has given a layer the new name of its table.
-    #[non_exhaustive]
     LayerRenamed {
         /// Name that it had.
         former: String,
@@ -444,13 +420,11 @@ pub enum Notice {
         layer: String,
     },
     /// A pull has dropped a foreign key between its layers, or no longer vouches for it.
-    #[non_exhaustive]
     ForeignKeyChanged {
         /// The key, and what has happened to it.
         cause: String,
     },
     /// A pull must change the definition of a table, and waits for the transactions that use it.
-    #[non_exhaustive]
     WaitingForLock {
         /// Name of the layer.
         layer: String,
@@ -459,7 +433,6 @@ pub enum Notice {
     },
     /// Features differ from the state, but have an event id that they have had before. They count as
     /// retries, and change nothing.
-    #[non_exhaustive]
     ReusedEventIds {
         /// Number of these features.
         features: u64,
@@ -467,13 +440,11 @@ pub enum Notice {
         example: String,
     },
     /// A file looks like a download, but nothing proves that geoclaim has written it.
-    #[non_exhaustive]
     UnknownDownload {
         /// Its path in the store.
         path: String,
     },
     /// A dataset keeps its old releases for less than a day.
-    #[non_exhaustive]
     BriefRetention {
         /// Name of the dataset.
         dataset: String,
@@ -481,13 +452,11 @@ pub enum Notice {
         time: String,
     },
     /// A dataset may have lost its retention, so all its releases stay.
-    #[non_exhaustive]
     RetentionUnknown {
         /// Name of the dataset.
         dataset: String,
     },
     /// The content of some rows of a layer has moved to other numbers, and the user's values have stayed with the numbers.
-    #[non_exhaustive]
     RowsExchanged {
         /// Name of the layer.
         layer: String,
@@ -505,7 +474,6 @@ pub enum Notice {
         removed: u64,
     },
     /// A regional topic does not get all changes of its source.
-    #[non_exhaustive]
     Routing {
         /// Why, and what to do.
         cause: String,
@@ -521,7 +489,6 @@ pub enum Notice {
         records: u64,
     },
     /// A sweep of a whole store has left a folder alone, because it has only releases of another dataset.
-    #[non_exhaustive]
     BackupKept {
         /// Name of the folder.
         folder: String,
@@ -529,13 +496,11 @@ pub enum Notice {
         dataset: String,
     },
     /// A sweep or a push has met damage that has not stopped it.
-    #[non_exhaustive]
     StoreDamage {
         /// What is damaged, and what the job has done about it.
         cause: String,
     },
     /// A release withholds tables or columns that older releases still have.
-    #[non_exhaustive]
     StillInOlderReleases {
         /// A phrase for each.
         names: Vec<String>,
@@ -543,13 +508,11 @@ pub enum Notice {
         releases: Vec<u64>,
     },
     /// A release or a copy gains or loses a column, or changes its type.
-    #[non_exhaustive]
     ColumnChanged {
         /// Which column, and how.
         change: String,
     },
     /// A table that has withheld columns gets further public ones.
-    #[non_exhaustive]
     ColumnsReleased {
         /// Their names.
         columns: Vec<String>,
@@ -557,19 +520,16 @@ pub enum Notice {
         option: String,
     },
     /// Later pushes withhold columns that the job has not named.
-    #[non_exhaustive]
     ColumnsWithheld {
         /// Which ones, and how to release them.
         advice: String,
     },
     /// A rollback has left some things as the latest release had them.
-    #[non_exhaustive]
     NotRestored {
         /// Which ones, and why.
         cause: String,
     },
     /// The latest release of an earlier version of geoclaim shows what a release before it has withheld.
-    #[non_exhaustive]
     NoLongerWithheld {
         /// Number of that release.
         release: u64,
@@ -577,7 +537,6 @@ pub enum Notice {
         names: Vec<String>,
     },
     /// The ids of a table are not those that the caller may expect.
-    #[non_exhaustive]
     UnexpectedIds {
         /// Name of the table; empty if the whole input is this table.
         table: String,

@@ -2,7 +2,7 @@
 
 use geoclaim_producer::read::{InputNote, NoteKind};
 
-use super::{Notice, NoticeList};
+use crate::{Notice, notice::NoticeList};
 
 /// What an input has in common with the one before it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,21 +42,19 @@ impl InputSameness {
             _ => false,
         }
     }
-}
 
-impl NoticeList {
     /// Gives a notice for each note that has news, and only logs the others. Reports have all.
-    pub(crate) fn give_input(
-        &self,
+    pub(crate) fn give_notes(
+        self,
         notes: impl IntoIterator<Item = InputNote>,
-        same: InputSameness,
+        notices: &NoticeList,
     ) {
         for note in notes {
-            if same.repeats(note.kind) {
+            if self.repeats(note.kind) {
                 let text = note.to_string();
                 tracing::info!(note = geoclaim_common::Setting::split(&text).0, "as before");
             } else {
-                self.give(Notice::Input(note));
+                notices.give(Notice::Input(note));
             }
         }
     }

@@ -40,64 +40,58 @@ impl PropertyForm {
     }
 }
 
-impl FeatureChange {
-    pub(crate) fn of_row(rows: &Rows, row: usize) -> Self {
-        match rows.flags.value(row) & (LEFT | DELETED) {
-            0 => Self::Upsert,
-            LEFT => Self::Left,
-            _ => Self::Deleted,
-        }
-    }
-
-    const fn flag(self) -> u8 {
-        match self {
-            Self::Upsert => 0,
-            Self::Left => LEFT,
-            Self::Deleted => DELETED,
-        }
+pub(crate) fn change_of_row(rows: &Rows, row: usize) -> FeatureChange {
+    match rows.flags.value(row) & (LEFT | DELETED) {
+        0 => FeatureChange::Upsert,
+        LEFT => FeatureChange::Left,
+        _ => FeatureChange::Deleted,
     }
 }
 
-impl RegionFeature {
-    /// Returns untyped rows. Each has the same digest.
-    pub(crate) fn rows_of(features: &[Self]) -> Rows {
-        let geometry_bytes = features.iter().flat_map(|it| &it.wkb).map(Bytes::len).sum();
-        let mut heads = HeadBuilder::with_capacity(features.len(), geometry_bytes);
-        let mut properties = StringBuilder::new();
-        for feature in features {
-            heads.push(RowHead {
-                id: &feature.id,
-                digest: Some(Default::default()),
-                flags: feature.change.flag()
-                    | if feature.has_number_id {
-                        RowHead::NUMBER_ID
-                    } else {
-                        0
-                    },
-                geometry: feature.wkb.as_deref(),
-                bbox: feature.place.or(feature.bounds).map(widened),
-                ..RowHead::default()
-            });
-            properties.append_option(feature.properties.as_deref());
-        }
-        untyped(heads, properties.finish())
+const fn flag_of(change: FeatureChange) -> u8 {
+    match change {
+        FeatureChange::Upsert => 0,
+        FeatureChange::Left => LEFT,
+        _ => DELETED,
     }
+}
 
-    pub(crate) fn of_row(rows: &Rows, row: usize, form: PropertyForm) -> Self {
-        Self {
-            properties: form.properties(rows, row),
-            ..Self::shape_of_row(rows, row)
-        }
+/// Returns untyped rows. Each has the same digest.
+pub(crate) fn rows_of_features(features: &[RegionFeature]) -> Rows {
+    let geometry_bytes = features.iter().flat_map(|it| &it.wkb).map(Bytes::len).sum();
+    let mut heads = HeadBuilder::with_capacity(features.len(), geometry_bytes);
+    let mut properties = StringBuilder::new();
+    for feature in features {
+        heads.push(RowHead {
+            id: &feature.id,
+            digest: Some(Default::default()),
+            flags: flag_of(feature.change)
+                | if feature.has_number_id {
+                    RowHead::NUMBER_ID
+                } else {
+                    0
+                },
+            geometry: feature.wkb.as_deref(),
+            bbox: feature.place.or(feature.bounds).map(widened),
+            ..RowHead::default()
+        });
+        properties.append_option(feature.properties.as_deref());
     }
+    untyped(heads, properties.finish())
+}
 
-    /// Returns a row without its properties.
-    pub(crate) fn shape_of_row(rows: &Rows, row: usize) -> Self {
-        let geometry = rows.geometry(row);
-        Self {
-            wkb: geometry.map(Bytes::copy_from_slice),
-            bounds: geometry.and_then(wkb::bounds).flatten(),
-            has_number_id: rows.flags.value(row) & RowHead::NUMBER_ID != 0,
-            ..Self::bare(rows.id(row).to_owned(), FeatureChange::of_row(rows, row))
-        }
-    }
+pub(crate) fn feature_of_row(rows: &Rows, row: usize, form: PropertyForm) -> RegionFeature {
+    let mut feature = shape_of_row(rows, row);
+    feature.properties = form.properties(rows, row);
+    feature
+}
+
+/// Returns a row without its properties.
+pub(crate) fn shape_of_row(rows: &Rows, row: usize) -> RegionFeature {
+    let geometry = rows.geometry(row);
+    let mut feature = RegionFeature::bare(rows.id(row).to_owned(), change_of_row(rows, row));
+    feature.wkb = geometry.map(Bytes::copy_from_slice);
+    feature.bounds = geometry.and_then(wkb::bounds).flatten();
+    feature.has_number_id = rows.flags.value(row) & RowHead::NUMBER_ID != 0;
+    feature
 }

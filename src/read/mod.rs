@@ -3,7 +3,7 @@
 //! The features of the state pass through the consumer's engine, which fetches, verifies and clips
 //! them. `table.rs` does the same for the typed rows of a release. The job writes nothing to the topic or the store, and uses no consumer group.
 
-mod batches;
+pub(crate) mod batches;
 #[cfg(feature = "parquet")]
 pub(crate) mod export;
 mod feature;
@@ -147,10 +147,9 @@ impl ReadReport {
     }
 }
 
-impl Connection {
-    /// Reads the features that the topic has now.
-    pub fn read(&self) -> ReadJob {
-        ReadJob::new(StateOrigin::Topic(self.for_job()))
+impl ReadJob {
+    pub(crate) fn of_topic(connection: &Connection) -> Self {
+        Self::new(StateOrigin::Topic(connection.for_job()))
     }
 }
 

@@ -6,7 +6,8 @@ use geoclaim_common::Fault;
 
 use super::{ReadJob, StateOrigin};
 use crate::{
-    Connection, Notice, notice,
+    Connection, Notice,
+    notice::log,
     parts::{Manifest, Snapshots, snapshots::SnapshotList},
     state::{CurrentState, route::TopicRoute},
 };
@@ -31,7 +32,7 @@ impl ReadJob {
             let warning = Notice::Routing { cause };
             match &self.origin {
                 StateOrigin::Topic(connection) => connection.notice_handler()(&warning),
-                StateOrigin::Store { .. } => notice::log(&warning),
+                StateOrigin::Store { .. } => log(&warning),
             }
         }
         Ok(())

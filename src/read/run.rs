@@ -26,6 +26,8 @@ use crate::{
         worker::Worker,
     },
     parts::{Manifest, Snapshots, near_rows},
+    read::batches::feature_of_row,
+    read::batches::rows_of_features,
     release::{
         BatchReceiver, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
         straight_rows,
@@ -106,8 +108,7 @@ impl OpenedRead {
     /// Passes all rows to `take`, in no particular order. Those of a stream are untyped.
     pub(crate) async fn rows(self, take: Arc<TakeRows>) -> Result<ReadReport, Fault> {
         let shared = Arc::clone(&take);
-        let of_stream =
-            move |features: Vec<RegionFeature>| shared(RegionFeature::rows_of(&features));
+        let of_stream = move |features: Vec<RegionFeature>| shared(rows_of_features(&features));
         self.run(Arc::new(of_stream), take)
             .await
             .map_err(awaiting_mirror)
@@ -198,7 +199,7 @@ impl ReadJob {
             let rows = straight_rows(rows, &table.schema)?;
             shared.lock().merge(Losses::of(&rows, Destination::GeoJson));
             take(Vec::from_iter(
-                (0..rows.len()).map(|row| RegionFeature::of_row(&rows, row, form)),
+                (0..rows.len()).map(|row| feature_of_row(&rows, row, form)),
             ))
         };
         let report = opened.rows(Arc::new(take_rows)).await?;

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     base::worker::{OrderedWork, Worker},
     parts::{FeatureRow, StateEntry},
+    read::batches::rows_of_features,
     release::{BatchReceiver, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };
 
@@ -330,7 +331,7 @@ impl RowSelector {
             return self.pass_large(&rows, Verdict::Absent);
         }
         if self.origin.has_values_in_bodies {
-            let own = RegionFeature::rows_of(std::slice::from_ref(&feature));
+            let own = rows_of_features(std::slice::from_ref(&feature));
             let own = typed(&own, &self.columns, self.origin.shape.binary).0;
             rows.cells = own.cells;
             rows.flags = own.flags;

@@ -121,7 +121,9 @@ impl DatasetSite {
             spool: self.spool.clone(),
             ..Default::default()
         };
-        let mut job = self.connection.read().settings(settings).release(release);
+        let mut job = crate::ReadJob::of_topic(&self.connection)
+            .settings(settings)
+            .release(release);
         if let Some(table) = &file.table {
             job = job.tables([table]);
         }

@@ -8,7 +8,9 @@ use geoclaim_table::{Rows, by_number};
 use serde::{Serialize, Serializer, ser::Error as _, ser::SerializeSeq as _};
 
 use super::report::{FIRST_CHANGES, FeatureDiff, FeatureDiffKind, TableDiff};
-use crate::{FieldValue, RegionFeature, ValueChange, release::Release};
+use crate::{
+    FieldValue, RegionFeature, ValueChange, read::batches::shape_of_row, release::Release,
+};
 
 /// Indexes of the labels that begin a row of a diff, and their number.
 const CHANGE: usize = 0;
@@ -139,7 +141,7 @@ impl DiffReader {
             let json = serde_json::to_string(&value).unwrap_or_else(|_| "null".to_owned());
             format!("{name}:{json}")
         });
-        let mut feature = RegionFeature::shape_of_row(rows, row);
+        let mut feature = shape_of_row(rows, row);
         feature.properties = Some(format!("{{{}}}", Vec::from_iter(members).join(",")));
         let is_new = FieldValue::at(rows, SIDE, row).text() == Some("new");
         if self.withheld_geometries[usize::from(is_new)] {

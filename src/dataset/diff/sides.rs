@@ -16,6 +16,7 @@ use super::{
 use crate::{
     RegionFeature,
     base::{selection::TableChoice, worker::Worker},
+    read::batches::shape_of_row,
     read::{RowOrigin, RowReading},
     release::{
         BatchReceiver, LazyBatches, MergedRows, Release, ReleaseFiles, ReleasedTable, TableState,
@@ -181,7 +182,7 @@ async fn read_neighbours(
         let mut features = Vec::new();
         for rows in side.rows.all() {
             let rows = straight_rows(rows?, &side.table.schema)?;
-            features.extend((0..rows.len()).map(|row| RegionFeature::shape_of_row(&rows, row)));
+            features.extend((0..rows.len()).map(|row| shape_of_row(&rows, row)));
         }
         Ok(features)
     };

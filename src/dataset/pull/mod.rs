@@ -148,16 +148,14 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-impl Connection {
-    /// Pulls the dataset into a copy, such as `alps.gpkg` or `postgres://user@host/database`. That needs no
-    /// broker, and only the right to read objects.
-    pub fn pull(&self, copy: impl Into<SinkUrl>) -> PullJob {
-        PullJob {
-            memory: self.held_store(),
-            on_notice: self.notice_handler(),
-            ..PullJob::of_copy(copy)
-                .store(self.store_url())
-                .topic(self.topic_name())
+impl PullJob {
+    pub(crate) fn of_dataset(connection: &Connection, copy: impl Into<SinkUrl>) -> Self {
+        Self {
+            memory: connection.held_store(),
+            on_notice: connection.notice_handler(),
+            ..Self::of_copy(copy)
+                .store(connection.store_url())
+                .topic(connection.topic_name())
         }
     }
 }

@@ -238,7 +238,7 @@ impl PullJob {
                 pulled,
                 mut differences,
             } = job.run(RowScope::Check).await?;
-            let verified = if pulled.tables.is_empty() {
+            let mut verified = if pulled.tables.is_empty() {
                 of_layer(
                     &pulled,
                     differences.pop().unwrap_or_default(),
@@ -264,16 +264,13 @@ impl PullJob {
                     extra: pulled.deleted,
                     ..TableDifferences::default()
                 };
-                Verified {
-                    tables,
-                    ..of_layer(&pulled, sums, Some(&repair))
-                }
+                let mut whole = of_layer(&pulled, sums, Some(&repair));
+                whole.tables = tables;
+                whole
             };
-            Ok(Verified {
-                snapshot_bytes: job.progress.bytes_read(),
-                seconds: started.elapsed().as_secs_f64(),
-                ..verified
-            })
+            verified.snapshot_bytes = job.progress.bytes_read();
+            verified.seconds = started.elapsed().as_secs_f64();
+            Ok(verified)
         })
     }
 }
@@ -282,30 +279,31 @@ fn of_layer(pulled: &Pulled, differences: TableDifferences, repair: Option<&Pull
     let flaw = |(name, has, needs): (String, Option<String>, Option<String>)| {
         ColumnFlaw::of_table(name, has, needs)
     };
-    Verified {
-        behind: Some(
-            pulled
-                .release
-                .saturating_sub(pulled.release_before.unwrap_or(pulled.release)),
-        ),
-        release: Some(pulled.release),
-        layer: Some(pulled.layer.clone()),
-        table: pulled.table.clone(),
-        layer_flaw: match pulled.release_before {
-            None => Some("the copy lacks the layer".to_owned()),
-            _ => pulled
-                .is_dropped
-                .then(|| "the release no longer has its table".to_owned()),
-        },
-        own_columns: differences.own_columns,
-        equal: differences.equal,
-        missing: differences.missing,
-        extra: differences.extra,
-        different: differences.different,
-        index_flaw: differences.index_flaw,
-        column_flaws: differences.columns.into_iter().map(flaw).collect(),
-        examples: differences.examples,
-        repaired: repair.map_or(0, |it| it.added + it.changed + it.deleted),
-        ..Verified::default()
-    }
+
+    let mut verified = Verified::default();
+    verified.behind = Some(
+        pulled
+            .release
+            .saturating_sub(pulled.release_before.unwrap_or(pulled.release)),
+    );
+    verified.release = Some(pulled.release);
+    verified.layer = Some(pulled.layer.clone());
+    verified.table = pulled.table.clone();
+    verified.layer_flaw = match pulled.release_before {
+        None => Some("the copy lacks the layer".to_owned()),
+        _ => pulled
+            .is_dropped
+            .then(|| "the release no longer has its table".to_owned()),
+    };
+
+    verified.own_columns = differences.own_columns;
+    verified.equal = differences.equal;
+    verified.missing = differences.missing;
+    verified.extra = differences.extra;
+    verified.different = differences.different;
+    verified.index_flaw = differences.index_flaw;
+    verified.column_flaws = differences.columns.into_iter().map(flaw).collect();
+    verified.examples = differences.examples;
+    verified.repaired = repair.map_or(0, |it| it.added + it.changed + it.deleted);
+    verified
 }

@@ -157,28 +157,10 @@ pub struct Pushed {
     pub seconds: f64,
 }
 
-impl Connection {
-    /// Makes a new release with the features and the schema of a kept one. Copies and consumers follow it like any
-    /// other. No guard applies unless it is set. What the dataset withholds stays withheld.
-    pub fn rollback(&self, number: u64) -> PushJob {
-        let job = self
-            .push([])
-            .message(format!("rollback to release {number}"));
-        PushJob {
-            restored: Some(number),
-            ..job
-                .allow_schema_change()
-                .max_delete(DeleteLimit::Percent(100.0))
-        }
-    }
-
-    /// Makes these sources the next release of the dataset: as one table, or as [several](PushJob::all_tables).
-    ///
-    /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
-    /// dataset, which [`Connection::publish`] refuses from then on.
-    pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
-        PushJob {
-            connection: self.for_job(),
+impl PushJob {
+    pub(crate) fn new(connection: &Connection, sources: impl IntoIterator<Item = Source>) -> Self {
+        Self {
+            connection: connection.for_job(),
             sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
             addresses: Mutex::default(),
             restart: Mutex::default(),
@@ -211,6 +193,16 @@ impl Connection {
             new_partitions: None,
             on_problem: None,
             progress: StateProgress::default(),
+        }
+    }
+
+    pub(crate) fn of_rollback(connection: &Connection, number: u64) -> Self {
+        let job = Self::new(connection, []).message(format!("rollback to release {number}"));
+        Self {
+            restored: Some(number),
+            ..job
+                .allow_schema_change()
+                .max_delete(DeleteLimit::Percent(100.0))
         }
     }
 }

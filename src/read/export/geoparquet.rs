@@ -35,7 +35,7 @@ use parquet::{
 use serde_json::json;
 
 use super::{columns::TableSchema, unwritten};
-use crate::{FeatureChange, release::free_name};
+use crate::{read::batches::change_of_row, release::free_name};
 
 /// Limits of a row group: its rows, their size in bytes, and its rows times its columns.
 const GROUP: (usize, usize, usize) = (50_000, 16 << 20, 4 << 20);
@@ -253,7 +253,7 @@ impl<'a> FileLayout<'a> {
     fn arrays(&self, rows: &Rows) -> Result<Vec<ArrayRef>, Fault> {
         let mut arrays: Vec<ArrayRef> = vec![Arc::new(rows.ids.clone())];
         if self.table.has_changes {
-            let names = (0..rows.len()).map(|row| FeatureChange::of_row(rows, row).name());
+            let names = (0..rows.len()).map(|row| change_of_row(rows, row).name());
             arrays.push(Arc::new(StringArray::from_iter_values(names)));
         }
         arrays.extend(self.table.conformed(rows)?.cells);

@@ -24,8 +24,9 @@ use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
 use geoclaim_table::{Destination, Losses};
 
 use crate::{
-    ReadJob, ReadReport, RegionFeature, StateProgress, TargetCrs,
+    ReadJob, ReadReport, StateProgress, TargetCrs,
     base::{boxed::BoxedJob, worker::Worker},
+    read::batches::feature_of_row,
     read::{OpenedRead, PropertyForm},
     release::straight_rows,
     topics::blocking,
@@ -271,7 +272,7 @@ impl ExportTable {
             losses.merge(Losses::of(&rows, Destination::GeoJson));
             for row in 0..rows.len() {
                 out.write_all(text.as_bytes()).map_err(unwritten)?;
-                let feature = RegionFeature::of_row(&rows, row, self.schema.form);
+                let feature = feature_of_row(&rows, row, self.schema.form);
                 feature.write_geojson(&mut out).map_err(unwritten)?;
                 text = between;
             }

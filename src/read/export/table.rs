@@ -18,6 +18,8 @@ use super::columns::{ColumnSurvey, TableSchema};
 use crate::{
     RegionFeature,
     read::PropertyForm,
+    read::batches::feature_of_row,
+    read::batches::rows_of_features,
     release::{IdSource, ReleasedTable, ordering_box, typed},
 };
 
@@ -148,7 +150,7 @@ impl TableBuilder {
 
     fn flush(&mut self) -> Result<(), Fault> {
         let (features, _) = std::mem::take(&mut self.waiting);
-        self.sorter.push(RegionFeature::rows_of(&features))
+        self.sorter.push(rows_of_features(&features))
     }
 
     /// Returns the table.
@@ -270,7 +272,7 @@ impl ExportTable {
         self.rows.all().flat_map(move |batch| {
             let fault = batch.as_ref().err().cloned();
             let each = move |rows: Rows| {
-                (0..rows.len()).map(move |row| Ok(RegionFeature::of_row(&rows, row, form)))
+                (0..rows.len()).map(move |row| Ok(feature_of_row(&rows, row, form)))
             };
             batch.into_iter().flat_map(each).chain(fault.map(Err))
         })

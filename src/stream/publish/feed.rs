@@ -28,29 +28,11 @@ pub struct FeedSender {
 #[derive(Debug)]
 pub struct FeedReceipt(oneshot::Receiver<Result<(), Fault>>);
 
-impl Connection {
-    /// Publishes the events that a program sends one by one. Run the job while you send.
-    ///
-    /// Each event is published, without a comparison with the state. When the job is
-    /// [stopped](super::OpenPublish::run_until), it accepts no more events, and finishes the others.
-    ///
-    /// ```no_run
-    /// # async fn ships(ships: geoclaim::Connection) -> Result<(), Box<dyn std::error::Error>> {
-    /// use geoclaim::{NewFeature, geo_types::Point};
-    ///
-    /// let (job, feed) = ships.feed();
-    /// let job = tokio::spawn(job.into_future());
-    /// let receipt = feed.send(NewFeature::new("ferry", &Point::new(8.5, 47.3), ())?).await?;
-    /// receipt.durable().await?;
-    /// drop(feed);
-    /// job.await??;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn feed(&self) -> (PublishJob, FeedSender) {
+impl PublishJob {
+    pub(crate) fn of_feed(connection: &Connection) -> (Self, FeedSender) {
         let (events, queue) = mpsc::channel(QUEUED_EVENTS);
         let room = Budget::new(QUEUED_BYTES);
-        let job = PublishJob::new(self, JobInput::Feed(queue));
+        let job = Self::new(connection, JobInput::Feed(queue));
         (job, FeedSender { events, room })
     }
 }

@@ -93,34 +93,19 @@ pub struct PublishJob {
     on_problem: Option<ProblemHandler>,
 }
 
-impl Connection {
-    /// Publishes the features of these sources.
-    ///
-    /// The next source is taken only when the last one is read. The iterator can wait for it, because
-    /// it runs on a thread of its own. For events from async code, use [`Connection::feed`].
-    pub fn publish<S>(&self, sources: S) -> PublishJob
+impl PublishJob {
+    pub(crate) fn of_sources<S>(connection: &Connection, sources: S) -> Self
     where
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
-        PublishJob::new(
-            self,
+        Self::new(
+            connection,
             JobInput::Sources(SourceList::new(sources.into_iter())),
         )
     }
 
-    /// Deletes the features with these ids. Consumers remove them from their sinks.
-    pub fn delete(&self, ids: impl IntoIterator<Item = impl Into<String>>) -> PublishJob {
-        PublishJob::new(self, JobInput::Nothing).delete(ids)
-    }
-
-    /// Does the same, and gives each deletion this event id, version or time. See
-    /// [`PublishJob::delete_with`].
-    pub fn delete_with(
-        &self,
-        ids: impl IntoIterator<Item = impl Into<String>>,
-        metadata: EventMetadata,
-    ) -> PublishJob {
-        PublishJob::new(self, JobInput::Nothing).delete_with(ids, metadata)
+    pub(crate) fn without_input(connection: &Connection) -> Self {
+        Self::new(connection, JobInput::Nothing)
     }
 }
 

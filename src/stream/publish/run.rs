@@ -284,7 +284,7 @@ impl OpenPublish {
             features: is_same,
             missing_geometries: is_same,
         };
-        status.notices.give_input(status.input_notes.all(), same);
+        same.give_notes(status.input_notes.all(), &status.notices);
         let report = report?;
         tracing::info!(
             features = report.read,

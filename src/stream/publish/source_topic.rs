@@ -63,11 +63,9 @@ impl OpenSourceTopic {
     }
 }
 
-impl Connection {
-    /// Publishes each record of another topic exactly once. The job runs until it is stopped,
-    /// unless the source is read [until its end](SourceTopic::until_end).
-    pub fn publish_topic(&self, source: SourceTopic) -> PublishJob {
-        PublishJob::new(self, JobInput::Topic(source))
+impl PublishJob {
+    pub(crate) fn of_topic(connection: &Connection, source: SourceTopic) -> Self {
+        Self::new(connection, JobInput::Topic(source))
     }
 }
 

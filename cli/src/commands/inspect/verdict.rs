@@ -46,7 +46,7 @@ pub(super) async fn find(args: &InspectArgs, id: &str) -> Result<FeatureVerdict,
 
     let answer = async {
         let connection = own.dead_letters.apply(args.connection.connect()?);
-        Ok(question.answer(connection).await?)
+        Ok(connection.verdict(question).await?)
     };
     let unknown = |failure: Failure| FeatureVerdict::unknown(&failure.message);
     let mut verdict = answer.await.unwrap_or_else(unknown);

@@ -28,7 +28,7 @@ impl PushJob {
             }
             note
         });
-        notices.give_input(named, same);
+        same.give_notes(named, notices);
     }
 }
 
