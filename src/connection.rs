@@ -1,29 +1,28 @@
-//! The way into the library: a topic, its dead letters, and its store.
+//! The way into the library: all methods of a connection. Each one only calls its job, which is in
+//! the crate `geoclaim-shard` for a consumer, and in this one otherwise.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::{fmt, num::NonZeroUsize};
 
 #[cfg(feature = "kafka")]
 use geoclaim_common::kafka::KafkaSettings;
-use geoclaim_common::{
-    Fault, Setting, Spool,
-    clock::SystemClock,
-    fault::RetrySettings,
-    limits,
-    store::{self, Bucket, Lifecycle, Store},
-};
-use geoclaim_consumer::resolve::{BodyBudgets, Resolver};
+use geoclaim_common::{Fault, store::Store};
+#[cfg(feature = "kafka")]
+use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
+use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::Sink};
+#[cfg(feature = "kafka")]
+use geoclaim_producer::sweep::SweepSettings;
+use geoclaim_producer::{EventMetadata, Source};
+use geoclaim_shard as shard;
 
-#[cfg(feature = "gpkg")]
-use crate::topics::LocalDirectory;
 use crate::{
-    base::area_reader::AreaReader,
-    datasets::{ReleaseReader, is_dataset},
-    notice::{Notice, NoticeHandler, log},
-    topics::{TopicPlace, default_dead_letters},
+    ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
+    FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
+    ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
+    handler::ShardHandler, read::with_all_readers, release_number::find_release, sink::SinkUrl,
+    status::status_of, topics::TopicPlace,
 };
+#[cfg(feature = "kafka")]
+use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
 
 /// A topic with its store: at Kafka brokers, or in a directory on this machine.
 ///
@@ -31,44 +30,31 @@ use crate::{
 /// to clone and can run several jobs at the same time.
 #[derive(Clone)]
 #[must_use]
-pub struct Connection {
-    place: TopicPlace,
-    topic: String,
-    dead_letter_topic: Option<String>,
-    /// URL of the store. It is not printed, because a wrong one can contain a password.
-    store: String,
-    /// Store of `memory://`, which all jobs of the connection share.
-    memory: Arc<OnceLock<Store>>,
-    /// Client of the caller, which is used instead of opening the URL.
-    client: Option<Store>,
-    on_notice: NoticeHandler,
-    pub(crate) area_reader: AreaReader,
-    releases: Option<&'static dyn ReleaseReader>,
-}
+pub struct Connection(shard::Connection);
 
 impl Connection {
     /// Topic of a local directory, unless [`Connection::topic`] names another one.
-    pub const LOCAL_TOPIC: &str = "features";
+    pub const LOCAL_TOPIC: &str = shard::Connection::LOCAL_TOPIC;
 
     /// Connects to a directory that has the topic and the store. The first publisher creates it.
     #[cfg(feature = "gpkg")]
     pub fn local(directory: impl AsRef<std::path::Path>) -> Self {
-        let directory = LocalDirectory::new(directory);
-        let store = directory.store();
-        Self::new(TopicPlace::Local(directory), Self::LOCAL_TOPIC, store)
+        Self(with_all_readers(shard::Connection::local(directory)))
     }
 
     /// Connects to a topic of Kafka or Redpanda, and to the store of its bodies.
     ///
     /// `brokers` is `HOST:PORT[,HOST:PORT…]`, or a [`KafkaSettings`] with properties for TLS and
-    /// SASL. `store` is a URL for [`store::open`], such as `s3://bucket/prefix`.
+    /// SASL. `store` is a URL for [`store::open`](crate::store::open), such as `s3://bucket/prefix`.
     #[cfg(feature = "kafka")]
     pub fn kafka(
         brokers: impl Into<KafkaSettings>,
         topic: impl Into<String>,
         store: impl Into<String>,
     ) -> Self {
-        Self::new(TopicPlace::Kafka(brokers.into()), topic, store)
+        Self(with_all_readers(shard::Connection::kafka(
+            brokers, topic, store,
+        )))
     }
 
     /// Connects to a dataset that has no topic, for `push`, `pull` and `read`.
@@ -78,32 +64,39 @@ impl Connection {
         Self::new(TopicPlace::Nowhere, name, store)
     }
 
+    /// Connects to the [dataset](Self::dataset) at an address: `STORE/releases/NAME/`.
+    ///
+    /// The last slash can be missing, and `index.html` can follow it. The query of a web address goes with each request.
+    ///
+    /// ```
+    /// let trees = geoclaim::Connection::of_address("https://maps.example.org/site/releases/trees/")?;
+    /// assert_eq!(trees.topic_name(), "trees");
+    /// # Ok::<(), geoclaim::Fault>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the text is no such address.
+    pub fn of_address(address: &str) -> Result<Self, Fault> {
+        let DatasetAddress { store, name } = address.parse()?;
+        Ok(Self::dataset(store, name))
+    }
+
     /// Connects to a topic at a place that the caller chooses at run time.
     pub fn new(place: TopicPlace, topic: impl Into<String>, store: impl Into<String>) -> Self {
-        Self {
-            place,
-            topic: topic.into(),
-            dead_letter_topic: None,
-            store: store.into(),
-            memory: Arc::default(),
-            client: None,
-            on_notice: Arc::new(log),
-            area_reader: crate::base::areas_file::ALL_FORMATS,
-            releases: Some(&crate::read::StoredReleases),
-        }
+        Self(with_all_readers(shard::Connection::new(
+            place, topic, store,
+        )))
     }
 
     /// Sets the topic of the envelopes.
-    pub fn topic(mut self, topic: impl Into<String>) -> Self {
-        self.topic = topic.into();
-        self
+    pub fn topic(self, topic: impl Into<String>) -> Self {
+        Self(self.0.topic(topic))
     }
 
     /// Sets the URL of the store. Default with a local directory: its folder `bodies`. Replaces an
     /// earlier [`object_store`](Self::object_store).
-    pub fn store(mut self, url: impl Into<String>) -> Self {
-        (self.store, self.client) = (url.into(), None);
-        self
+    pub fn store(self, url: impl Into<String>) -> Self {
+        Self(self.0.store(url))
     }
 
     /// Makes all jobs use this client for the store, with its own credentials, retries and layers. Keys
@@ -122,50 +115,34 @@ impl Connection {
     ///
     /// let parcels = Connection::dataset("", "parcels").object_store(Arc::new(InMemory::new()));
     /// ```
-    pub fn object_store(mut self, client: Store) -> Self {
-        let is_address = self.store.contains("://") || std::path::Path::new(&self.store).is_dir();
-        // A local directory deletes the unused bodies of its own store, but others can share this one.
-        #[cfg(feature = "gpkg")]
-        let is_address = is_address
-            && !self
-                .place
-                .directory()
-                .is_some_and(|it| it.owns(&self.store));
-        // An invalid URL can have a password, which no copy and no message may get.
-        if !is_address || store::is_remote(&self.store).is_err() {
-            store::UNNAMED.clone_into(&mut self.store);
-        }
-        self.client = Some(client);
-        self
+    pub fn object_store(self, client: Store) -> Self {
+        Self(self.0.object_store(client))
     }
 
     /// Sets the topic for records that a consumer cannot apply. Default: `TOPIC.dead-letters`.
-    pub fn dead_letter_topic(mut self, topic: impl Into<String>) -> Self {
-        self.dead_letter_topic = Some(topic.into());
-        self
+    pub fn dead_letter_topic(self, topic: impl Into<String>) -> Self {
+        Self(self.0.dead_letter_topic(topic))
     }
 
     /// Sets a function that receives each notice when it arises. Default: notices are logged with
     /// `tracing`. The result of a job has its notices in both cases.
-    pub fn on_notice(mut self, on_notice: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
-        self.on_notice = Arc::new(on_notice);
-        self
+    pub fn on_notice(self, on_notice: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
+        Self(self.0.on_notice(on_notice))
     }
 
     /// Returns where the topics are. Use it to read their records.
     pub fn place(&self) -> &TopicPlace {
-        &self.place
+        self.0.place()
     }
 
     /// Returns the name of the topic of the envelopes.
     pub fn topic_name(&self) -> &str {
-        &self.topic
+        self.0.topic_name()
     }
 
     /// Returns the name of the topic for dead letters.
     pub fn dead_letter_topic_name(&self) -> String {
-        let named = self.dead_letter_topic.clone();
-        named.unwrap_or_else(|| default_dead_letters(&self.topic))
+        self.0.dead_letter_topic_name()
     }
 
     /// Returns a resolver that fetches and verifies the bodies of the store.
@@ -173,18 +150,7 @@ impl Connection {
     /// # Errors
     /// Returns an error if the store does not exist or does not answer.
     pub async fn resolver(&self) -> Result<Resolver, Fault> {
-        let budgets = BodyBudgets::new(
-            limits::BODY_BYTES,
-            limits::CONSUME_IN_FLIGHT_BYTES,
-            Spool::default(),
-        );
-        Ok(Resolver::new(
-            self.readable_store().await?,
-            Arc::new(SystemClock),
-            RetrySettings::default(),
-            budgets,
-            Arc::default(),
-        ))
+        self.0.resolver().await
     }
 
     /// Opens the store, and checks that it answers and creates objects only once. Creates a local
@@ -193,117 +159,289 @@ impl Connection {
     /// # Errors
     /// Returns an error if the URL is wrong or a check fails.
     pub async fn writable_store(&self) -> Result<Store, Fault> {
-        let store = self.open_store(store::open)?;
-        store::check(&store).await?;
-        store::check_creates(&store).await?;
-        Ok(store)
+        self.0.writable_store().await
     }
 
     /// Opens an existing store, and checks that it answers.
     ///
     /// # Errors
-    /// Returns an error if the URL is wrong, the check fails, or `push` feeds the topic.
+    /// Returns an error if the URL is wrong or the check fails.
     pub async fn readable_store(&self) -> Result<Store, Fault> {
-        let store = self.open_store(store::open_existing)?;
-        store::check(&store).await?;
-        // Each job begins here.
-        self.releases(&store).await?;
-        Ok(store)
-    }
-
-    /// Returns the reader of releases. Without one, refuses a topic that needs it.
-    pub(crate) async fn releases(
-        &self,
-        store: &Store,
-    ) -> Result<Option<&dyn ReleaseReader>, Fault> {
-        if self.releases.is_none() && is_dataset(store, &self.topic).await? {
-            return Err(Fault::configuration(format!(
-                "cannot read topic {}: `push` feeds it, and the crate geoclaim-shard does not read the releases of a \
-                 dataset; hint: use the crate `geoclaim`, which has the same methods",
-                self.topic
-            )));
-        }
-        Ok(self.releases)
-    }
-
-    /// Returns the connection for one job, whose questions to Kafka share their clients. A job
-    /// within another one uses the clients of that.
-    pub(crate) fn for_job(&self) -> Self {
-        #[cfg(feature = "kafka")]
-        if let Some(kafka) = self.place.kafka() {
-            return Self {
-                place: TopicPlace::Kafka(kafka.for_job()),
-                ..self.clone()
-            };
-        }
-        self.clone()
-    }
-
-    pub(crate) fn open_store(
-        &self,
-        open: fn(&str) -> Result<Store, Fault>,
-    ) -> Result<Store, Fault> {
-        if let Some(client) = &self.client {
-            return Ok(Arc::clone(client));
-        }
-        if self.store.is_empty() {
-            let detail =
-                "cannot open the store: its URL is empty; hint: name a directory or a bucket";
-            return Err(Fault::configuration(detail).about(Setting::Store));
-        }
-        let store = open(&self.store)?;
-        Ok(match self.store.starts_with("memory://") {
-            true => Arc::clone(self.memory.get_or_init(|| store)),
-            false => store,
-        })
-    }
-
-    /// Returns the store if its URL does not open it: that of the caller, or of `memory://`.
-    pub(crate) fn held_store(&self) -> Option<Store> {
-        let is_held = self.client.is_some() || self.store.starts_with("memory://");
-        is_held.then(|| self.open_store(store::open).ok()).flatten()
-    }
-
-    /// Returns whether the store can be behind a network.
-    pub(crate) fn has_remote_store(&self) -> Result<bool, Fault> {
-        Ok(self.store == store::UNNAMED || store::is_remote(&self.store)?)
-    }
-
-    /// Returns the rule by which the bucket deletes bodies.
-    pub(crate) async fn lifecycle(&self) -> Result<Lifecycle, Fault> {
-        if self.client.is_some() && self.has_remote_store()? {
-            let why = "a client that the program has passed does not report it";
-            return Ok(Lifecycle::Unknown(why.to_owned()));
-        }
-        Ok(Bucket::open(&self.store)?.lifecycle().await)
-    }
-
-    pub(crate) fn store_url(&self) -> &str {
-        &self.store
-    }
-
-    /// Returns whether the caller has named the topic for dead letters.
-    #[cfg(feature = "kafka")]
-    pub(crate) fn names_dead_letters(&self) -> bool {
-        self.dead_letter_topic.is_some()
-    }
-
-    pub(crate) fn notice_handler(&self) -> NoticeHandler {
-        Arc::clone(&self.on_notice)
+        self.0.readable_store().await
     }
 }
 
-/// Returns the directory of a store; `None` for any other. Opens no client of a cloud.
-pub(crate) fn directory_of(url: &str) -> Option<std::path::PathBuf> {
-    store::is_remote(url).ok().filter(|is_remote| !is_remote)?;
-    Some(Bucket::open(url).ok()?.directory()?.to_owned())
+/// The jobs that a shard has too.
+impl Connection {
+    /// Keeps the sink at this [URL](SinkUrl) up to date, such as `alps.gpkg` or
+    /// `postgres://user@host/database`.
+    ///
+    /// With `kafka:PREFIX{area}`, the job is a *router*. It copies each envelope to the topic of each area that the
+    /// feature may touch, and fetches no body. Several routers of one group share the work.
+    ///
+    /// With `http://HOST/PATH` or `https://…`, the job is an ordered [handler](Self::consume_with) whose call is a
+    /// POST. It takes [`http`](ConsumeJob::http) and [`concurrent_calls`](ConsumeJob::concurrent_calls).
+    pub fn consume(&self, sink: impl Into<SinkUrl>) -> ConsumeJob {
+        self.0.consume(sink)
+    }
+
+    /// Passes each change of the areas to an async closure, by default one at a time. The job is
+    /// [ordered](ConsumeJob::ordered), so the closure only has to upsert and delete by feature id.
+    ///
+    /// A change counts as stored when the closure returns `Ok`. After a crash, the last changes come again in their
+    /// order. The kind of an error decides what the job does, as for [`Sink::apply`].
+    ///
+    /// Each call uses a clone of the closure, so that an `async move` closure can own what it needs. Keep state
+    /// that calls share in an `Arc`, or in a client that is cheap to clone.
+    ///
+    /// ```no_run
+    /// # async fn shard(zones: geoclaim::Connection) -> Result<(), geoclaim::Fault> {
+    /// let job = zones.consume_with(async |event: geoclaim::RegionEvent| {
+    ///     println!("{} {}", event.feature.id, event.feature.change.name());
+    ///     Ok(())
+    /// });
+    /// job.group("alps").areas("5,45,11,48".parse()?).await?.check()
+    /// # }
+    /// ```
+    pub fn consume_with(
+        &self,
+        handler: impl AsyncFn(RegionEvent) -> Result<(), Fault> + SendHandler,
+    ) -> ConsumeJob {
+        ConsumeJob::of_handler(&self.0, ShardHandler(handler))
+    }
+
+    /// Keeps a sink of your own up to date. The job closes it at the end. Choose with
+    /// [`ordered`](ConsumeJob::ordered) whether the sink gets only the changes that win.
+    pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
+        self.0.consume_into(sink)
+    }
+
+    /// Writes lines of GeoJSON to `out`, as the sink `stdout:` does to standard output. With a
+    /// local directory and without a [group](ConsumeJob::group), each job writes all events.
+    pub fn consume_lines(&self, out: impl std::io::Write + Send + 'static) -> ConsumeJob {
+        self.0.consume_lines(out)
+    }
+
+    /// Follows the changes in some areas, from the position of a consumer group on. A new group first
+    /// gets all features of the areas. Run the job while you take its batches, and leave its areas and its
+    /// group as they are.
+    ///
+    /// The caller keeps no state: the job finds out from the state of the topic which features the
+    /// group has had, and so which ones have left. If it cannot tell, it also reports a feature that the
+    /// group never had.
+    /// Repeated events and late versions are ignored, as by the state.
+    ///
+    /// The job records a new group in the store. It refuses that group for other areas, other clipping, or a
+    /// recreated topic.
+    pub fn changes(&self, group: &str, areas: AreaSet) -> (ConsumeJob, ChangeBatches) {
+        self.0.changes(group, areas)
+    }
+
+    /// Does the same with at most `batch_size` changes in a batch, instead of 10,000. A rebalance
+    /// waits for the open batch, so a slow caller should take small ones.
+    pub fn changes_in_batches_of(
+        &self,
+        group: &str,
+        areas: AreaSet,
+        batch_size: NonZeroUsize,
+    ) -> (ConsumeJob, ChangeBatches) {
+        self.0.changes_in_batches_of(group, areas, batch_size)
+    }
+
+    /// Writes a snapshot: the latest envelope of each feature. With it, a new regional copy needs
+    /// none of the earlier records.
+    pub fn snapshot(&self) -> SnapshotJob {
+        self.0.snapshot()
+    }
+
+    /// Checks the dead letters and, if `sends` is true, sends their records to the topic again.
+    /// `settings.topic` is replaced by the topic of the connection.
+    ///
+    /// # Errors
+    /// Those of [`Redrive::run`](geoclaim_consumer::redrive::Redrive::run), which also describes `on_not_sent` and the result.
+    #[cfg(feature = "kafka")]
+    pub async fn redrive(
+        &self,
+        settings: RedriveSettings,
+        sends: bool,
+        on_not_sent: impl FnMut(&str, NotSent<'_>),
+    ) -> Result<(RedriveReport, Result<(), Fault>), Fault> {
+        self.0.redrive(settings, sends, on_not_sent).await
+    }
+}
+
+/// Publishing.
+impl Connection {
+    /// Publishes the features of these sources.
+    ///
+    /// The next source is taken only when the last one is read. The iterator can wait for it, because
+    /// it runs on a thread of its own. For events from async code, use [`Connection::feed`].
+    pub fn publish<S>(&self, sources: S) -> PublishJob
+    where
+        S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
+    {
+        PublishJob::of_sources(&self.0, sources)
+    }
+
+    /// Deletes the features with these ids. Consumers remove them from their sinks.
+    pub fn delete(&self, ids: impl IntoIterator<Item = impl Into<String>>) -> PublishJob {
+        PublishJob::without_input(&self.0).delete(ids)
+    }
+
+    /// Does the same, and gives each deletion this event id, version or time. See
+    /// [`PublishJob::delete_with`].
+    pub fn delete_with(
+        &self,
+        ids: impl IntoIterator<Item = impl Into<String>>,
+        metadata: EventMetadata,
+    ) -> PublishJob {
+        PublishJob::without_input(&self.0).delete_with(ids, metadata)
+    }
+
+    /// Publishes the events that a program sends one by one. Run the job while you send.
+    ///
+    /// Each event is published, without a comparison with the state. When the job is
+    /// [stopped](crate::OpenPublish::run_until), it accepts no more events, and finishes the others.
+    ///
+    /// ```no_run
+    /// # async fn ships(ships: geoclaim::Connection) -> Result<(), Box<dyn std::error::Error>> {
+    /// use geoclaim::{NewFeature, geo_types::Point};
+    ///
+    /// let (job, feed) = ships.feed();
+    /// let job = tokio::spawn(job.into_future());
+    /// let receipt = feed.send(NewFeature::new("ferry", &Point::new(8.5, 47.3), ())?).await?;
+    /// receipt.durable().await?;
+    /// drop(feed);
+    /// job.await??;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn feed(&self) -> (PublishJob, FeedSender) {
+        PublishJob::of_feed(&self.0)
+    }
+
+    /// Publishes each record of another topic exactly once. The job runs until it is stopped,
+    /// unless the source is read [until its end](SourceTopic::until_end).
+    #[cfg(feature = "kafka")]
+    pub fn publish_topic(&self, source: SourceTopic) -> PublishJob {
+        PublishJob::of_topic(&self.0, source)
+    }
+}
+
+/// Reading and maintenance.
+impl Connection {
+    /// Reads the features that the topic has now.
+    pub fn read(&self) -> ReadJob {
+        ReadJob::of_topic(&self.0)
+    }
+
+    /// Describes the dataset with its kept releases, or the stream, and the consumer groups of its topic. Changes
+    /// nothing. To count the features of a stream, it reads the records after the last snapshot, and its index.
+    ///
+    /// # Errors
+    /// Returns an error if there is neither a dataset nor a topic of this name, or one cannot be read.
+    pub async fn status(&self) -> Result<DatasetStatus, Fault> {
+        status_of(&self.0.for_job()).await
+    }
+
+    /// Says why a copy has or lacks a feature.
+    #[doc(hidden)]
+    pub fn verdict(&self, question: FeatureQuestion) -> JobFuture<FeatureVerdict> {
+        question.answer(self.0.clone())
+    }
+
+    /// Prepares a sweep of the store, which reads the topic, its dead letters and all `referrers`,
+    /// with their snapshots. Start it with [`OpenSweep::run`].
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory or a
+    /// wrong setting, and the errors of the store and the broker.
+    #[cfg(feature = "kafka")]
+    pub async fn sweep(
+        &self,
+        settings: SweepSettings,
+        referrers: &Referrers,
+    ) -> Result<OpenSweep, Fault> {
+        OpenSweep::open(&self.0, settings, referrers).await
+    }
+
+    /// Prepares an audit of the topic, its dead letters, all `referrers`, their snapshots and the
+    /// store. Start it with [`OpenAudit::run`].
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory, and the
+    /// errors of the store and the broker.
+    #[cfg(feature = "kafka")]
+    pub async fn audit(&self, referrers: &Referrers) -> Result<OpenAudit, Fault> {
+        OpenAudit::open(&self.0, referrers).await
+    }
+}
+
+/// Datasets.
+impl Connection {
+    /// Makes these sources the next release of the dataset: as one table, or as [several](PushJob::all_tables).
+    ///
+    /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
+    /// dataset, which [`Connection::publish`] refuses from then on.
+    pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
+        PushJob::new(&self.0, sources)
+    }
+
+    /// Makes a new release with the features and the schema of a kept one. Copies and consumers follow it like any
+    /// other. No guard applies unless it is set. What the dataset withholds stays withheld.
+    pub fn rollback(&self, number: u64) -> PushJob {
+        PushJob::of_rollback(&self.0, number)
+    }
+
+    /// Pulls the dataset into a copy, such as `alps.gpkg` or `postgres://user@host/database`. That needs no
+    /// broker, and only the right to read objects.
+    pub fn pull(&self, copy: impl Into<SinkUrl>) -> PullJob {
+        PullJob::of_dataset(&self.0, copy)
+    }
+
+    /// Returns the number of a kept release, such as the one of a date for a [rollback](Self::rollback).
+    ///
+    /// # Errors
+    /// Returns an error if the dataset cannot be read, or does not keep such a release.
+    pub async fn find_release(&self, choice: ReleaseChoice) -> Result<u64, Fault> {
+        find_release(&self.0, choice).await
+    }
+
+    /// Checks the dataset in its store, which can be a web server. Damage is no error, but part of the result.
+    pub fn verify_dataset(&self) -> DatasetCheck {
+        DatasetCheck::new(&self.0)
+    }
+
+    /// Finds the old releases of the dataset, with the store alone. If the store has no topics, also finds
+    /// the bodies that no dataset needs. With Kafka, `Connection::sweep` does both.
+    pub fn sweep_releases(&self) -> ReleaseSweep {
+        ReleaseSweep::new(&self.0)
+    }
+}
+
+impl StoreStatus {
+    /// Adds the details of the streams, if a connection to the same store is local.
+    ///
+    /// # Errors
+    /// Returns an error if a topic cannot be read.
+    pub async fn with_streams(mut self, connection: Option<Connection>) -> Result<Self, Fault> {
+        let Some(local) = connection.filter(|connection| connection.place().is_local()) else {
+            return Ok(self);
+        };
+        for name in &self.streams {
+            let stream = local.clone().topic(name);
+            match stream.status().await {
+                // The store can also serve the topics of other directories.
+                Err(fault) if fault.kind == FaultKind::Configuration => {}
+                details => self.stream_details.push(details?),
+            }
+        }
+        Ok(self)
+    }
 }
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection")
-            .field("place", &self.place)
-            .field("topic", &self.topic)
-            .finish_non_exhaustive()
+        self.0.fmt(f)
     }
 }

@@ -131,22 +131,17 @@
 mod base;
 #[cfg(feature = "contract")]
 pub mod contract;
-mod notice;
-pub mod sink;
-pub mod stream;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod connection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod dataset;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod datasets;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod jobs;
+mod handler;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod parts;
+mod publish;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
@@ -156,21 +151,15 @@ mod release_number;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod site;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod state;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod status;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub mod topics;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
     base::{
         delete_limit::DeleteLimit,
         new_feature::NewFeature,
-        selection::{SelectionHandle, TargetCrs},
+        selection::TargetCrs,
         values::{FieldValue, ValueChange},
-        verified::Verified,
-        worker::StateProgress,
     },
     connection::Connection,
     dataset::{
@@ -178,27 +167,24 @@ pub use {
         push::{PushJob, Pushed},
         release_cursor::ReleaseCursor,
     },
+    geoclaim_shard::{
+        ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
+        ConsumedLayer, FeatureChange, FeatureQuestion, FeatureVerdict, LayerOwners, OpenConsume,
+        RegionFeature, SelectionHandle, SnapshotJob, SnapshotReport, StateProgress, Verified,
+        VerifyJob, topics,
+    },
+    handler::{RegionEvent, SendHandler},
     maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},
-    read::{FeatureChange, FeatureStream, ReadJob, ReadReport, RegionFeature},
+    publish::{
+        ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob, PublishStatus,
+        Published,
+    },
+    read::{FeatureStream, ReadJob, ReadReport},
     release::{
         DamagedFile, DatasetDownload, DownloadFormat, FileFlaw, FileRemedy, KeepReleases,
         ReleaseChoice, ReleaseDate,
     },
-    state::{SnapshotJob, SnapshotReport},
     status::{DatasetStatus, GroupLag, GroupStatus, ReleaseSummary, RouterStatus, StoreStatus},
-    stream::{
-        changes::{ChangeBatch, ChangeBatches, ChangeEvent},
-        consume::{
-            ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, FeatureQuestion, FeatureVerdict,
-            OpenConsume, VerifyJob,
-        },
-        handler::{RegionEvent, SendHandler},
-        owners::LayerOwners,
-        publish::{
-            ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob,
-            PublishStatus, Published,
-        },
-    },
 };
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 pub use {
@@ -213,13 +199,12 @@ pub use {
 pub use {
     geoclaim_common::kafka,
     maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},
-    stream::publish::SourceTopic,
+    publish::SourceTopic,
 };
 
 #[doc(hidden)]
 pub use base::areas_file::read_area_forms;
 pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
-pub use base::owner::SinkOwner;
 pub use geoclaim_common::{
     Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
     envelope::{self, Content, EnvelopeForm},
@@ -238,8 +223,8 @@ pub use geoclaim_producer::{
     read::{InputNote, NoteKind},
     source::{DecimalMark, FileOptions},
 };
+pub use geoclaim_shard::{CopyGap, JobFuture, Notice, Shortfall, SinkOwner, sink, stream};
 pub use geoclaim_table::description::About;
-pub use notice::{CopyGap, Notice, Shortfall};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 #[doc(hidden)]
 pub use {base::address::DatasetAddress, dataset::push::input::arguments::PushArguments};
@@ -259,9 +244,6 @@ pub use {async_trait::async_trait, bytes, geo_types, object_store, serde_json, u
 /// The crate of the features that [`NewFeature`] takes, in the version that geoclaim uses.
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use geojson;
-
-/// Future of a job that is awaited directly.
-pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> + Send>>;
 
 /// Compiles the examples of the README. `tests/long/service-from-git` runs them.
 #[cfg(all(doctest, feature = "kafka"))]

@@ -1,10 +1,10 @@
 //! Finds the number of a release that is named in another way.
 
 use geoclaim_common::{FaultKind, store::open_source};
+use geoclaim_shard::{Connection, plumbing::BoxedJob};
 
 use crate::{
-    Connection,
-    base::{address::check_name, boxed::BoxedJob},
+    base::address::check_name,
     release::{ReleaseChoice, ReleaseFiles, no_dataset},
 };
 

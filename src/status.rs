@@ -16,17 +16,20 @@ use geoclaim_common::{
     store::{Store, open_source},
 };
 use geoclaim_geometry::wkb;
+use geoclaim_shard::{
+    Connection,
+    plumbing::{BoxedJob, CurrentState, StateExtent},
+};
 use geoclaim_table::description::About;
 use serde::Serialize;
 
 use crate::{
-    Connection, StateProgress,
-    base::{address::check_name, boxed::BoxedJob},
+    StateProgress,
+    base::address::check_name,
     release::{
         DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
         no_dataset, released,
     },
-    state::{CurrentState, StateExtent},
     topics::TopicPlace,
 };
 pub use groups::GroupStatus;
@@ -328,10 +331,8 @@ fn summary(release: &Release) -> ReleaseSummary {
 #[inline(never)]
 pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> {
     Box::pin(async move {
-        let (place, name) = (
-            connection.place().clone(),
-            connection.topic_name().to_owned(),
-        );
+        let place = connection.place().clone();
+        let name = connection.topic_name().to_owned();
         let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
         let (store, _) = open_source(connection.store_url(), connection.held_store())?;
         let mut status = match DatasetStatus::of(&store, &name, 0).await? {
@@ -347,7 +348,9 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
             }
             None => {
                 #[cfg(feature = "kafka")]
-                if let Some(fault) = crate::state::route::deleted_topic(connection, &store).await {
+                if let Some(fault) =
+                    geoclaim_shard::plumbing::deleted_topic(connection, &store).await
+                {
                     return Err(fault);
                 }
                 return Err(no_dataset(connection.store_url(), Some(&name)));
@@ -361,7 +364,7 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
                 TopicPlace::Local(directory) => {
                     local_groups::read(directory, &store, &name).await?
                 }
-                TopicPlace::Nowhere => Vec::new(),
+                _ => Vec::new(),
             });
             #[cfg(feature = "kafka")]
             {
@@ -375,9 +378,9 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
 #[cfg(feature = "kafka")]
 async fn router_status(connection: &Connection, store: &Store) -> Option<RouterStatus> {
     let kafka = connection.place().kafka()?;
-    let record = crate::state::route::RouteRecord::read(store, connection.topic_name()).await;
+    let record = geoclaim_shard::plumbing::RouteRecord::read(store, connection.topic_name()).await;
     let record = record.ok()??;
-    let span = crate::state::span(connection).await;
+    let span = geoclaim_shard::plumbing::span(connection).await;
     // A recreated topic lacks features, however far the router is.
     let is_fed = span.is_ok_and(|it| it.has_id(&record.topic_id));
     Some(RouterStatus {

@@ -17,8 +17,7 @@ use geoclaim_producer::{
     read::file_start,
     source::{FileOptions, split_layer},
 };
-
-use crate::base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas};
+use geoclaim_shard::plumbing::{AreaReader, begins_like_wkt, unreadable_areas};
 
 /// The reader that each connection of this crate has.
 pub(crate) const ALL_FORMATS: AreaReader = AreaReader {

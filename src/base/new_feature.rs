@@ -1,13 +1,13 @@
-//! A feature to publish, made from values.
+//! A feature to publish, made from values. It adds to that of a shard that it can become a source.
 
 use std::{fmt, io};
 
 use bytes::{Buf as _, Bytes};
-use geoclaim_common::{Fault, envelope::check_id, limits};
+use geoclaim_common::Fault;
 use geoclaim_producer::Source;
-use geojson::{GeometryValue, Position};
+use geoclaim_shard as shard;
+use geojson::GeometryValue;
 use serde::Serialize;
-use serde_json::{Value, value::RawValue};
 
 /// A feature to publish: a geometry of `geo_types` with properties, or a [`geojson::Feature`] through
 /// `try_from`. It has its own bytes, and is cheap to clone.
@@ -26,15 +26,7 @@ use serde_json::{Value, value::RawValue};
 /// # Ok::<(), geoclaim::Fault>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
-pub struct NewFeature(Bytes);
-
-#[derive(Serialize)]
-#[serde(tag = "type", rename = "Feature")]
-struct NewBody<'a> {
-    id: Value,
-    properties: &'a RawValue,
-    geometry: Option<&'a GeometryValue>,
-}
+pub struct NewFeature(pub(crate) shard::NewFeature);
 
 impl NewFeature {
     /// Makes a feature. `id` is a text or a whole number. `geometry` is a reference to any geometry of
@@ -51,8 +43,7 @@ impl NewFeature {
         geometry: impl Into<GeometryValue>,
         properties: impl Serialize,
     ) -> Result<Self, Fault> {
-        let properties = serde_json::value::to_raw_value(&properties);
-        Self::of_parts(id_of(id)?, Some(&geometry.into()), properties)
+        shard::NewFeature::new(id, geometry, properties).map(Self)
     }
 
     /// Makes a feature without a geometry. It is in no area.
@@ -60,63 +51,13 @@ impl NewFeature {
     /// # Errors
     /// The errors of [`new`](Self::new).
     pub fn without_geometry(id: impl Serialize, properties: impl Serialize) -> Result<Self, Fault> {
-        let properties = serde_json::value::to_raw_value(&properties);
-        Self::of_parts(id_of(id)?, None, properties)
+        shard::NewFeature::without_geometry(id, properties).map(Self)
     }
 
     /// Takes GeoJSON in one line, which only the job checks.
     #[doc(hidden)]
     pub fn of_json(text: Bytes) -> Self {
-        Self(text)
-    }
-
-    fn of_parts(
-        (name, id): (String, Value),
-        geometry: Option<&GeometryValue>,
-        properties: serde_json::Result<Box<RawValue>>,
-    ) -> Result<Self, Fault> {
-        let wrong = |cause: &dyn fmt::Display| {
-            cannot(
-                &name,
-                format!("its properties are no JSON object: {cause}; hint: pass a struct or a map"),
-            )
-        };
-        let properties = &*properties.map_err(|error| wrong(&error))?;
-        if !properties.get().starts_with(['{', 'n']) {
-            return Err(wrong(&"they are a list or a single value"));
-        }
-        Self::encode(
-            &name,
-            geometry,
-            &NewBody {
-                id,
-                properties,
-                geometry,
-            },
-        )
-    }
-
-    fn encode(
-        name: &str,
-        geometry: Option<&GeometryValue>,
-        body: &impl Serialize,
-    ) -> Result<Self, Fault> {
-        // JSON would have null for such a number.
-        if let Some(position) = geometry.and_then(first_invalid) {
-            let position = position.as_slice();
-            return Err(cannot(
-                name,
-                format!(
-                    "its position {position:?} is not finite; hint: correct it, or leave out the geometry"
-                ),
-            ));
-        }
-        let mut text = serde_json::to_vec(body).map_err(|error| cannot(name, error))?;
-        // A source has one feature in each line. Raw JSON can have line breaks, but not within its strings.
-        for at in Vec::from_iter(memchr::memchr2_iter(b'\n', b'\r', &text)) {
-            text[at] = b' ';
-        }
-        Ok(Self(text.into_boxed_slice().into()))
+        Self(shard::NewFeature::of_json(text))
     }
 
     /// Returns a source for [`publish`](crate::Connection::publish) or [`push`](crate::Connection::push).
@@ -131,13 +72,10 @@ impl NewFeature {
             // An empty text would be an error.
             let none: &[u8] = br#"{"type":"FeatureCollection","features":[]}"#;
             let rest = Bytes::from_static(features.peek().map_or(none, |_| &[]));
-            let pieces = features.flat_map(|it| [it.0, Bytes::from_static(b"\n")]);
+            let pieces =
+                features.flat_map(|feature| [feature.0.into_body(), Bytes::from_static(b"\n")]);
             Ok(JoinedPieces { rest, pieces })
         })
-    }
-
-    pub(crate) fn into_body(self) -> Bytes {
-        self.0
     }
 }
 
@@ -146,9 +84,7 @@ impl TryFrom<&geojson::Feature> for NewFeature {
     type Error = Fault;
 
     fn try_from(feature: &geojson::Feature) -> Result<Self, Fault> {
-        let name = feature.id.as_ref().and_then(|id| id_of(id).ok());
-        let geometry = feature.geometry.as_ref().map(|it| &it.value);
-        Self::encode(&name.unwrap_or_default().0, geometry, feature)
+        feature.try_into().map(Self)
     }
 }
 
@@ -162,55 +98,13 @@ impl TryFrom<geojson::Feature> for NewFeature {
 
 impl From<NewFeature> for Source {
     fn from(feature: NewFeature) -> Self {
-        Self::bytes("feature", feature.0)
+        Self::bytes("feature", feature.0.into_body())
     }
 }
 
 impl fmt::Debug for NewFeature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let start = String::from_utf8_lossy(&self.0[..self.0.len().min(200)]);
-        write!(f, "NewFeature({} bytes: {start})", self.0.len())
-    }
-}
-
-/// Returns an id as envelopes have it, and as the body has it.
-pub(crate) fn id_of(id: impl Serialize) -> Result<(String, Value), Fault> {
-    let id = serde_json::to_value(id).unwrap_or_default();
-    let text = match &id {
-        Value::String(text) => text.clone(),
-        Value::Number(number) if !number.is_f64() => number.to_string(),
-        _ => {
-            let detail = "cannot use the id of a feature: it is no text and no integer of 64 bits; hint: convert it to a text";
-            return Err(Fault::malformed(detail));
-        }
-    };
-    check_id("the id of a feature", &text, limits::FEATURE_ID_BYTES)
-        .map_err(|fault| Fault::malformed(fault.detail))?;
-    Ok((text, id))
-}
-
-fn cannot(id: &str, cause: impl fmt::Display) -> Fault {
-    Fault::malformed(format!("cannot make the feature {id:?}: {cause}"))
-}
-
-/// Returns the first position whose place is not finite. The publisher leaves out such a height.
-fn first_invalid(geometry: &GeometryValue) -> Option<&Position> {
-    let is_invalid =
-        |at: &&Position| matches!(at.as_slice(), [x, y, ..] if !(x.is_finite() && y.is_finite()));
-    match geometry {
-        GeometryValue::Point { coordinates } => Some(coordinates).filter(is_invalid),
-        GeometryValue::MultiPoint { coordinates } | GeometryValue::LineString { coordinates } => {
-            coordinates.iter().find(is_invalid)
-        }
-        GeometryValue::MultiLineString { coordinates } | GeometryValue::Polygon { coordinates } => {
-            coordinates.iter().flatten().find(is_invalid)
-        }
-        GeometryValue::MultiPolygon { coordinates } => {
-            coordinates.iter().flatten().flatten().find(is_invalid)
-        }
-        GeometryValue::GeometryCollection { geometries } => {
-            geometries.iter().find_map(|it| first_invalid(&it.value))
-        }
+        self.0.fmt(f)
     }
 }
 

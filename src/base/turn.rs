@@ -8,8 +8,12 @@ use geoclaim_common::{
     lease::{Lease, LeaseResult, Leases as _, StoreLeases, while_renewed},
     store::{Store, layout::RELEASES},
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, directory_of},
+};
 
-use crate::{Connection, Notice, connection::directory_of, notice::NoticeList};
+use crate::Notice;
 
 /// Time for which a killed publisher delays the next one on Kafka.
 const LEASE: Duration = Duration::from_secs(20);

@@ -8,6 +8,10 @@ use geoclaim_common::{
     store::StoreClock,
 };
 use geoclaim_producer::audit::{Audit, AuditSettings, Finding, Status};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{REFILLING, Snapshots},
+};
 use tokio::sync::mpsc;
 
 use super::{
@@ -15,7 +19,7 @@ use super::{
     kept::{KeepRule, KeptSnapshots, SnapshotClaim},
     referrers::facts_of,
 };
-use crate::{Connection, base::worker::StateProgress, notice::REFILLING, parts::Snapshots};
+use crate::StateProgress;
 
 /// Name of the check of snapshots.
 const CHECK: &str = "state";

@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use geoclaim_common::{
     Fault, FaultKind, retention::bar_sweeps_without_releases, store::open_source,
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, Worker},
+};
 use object_store::{ObjectStore as _, path::Path};
 use serde::Serialize;
 
 use super::derived::{remove_emptied, site_damage};
 use crate::{
-    Connection, JobFuture, Notice, StateProgress,
-    base::{address::check_name, turn::Turn, worker::Worker},
-    notice::NoticeList,
+    JobFuture, Notice, StateProgress,
+    base::{address::check_name, turn::Turn},
     release::{
         AcceptedDamage, CheckDepth, DamagedFile, DatasetSettings, FileFlaw, FileRemedy, FileSizes,
         Lineage, Release, ReleaseFiles, no_dataset,

@@ -7,17 +7,14 @@ use geoclaim_common::{
     ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp, envelope::Content, store,
 };
 use geoclaim_common::{message::without_advice, task};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{LogSpan, Manifest, REFILLING, Snapshots, Worker, span, transfers_for},
+};
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 use tokio::sync::mpsc;
 
-use crate::{
-    Connection,
-    base::worker::{StateProgress, Worker},
-    notice::REFILLING,
-    parts::{Manifest, Snapshots, transfers_for},
-    state::span,
-    topics::LogSpan,
-};
+use crate::StateProgress;
 
 /// Time for which a job can still use a replaced snapshot, or write the parts of a new one.
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
@@ -275,7 +272,7 @@ pub(super) async fn delete_folder(
     folder: &Path,
 ) -> Result<(), Fault> {
     snapshots.delete_parts(folder).await?;
-    if let Some(directory) = crate::connection::directory_of(connection.store_url()) {
+    if let Some(directory) = geoclaim_shard::plumbing::directory_of(connection.store_url()) {
         let folder = directory.join(folder.as_ref());
         // What stays takes little space.
         let _ = task::spawn_blocking(move || remove_remains(&directory, &folder)).await;

@@ -18,6 +18,10 @@ use geoclaim_common::{
     },
     stream::{FileTopic, ReplayFrom, StoredRecord},
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{Snapshots, span},
+};
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::{
@@ -25,11 +29,8 @@ use super::{
     releases::{KeepRequest, KeptReleases, SweepContext},
 };
 use crate::{
-    Connection,
-    base::worker::StateProgress,
-    parts::Snapshots,
+    StateProgress,
     release::{ReleaseFiles, datasets},
-    state::span,
     topics::{LocalDirectory, blocking},
 };
 

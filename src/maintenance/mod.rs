@@ -1,4 +1,4 @@
-//! Maintenance of a topic and its store. With Kafka: sweep, audit and redrive. A local directory
+//! Maintenance of a topic and its store. With Kafka: sweep and audit. A local directory
 //! cleans itself.
 
 #[cfg(feature = "kafka")]
@@ -10,8 +10,6 @@ mod kept;
 mod leftovers;
 #[cfg(feature = "gpkg")]
 mod local;
-#[cfg(feature = "kafka")]
-mod redrive;
 #[cfg(feature = "kafka")]
 mod referrers;
 #[cfg(feature = "kafka")]

@@ -8,13 +8,14 @@ use geoclaim_common::{
     retention::{listed_name, remove_topic, states, topics},
     store::{Lifecycle, Store},
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{RouteRecord, Snapshots, is_dataset},
+};
 
 use super::kept::delete_folder;
 use crate::{
-    Connection, Notice,
-    datasets::is_dataset,
-    parts::Snapshots,
-    state::route::RouteRecord,
+    Notice,
     topics::{blocking, default_dead_letters},
 };
 

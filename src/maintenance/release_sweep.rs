@@ -14,6 +14,7 @@ use geoclaim_common::{
         layout::{BODIES, STATE},
     },
 };
+use geoclaim_shard::Connection;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::{
@@ -22,7 +23,7 @@ use super::{
     releases::{DatasetTurns, KeepRequest, KeptReleases, SweepContext, SweptReleases},
 };
 use crate::{
-    Connection, JobFuture, Notice, StateProgress,
+    JobFuture, Notice, StateProgress,
     base::address::check_name,
     release::{FileSizes, KeepReleases, ReleaseFiles, datasets, no_dataset},
     site::DatasetSite,
@@ -326,7 +327,7 @@ async fn stored_files(store: &Store) -> Result<FileSizes, Fault> {
 #[cfg(feature = "gpkg")]
 async fn cleanable_files(connection: &Connection, store: &Store) -> Result<FileSizes, Fault> {
     let mut all = stored_files(store).await?;
-    let Some(root) = crate::connection::directory_of(connection.store_url()) else {
+    let Some(root) = geoclaim_shard::plumbing::directory_of(connection.store_url()) else {
         return Ok(all);
     };
     crate::topics::blocking(move || {

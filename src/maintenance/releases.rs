@@ -8,14 +8,17 @@ use geoclaim_common::{
     platform::shell_word,
     store::{Store, without_token},
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, Worker},
+};
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::leftovers::{FileCount, remove_staged};
 use crate::{
-    Connection, Notice, StateProgress,
-    base::{turn::Turn, worker::Worker},
-    notice::NoticeList,
+    Notice, StateProgress,
+    base::turn::Turn,
     release::{
         CheckDepth, DamagedFile, DatasetSettings, FileSizes, Inventory, KeepReleases, Lineage,
         ManifestRepair, Release, ReleaseFiles,

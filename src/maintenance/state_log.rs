@@ -17,17 +17,15 @@ use geoclaim_common::{
     store::StoreClock,
 };
 use geoclaim_producer::sweep::{BodyReference, ReferenceLog, TopicLog};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{LogSpan, Manifest, RouteRecord, Snapshots},
+};
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::OnceCell};
 
 use super::kept::{KeepRule, KeptSnapshots, SnapshotClaim};
-use crate::{
-    Connection,
-    base::worker::StateProgress,
-    parts::{Manifest, Snapshots},
-    state::route::RouteRecord,
-    topics::LogSpan,
-};
+use crate::StateProgress;
 
 /// What the work on all states shares: its progress, and the list of the routers.
 #[derive(Debug, Default)]

@@ -17,6 +17,10 @@ use geoclaim_producer::sweep::{
     ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, SweptPatches,
     TopicLog,
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{Shutdown, Snapshots, forward_shutdown},
+};
 use serde::Serialize;
 use tokio::runtime::Handle;
 
@@ -28,12 +32,7 @@ use super::{
     state_log::{StateCounters, StateLog},
 };
 use crate::{
-    Connection, JobFuture,
-    base::{
-        boxed::{Shutdown, forward_shutdown},
-        worker::StateProgress,
-    },
-    parts::Snapshots,
+    JobFuture, StateProgress,
     release::{KeepReleases, ReleaseFiles, datasets},
     site::DatasetSite,
 };

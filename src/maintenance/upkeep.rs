@@ -1,8 +1,12 @@
 //! Keeps the snapshots of a topic current, so that publishing needs no second job.
 
 use geoclaim_common::{Fault, FaultKind, store::Store};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, SnapshotRule},
+};
 
-use crate::{Connection, Notice, StateProgress, notice::NoticeList, state::SnapshotRule};
+use crate::{Notice, StateProgress};
 
 /// Snapshots of a publisher whose topic keeps a state.
 pub(crate) struct Upkeep {

@@ -8,8 +8,10 @@ use geoclaim_table::{
     arrow_array::{Array as _, builder::StringBuilder, cast::AsArray as _},
 };
 
-use super::{FeatureChange, RegionFeature};
-use crate::release::{ReleasedTable, spelling_of, untyped, widened};
+use crate::{
+    FeatureChange, RegionFeature,
+    release::{ReleasedTable, spelling_of, untyped, widened},
+};
 
 /// Flags of the row of a feature that has left, or was deleted. No release has them.
 const LEFT: u8 = 64;

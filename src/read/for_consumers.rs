@@ -6,17 +6,22 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, FeatureFilter, store::Store};
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_producer::PublishSettings;
-
-use crate::{
-    base::{boxed::BoxedJob, selection::filter_for, worker::Worker},
-    datasets::{ReleaseAhead, ReleaseReader, is_dataset},
-    parts::FeatureRow,
-    release::{EnvelopeMaker, Release, ReleaseFiles},
-    topics::LogSpan,
+use geoclaim_shard::{
+    Connection,
+    plumbing::{BoxedJob, FeatureRow, LogSpan, ReleaseAhead, ReleaseReader, Worker, is_dataset},
 };
 
-/// The reader that each connection of this crate has.
-pub(crate) struct StoredReleases;
+use crate::{
+    base::{areas_file::ALL_FORMATS, selection::filter_for},
+    release::{EnvelopeMaker, Release, ReleaseFiles},
+};
+
+/// Lets a connection read datasets, and areas in each format. Each connection of this crate needs that.
+pub(crate) fn with_all_readers(connection: Connection) -> Connection {
+    connection.with_readers(ALL_FORMATS, &StoredReleases)
+}
+
+struct StoredReleases;
 
 #[async_trait]
 impl ReleaseReader for StoredReleases {

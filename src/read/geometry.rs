@@ -23,8 +23,11 @@ use geoclaim_geometry::{
 use geoclaim_table::{RowHead, TableShape};
 use parking_lot::Mutex;
 
-use super::{RegionFeature, receiver::state_of, rows::RowReading};
-use crate::release::{feature_of_geometry, widened};
+use super::{receiver::state_of, rows::RowReading};
+use crate::{
+    RegionFeature,
+    release::{feature_of_geometry, widened},
+};
 
 const INVALID: &str = "its geometry is no valid WKB";
 

@@ -8,14 +8,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use geoclaim_common::{Fault, digest::Digester};
 use geoclaim_geometry::wkb::{GeometryKind, WkbType};
+use geoclaim_shard::plumbing::{number_of, shortened};
 use geoclaim_table::{RowHead, Rows};
 use parking_lot::Mutex;
 
 use super::geometry::{GeometryJudge, Verdict};
-use crate::{
-    base::number::{number_of, shortened},
-    release::GeometryClaim,
-};
+use crate::release::GeometryClaim;
 
 /// Length of the WKB of a multi geometry before its first part.
 const MULTI_BYTES: usize = 9;

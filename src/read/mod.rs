@@ -6,41 +6,38 @@
 pub(crate) mod batches;
 #[cfg(feature = "parquet")]
 pub(crate) mod export;
-mod feature;
 mod for_consumers;
 mod geometry;
 mod held;
-mod received;
 mod receiver;
 #[cfg(feature = "kafka")]
 mod regional;
 mod rows;
 mod run;
-mod sender;
 mod stored;
 mod stream;
 mod table;
-mod wkb;
 
 use std::{fmt, sync::Arc};
 
 use geoclaim_consumer::{ConsumeSettings, areas::AreaSet, resolve::BodyCache};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{COMPLETING, REFILLING},
+};
 use serde::Serialize;
 
 use crate::{
-    Connection, Fault, FaultKind, StateProgress,
+    Fault, FaultKind, StateProgress,
     base::selection::{TableChoice, TableSelection},
-    notice::{COMPLETING, REFILLING},
     release::ReleaseChoice,
 };
-pub use feature::{FeatureChange, RegionFeature};
 #[cfg(feature = "parquet")]
 pub(crate) use run::OpenedRead;
-pub(crate) use sender::{RowSender, apply_rows};
 pub use stream::FeatureStream;
 pub(crate) use {
     batches::PropertyForm,
-    for_consumers::StoredReleases,
+    for_consumers::with_all_readers,
     held::{FindHeld, GeometryMarks, HeldGeometries},
     rows::RowReading,
     table::RowOrigin,

@@ -19,15 +19,11 @@ use geoclaim_geometry::{
     extent::{MeasureOptions, measure},
     geojson::{BodyCrs, GeoJsonType, ScanOptions},
 };
+use geoclaim_shard::plumbing::{FeatureRow, Selection, Worker};
 use parking_lot::Mutex;
 
-use super::{FeatureChange, ReadReport, RegionFeature};
-use crate::{
-    base::{selection::Selection, worker::Worker},
-    parts::FeatureRow,
-    release::MISSING_BODY,
-    topics::blocking,
-};
+use super::ReadReport;
+use crate::{FeatureChange, RegionFeature, release::MISSING_BODY, topics::blocking};
 
 /// Most rows of a batch, and the size of their envelopes at which it ends, in bytes.
 pub(super) const BATCH: (usize, usize) = (1_024, 512 << 10);

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::Fault;
+use geoclaim_shard::{
+    Connection,
+    plumbing::{CurrentState, Manifest, SnapshotList, Snapshots, TopicRoute, log},
+};
 
 use super::{ReadJob, StateOrigin};
-use crate::{
-    Connection, Notice,
-    notice::log,
-    parts::{Manifest, Snapshots, snapshots::SnapshotList},
-    state::{CurrentState, route::TopicRoute},
-};
+use crate::Notice;
 
 impl ReadJob {
     /// Refuses areas that the topic does not have, and warns of a topic that no router fills any

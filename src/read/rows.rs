@@ -9,22 +9,14 @@ use geoclaim_common::{Envelope, Fault, store::Store};
 use geoclaim_consumer::{
     ConsumeCounters, ConsumeSettings, Consumer, RowPurpose, areas::AreaSet, resolve::BodyCache,
 };
+use geoclaim_shard::plumbing::{FeatureRow, OrderedWork, RowSender, Selection, Worker, apply_rows};
 use parking_lot::Mutex;
 
 use super::{
     ReadReport,
     receiver::{BATCH, FeatureReceiver, TakeFeatures},
 };
-use crate::{
-    StateProgress,
-    base::{
-        selection::{Selection, TableChoice},
-        worker::{OrderedWork, Worker},
-    },
-    parts::FeatureRow,
-    read::{RowSender, apply_rows},
-    topics::blocking,
-};
+use crate::{StateProgress, base::selection::TableChoice, topics::blocking};
 
 /// Function that takes the next row of a state.
 pub(super) type TakeRow<'a> = dyn FnMut(FeatureRow) -> Result<(), Fault> + 'a;

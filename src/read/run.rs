@@ -7,32 +7,29 @@ use geoclaim_common::{
     clock::Stopwatch,
     store::{self, Store, Traffic},
 };
+use geoclaim_shard::plumbing::{
+    CurrentState, Manifest, Region, Snapshots, Worker, near_rows, span,
+};
 #[cfg(feature = "parquet")]
 use geoclaim_table::description::TableDescription;
 use geoclaim_table::{Destination, Losses, Rows, TableShape};
 use parking_lot::Mutex;
 
 use super::{
-    PropertyForm, ReadJob, ReadReport, RegionFeature, RowOrigin, StateOrigin,
+    PropertyForm, ReadJob, ReadReport, RowOrigin, StateOrigin,
     receiver::TakeFeatures,
     rows::{RowReading, TakeRow},
     stored::{last_snapshot, latest_release},
     table::TakeRows,
 };
 use crate::{
-    JobFuture,
-    base::{
-        selection::{in_table, needs_one_table},
-        worker::Worker,
-    },
-    parts::{Manifest, Snapshots, near_rows},
-    read::batches::feature_of_row,
-    read::batches::rows_of_features,
+    JobFuture, RegionFeature,
+    base::selection::{in_table, needs_one_table},
+    read::batches::{feature_of_row, rows_of_features},
     release::{
         BatchReceiver, Release, ReleaseFiles, ReleasedTable, TableSlice, awaiting_mirror,
         straight_rows,
     },
-    state::{CurrentState, Region, span},
 };
 
 /// Rows of the state, ready to be read.

@@ -5,12 +5,10 @@ use geoclaim_common::{
     retention::states,
     store::{Store, layout::STATE},
 };
+use geoclaim_shard::plumbing::{Manifest, SnapshotList, Snapshots};
 use object_store::{ObjectStore as _, path::Path};
 
-use crate::{
-    parts::{Manifest, Snapshots, snapshots::SnapshotList},
-    release::{Release, ReleaseFiles, released},
-};
+use crate::release::{Release, ReleaseFiles, released};
 
 /// Returns the folder of a topic with its content and its last snapshot; without a name, of the only topic.
 pub(super) async fn last_snapshot(

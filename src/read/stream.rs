@@ -11,8 +11,8 @@ use futures_util::{Stream, TryStreamExt as _};
 use geoclaim_common::Fault;
 use tokio::sync::mpsc;
 
-use super::{ReadJob, ReadReport, RegionFeature};
-use crate::JobFuture;
+use super::{ReadJob, ReadReport};
+use crate::{JobFuture, RegionFeature};
 
 /// The features of a region, in no particular order. Also a `Stream`. Dropping it ends the job.
 ///

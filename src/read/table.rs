@@ -17,19 +17,19 @@ use geoclaim_common::{
     ClaimCheck, Fault, FeatureFilter, Spool, schema::SchemaColumn, store::Store, values::Column,
 };
 use geoclaim_geometry::wkb;
+use geoclaim_shard::plumbing::{FeatureRow, OrderedWork, StateEntry, Worker};
 use geoclaim_table::{HeadBuilder, RowHead, Rows, TableShape};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::{
-    FeatureChange, ReadReport, RegionFeature,
+    ReadReport,
     geometry::{GeometryJudge, Verdict},
     held::HeldGeometries,
     rows::{RowReading, TakeRow},
 };
 use crate::{
-    base::worker::{OrderedWork, Worker},
-    parts::{FeatureRow, StateEntry},
+    FeatureChange, RegionFeature,
     read::batches::rows_of_features,
     release::{BatchReceiver, GeometryClaim, LazyBatch, ReleasedTable, fetch_body, typed},
 };

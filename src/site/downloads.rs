@@ -91,7 +91,7 @@ impl DatasetSite {
         let cannot = |error| Fault::unavailable(format!("cannot write {key}: {error}"));
         let mut upload = BufWriter::new(self.files.0.store.clone(), key.clone())
             .with_attributes(headers)
-            .with_max_concurrency(crate::parts::LARGE_TRANSFERS);
+            .with_max_concurrency(geoclaim_shard::plumbing::LARGE_TRANSFERS);
         match tokio::io::copy(&mut source, &mut upload).await {
             Ok(bytes) => upload.shutdown().await.map(|()| bytes).map_err(cannot),
             Err(error) => {

@@ -27,6 +27,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Fault, Spool, store::layout::RELEASES};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, TRANSFERS},
+};
 use object_store::path::Path;
 use parking_lot::Mutex;
 
@@ -36,15 +40,15 @@ use self::{
     stable::StableFiles,
 };
 use crate::{
-    Connection, Notice,
+    Notice,
     base::turn::Turn,
-    notice::NoticeList,
-    parts::TRANSFERS,
+    read::with_all_readers,
     release::{
         DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
         ReleaseFiles, datasets,
     },
     status::DatasetStatus,
+    topics::TopicPlace,
 };
 #[cfg(not(feature = "parquet"))]
 pub(crate) use downloads::without_downloads;
@@ -88,8 +92,12 @@ impl DatasetSite {
     ) -> Self {
         let name = files.0.folder.filename().unwrap_or_default();
         Self {
-            connection: Connection::dataset(connection.store_url(), name)
-                .object_store(files.0.store.clone()),
+            connection: with_all_readers(Connection::new(
+                TopicPlace::Nowhere,
+                name,
+                connection.store_url(),
+            ))
+            .object_store(files.0.store.clone()),
             files: files.clone(),
             spool: spool.clone(),
             notices: notices.clone(),

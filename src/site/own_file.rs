@@ -1,12 +1,10 @@
 //! Files at places where a store can also have those of others.
 
 use geoclaim_common::{Digest, Fault, FaultKind, store};
+use geoclaim_shard::plumbing::Snapshots;
 use object_store::path::Path;
 
-use crate::{
-    parts::Snapshots,
-    release::{DatasetList, ListedDataset},
-};
+use crate::release::{DatasetList, ListedDataset};
 
 /// No file of geoclaim at such a place is longer, in bytes.
 const FILE_BYTES: u64 = 256 << 20;

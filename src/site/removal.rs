@@ -11,12 +11,12 @@ use geoclaim_common::{
     Digest, Fault, FaultKind,
     store::{self, layout::RELEASES},
 };
+use geoclaim_shard::plumbing::directory_of;
 use object_store::{ObjectStoreExt as _, path::Path};
 
 use super::{DatasetSite, PAGE};
 use crate::{
     Notice,
-    connection::directory_of,
     release::{DOWNLOADS, DownloadFormat, Release},
 };
 

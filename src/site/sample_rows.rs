@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{Fault, FaultKind};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{Rows, TableKey};
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     Notice, StateProgress,
-    base::{values::FieldValue, worker::Worker},
+    base::values::FieldValue,
     release::{Release, ReleasedTable},
 };
 

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use geoclaim_common::{Fault, FaultKind, store};
+use geoclaim_shard::plumbing::directory_of;
 use object_store::{Attribute, Attributes, ObjectStoreExt as _, buffered::BufReader, path::Path};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncRead;
@@ -14,7 +15,6 @@ use tokio::io::AsyncRead;
 use super::{DatasetSite, names::WantedFile};
 use crate::{
     Notice,
-    connection::directory_of,
     release::{DownloadFormat, ListedDataset, Release, ReleaseFiles, read_derived},
 };
 

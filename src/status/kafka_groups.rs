@@ -10,13 +10,10 @@ use geoclaim_common::{
     kafka::{KafkaSettings, ListedGroup, extent_without_settings, list_groups, record_times},
     store::Store,
 };
+use geoclaim_shard::plumbing::{GroupGaps, RouteRecord, Snapshots};
 
 use super::groups::{GroupStatus, or_unknown};
-use crate::{
-    parts::Snapshots,
-    state::{GroupGaps, route::RouteRecord},
-    topics::blocking,
-};
+use crate::topics::blocking;
 
 /// Maximum number of concurrent questions.
 const AT_ONCE: usize = 16;

@@ -1,13 +1,10 @@
 //! The consumer groups of a local topic.
 
 use geoclaim_common::{Fault, store::Store, stream::GroupProgress};
+use geoclaim_shard::plumbing::{GroupGaps, Snapshots};
 
 use super::groups::{GroupStatus, or_unknown};
-use crate::{
-    parts::Snapshots,
-    state::GroupGaps,
-    topics::{LocalDirectory, blocking},
-};
+use crate::topics::{LocalDirectory, blocking};
 
 pub(super) async fn read(
     directory: &LocalDirectory,

@@ -59,6 +59,7 @@ fn crates_depend_only_on_lower_layers() {
         names.retain(|name| !base.contains(name));
         names
     };
+    assert_eq!(beyond_base("geoclaim-shard"), ["geoclaim-consumer"]);
     assert_eq!(beyond_base("geoclaim-sources"), ["geoclaim-table"]);
     assert_eq!(
         beyond_base("geoclaim-producer"),
@@ -85,6 +86,7 @@ fn crates_depend_only_on_lower_layers() {
         "geoclaim-sources",
         "geoclaim-producer",
         "geoclaim-consumer",
+        "geoclaim-shard",
         "geoclaim-copies",
     ] {
         for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow", "ring"] {
@@ -97,7 +99,7 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 /// Folders with the code of the libraries and the binary.
-const PRODUCT: [&str; 12] = [
+const PRODUCT: [&str; 13] = [
     "src",
     "geometry/src",
     "common/src",
@@ -105,6 +107,7 @@ const PRODUCT: [&str; 12] = [
     "sources/src",
     "producer/src",
     "consumer/src",
+    "shard/src",
     "copies/src",
     "load/src",
     "map/src",
@@ -144,7 +147,7 @@ pub(super) fn sources() -> Vec<(String, String)> {
     let mut files = rust_files(&PRODUCT);
     files.retain(|(name, _)| !name.ends_with("/tests.rs"));
     for (_, text) in &mut files {
-        text.truncate(text.find("#[cfg(test)]\nmod tests").unwrap_or(text.len()));
+        text.truncate(text.find("\nmod tests {").unwrap_or(text.len()));
     }
     files
 }

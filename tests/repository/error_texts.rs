@@ -50,10 +50,11 @@ fn few_files_search_the_text_of_an_error() {
         "common/src/postgres/refusal.rs",
         // Has the texts that the scanner writes, and reads them back.
         "geometry/src/geojson/problems.rs",
+        // Rewords a message.
+        "shard/src/base/area_reader.rs",
         // Asks whether two attempts have found the same problem.
         "sources/src/read/accept.rs",
-        // These two reword a message.
-        "src/base/areas_file.rs",
+        // Rewords a message.
         "src/base/selection/tables.rs",
     ];
     let mut found = sources();

@@ -1,4 +1,4 @@
-//! The files of each crate import each other in one direction, and those of `src` keep to its layers.
+//! The files of each crate import each other in one direction, and those of `src` and `shard` keep to their layers.
 //!
 //! A file imports another one if one of its paths, in a `use` or in the code, leads to an item that
 //! the other file defines. Re-exports are followed to the definition, so they hide no cycle. The files
@@ -202,23 +202,54 @@ fn no_files_import_each_other_in_a_cycle() {
 }
 
 /// The layers of `src`, from the lowest, by the names of their folders and files. The members of a
-/// layer may use each other, except in the highest.
-const LAYERS: [&[&str]; 8] = [
-    &["base", "connection", "notice", "sink", "topics"],
-    &["parts"],
+/// layer may use each other, except those of [`APART`].
+const LAYERS: &[&[&str]] = &[
+    &["base"],
     &["release"],
-    &["state"],
     &["read"],
     &["release_number", "site", "status"],
     &["maintenance"],
-    &["contract", "dataset", "stream"],
+    APART,
+    &["connection"],
 ];
 
-/// Returns the imports within `src` that lead to a higher layer, or sideways in the highest.
-fn imports_against_layers(imports: &Imports<'_>) -> Vec<String> {
+const APART: &[&str] = &["contract", "dataset", "handler", "publish"];
+
+/// The same for `shard/src`.
+const SHARD_LAYERS: &[&[&str]] = &[
+    &[
+        "base",
+        "connection",
+        "datasets",
+        "feature",
+        "notice",
+        "sink",
+        "stream",
+        "topics",
+    ],
+    &["parts"],
+    &["state"],
+    &[
+        "changes",
+        "consume",
+        "copy",
+        "handler",
+        "http_handler",
+        "order",
+        "owners",
+        "redrive",
+        "route",
+        "stored_json",
+        "takeover_plan",
+    ],
+    &["plumbing"],
+];
+
+/// Returns the imports within a folder that lead to a higher layer, or between the members of [`APART`].
+fn imports_against_layers(imports: &Imports<'_>, folder: &str, layers: &[&[&str]]) -> Vec<String> {
     let place_of = |file: &str| {
-        let name = file.strip_prefix("src/")?.split(['/', '.']).next()?;
-        let layer = LAYERS.iter().position(|layer| layer.contains(&name));
+        let name = file.strip_prefix(folder)?.split(['/', '.']).next()?;
+        let layer = layers.iter().position(|layer| layer.contains(&name));
         assert!(layer.is_some() || name == "lib", "{file} is in no layer");
         Some((layer?, name.to_owned()))
     };
@@ -231,7 +262,7 @@ fn imports_against_layers(imports: &Imports<'_>) -> Vec<String> {
             let Some((other_layer, other_name)) = place_of(to) else {
                 continue;
             };
-            let is_sideways = other_layer == LAYERS.len() - 1 && other_name != name;
+            let is_sideways = other_layer == layer && layers[layer] == APART && other_name != name;
             if other_layer > layer || is_sideways {
                 found.push(format!("{from} -> {to}"));
             }
@@ -243,10 +274,19 @@ fn imports_against_layers(imports: &Imports<'_>) -> Vec<String> {
 #[test]
 fn the_library_uses_only_lower_layers_and_keeps_streams_and_datasets_apart() {
     let sources = sources();
-    // The one exception: a topic as a sink begins with its own state.
+    let imports = imports(&sources);
     assert_eq!(
-        imports_against_layers(&imports(&sources)),
-        ["src/sink/topic.rs -> src/state/topic.rs"]
+        imports_against_layers(&imports, "src/", LAYERS),
+        [] as [&str; 0]
+    );
+    assert_eq!(
+        imports_against_layers(&imports, "shard/src/", SHARD_LAYERS),
+        [
+            // The reader of releases gives rows of a state.
+            "shard/src/datasets.rs -> shard/src/parts/entry.rs",
+            // A topic as a sink begins with its own state.
+            "shard/src/sink/topic.rs -> shard/src/state/topic.rs",
+        ]
     );
 }
 
@@ -305,21 +345,21 @@ fn the_folders_of_releases_and_pushes_use_only_lower_ones() {
 #[test]
 fn an_import_upwards_or_between_streams_and_datasets_is_found() {
     let files = [
-        ("src/lib.rs", "pub use stream::Job; pub use dataset::Push;"),
-        ("src/stream/mod.rs", "pub struct Job(crate::state::State);"),
+        ("src/lib.rs", "pub use publish::Job; pub use dataset::Push;"),
+        ("src/publish/mod.rs", "pub struct Job(crate::read::Reader);"),
         ("src/dataset/mod.rs", "pub struct Push(crate::Job);"),
-        ("src/state/mod.rs", "pub struct State;"),
+        ("src/read/mod.rs", "pub struct Reader;"),
         (
             "src/release/mod.rs",
-            "use crate::state::State; struct Release;",
+            "use crate::read::Reader; struct Release;",
         ),
     ];
     let files = files.map(|(name, code)| (name.to_owned(), code.to_owned()));
     assert_eq!(
-        imports_against_layers(&imports(&files)),
+        imports_against_layers(&imports(&files), "src/", LAYERS),
         [
-            "src/dataset/mod.rs -> src/stream/mod.rs",
-            "src/release/mod.rs -> src/state/mod.rs"
+            "src/dataset/mod.rs -> src/publish/mod.rs",
+            "src/release/mod.rs -> src/read/mod.rs"
         ]
     );
 }

@@ -2,13 +2,10 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::{Worker, first_of};
 use geoclaim_table::{RowHead, RowSort, Rows, SortedBatches, by_id};
 
-use crate::{
-    base::worker::Worker,
-    parts::first_of,
-    release::{GeometryClaim, LazyBatches, ReleasedTable},
-};
+use crate::release::{GeometryClaim, LazyBatches, ReleasedTable};
 
 /// Position in the rows of one table, with those that were kept.
 pub(super) struct CandidateWalk<'a> {

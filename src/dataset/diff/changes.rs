@@ -14,6 +14,7 @@ use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::{self, ArcEdges, GeometryKind},
 };
+use geoclaim_shard::plumbing::{Worker, first_of};
 use geoclaim_table::{
     ColumnBuilder, Destination, RowHead, Rows, SortedBatches, TableShape, arrow_array::BinaryArray,
 };
@@ -26,11 +27,7 @@ use super::{
 };
 use crate::{
     RowOrder,
-    base::{
-        values::{CellPlace, ValueComparer, name_column},
-        worker::Worker,
-    },
-    parts::first_of,
+    base::values::{CellPlace, ValueComparer, name_column},
     read::{PropertyForm, export::TableSorter},
     release::{ReleasedTable, as_format_1, free_name, straight_rows},
 };

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{RowSort, Rows, SortedBatches, by_id};
 
 use crate::{
     ExportTable,
-    base::worker::Worker,
     release::{NearbyLimits, TableScan, distance_to, edges_of},
 };
 

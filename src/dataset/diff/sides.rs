@@ -4,6 +4,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::{Fault, FaultKind};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{RowHead, RowSort, Rows, TableShape, by_id};
 use parking_lot::Mutex;
 
@@ -15,9 +16,8 @@ use super::{
 };
 use crate::{
     RegionFeature,
-    base::{selection::TableChoice, worker::Worker},
-    read::batches::shape_of_row,
-    read::{RowOrigin, RowReading},
+    base::selection::TableChoice,
+    read::{RowOrigin, RowReading, batches::shape_of_row},
     release::{
         BatchReceiver, LazyBatches, MergedRows, Release, ReleaseFiles, ReleasedTable, TableState,
         lazy, straight_rows,

@@ -9,16 +9,14 @@ mod versions;
 use std::cmp::Reverse;
 
 use geoclaim_common::{Fault, FaultKind};
+use geoclaim_shard::plumbing::Worker;
 use serde::Serialize;
 
 use self::versions::VersionList;
 pub use self::versions::{FeatureVersion, VersionChange};
 use crate::{
     JobFuture, ReadJob, StateProgress,
-    base::{
-        selection::{TableChoice, in_table},
-        worker::Worker,
-    },
+    base::selection::{TableChoice, in_table},
     release::{Release, ReleaseFiles, VersionReader, awaiting_mirror},
 };
 

@@ -1,12 +1,10 @@
 //! Advises a user who has given the name of a feature instead of its id.
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::Worker;
 
 use crate::{
-    base::{
-        values::{FieldValue, name_column},
-        worker::Worker,
-    },
+    base::values::{FieldValue, name_column},
     release::{Release, ReleaseFiles, ReleasedTable},
 };
 

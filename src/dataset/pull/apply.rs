@@ -7,6 +7,7 @@ use geoclaim_copies::{
     GroupChange, GroupOutcome, LayerDescription, RowScope, TableChange, TableDifferences,
     TablePlace, TableRow, TableRows, TableStatus,
 };
+use geoclaim_shard::plumbing::{NoticeHandler, Worker};
 use geoclaim_table::{
     Destination, Losses, RowSort, Rows, SortedBatches, by_number, description::TableDescription,
 };
@@ -20,9 +21,8 @@ use super::{
 };
 use crate::{
     Notice,
-    base::{selection::in_table, worker::Worker},
+    base::selection::in_table,
     dataset::column_changes::column_changes,
-    notice::NoticeHandler,
     read::{GeometryMarks, RowOrigin, RowReading},
     release::{BatchReceiver, straight_rows},
 };

@@ -14,11 +14,11 @@ use std::{
 use foldhash::quality::RandomState;
 use geoclaim_common::Fault;
 use geoclaim_copies::{TablePlace, TableRow};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, RowSort, Rows, by_id};
 
 use crate::{
     AreaSet,
-    base::worker::Worker,
     release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleasedTable, digest_of_number},
 };
 

@@ -33,14 +33,15 @@ use geoclaim_common::{
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
 use geoclaim_copies::{RowScope, TablePlace};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeHandler, log},
+};
 use serde::Serialize;
 
 use crate::{
-    AreaSet, Connection, ConsumeSettings, Fault, FaultKind, JobFuture, Notice, SelectionHandle,
-    StateProgress, Verified,
-    notice::{NoticeHandler, log},
-    release::ReleaseChoice,
-    sink::SinkUrl,
+    AreaSet, ConsumeSettings, Fault, FaultKind, JobFuture, Notice, SelectionHandle, StateProgress,
+    Verified, release::ReleaseChoice, sink::SinkUrl,
 };
 
 pub use aside::SetAsideValue;

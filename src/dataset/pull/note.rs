@@ -10,15 +10,13 @@ use geoclaim_common::{
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_copies::{FeatureScope, IdOrigin, TableStatus};
 use geoclaim_geometry::wkb;
+use geoclaim_shard::plumbing::{
+    StoredArea, StoredWritten, number_of, restored_areas, stored_areas,
+};
 use geoclaim_table::{TableKey, TableShape};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    base::number::number_of,
-    base::stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
-    read::GeometryMarks,
-    release::ReleasedTable,
-};
+use crate::{read::GeometryMarks, release::ReleasedTable};
 
 /// Version of the note.
 const FORMAT: u32 = 1;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use geoclaim_common::Fault;
 use geoclaim_copies::{IdOrigin, LayerLineage, RowScope, TablePlace, TableStatus};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::TableShape;
 
 use super::{digests::HeldDigests, group::HeldLayer, note::CopyNote};
 use crate::{
     AreaSet,
-    base::worker::Worker,
     read::{FindHeld, GeometryMarks, HeldGeometries},
     release::{BatchReceiver, ChangeSet, PrefetchPlan, Prefetcher, ReleaseFiles, ReleasedTable},
 };

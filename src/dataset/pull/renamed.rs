@@ -6,12 +6,10 @@ use std::collections::HashSet;
 
 use geoclaim_common::Fault;
 use geoclaim_copies::TableRow;
+use geoclaim_shard::plumbing::Worker;
 
 use super::{PullJob, group::HeldLayer};
-use crate::{
-    base::worker::Worker,
-    release::{Release, ReleaseFiles, ReleasedTable},
-};
+use crate::release::{Release, ReleaseFiles, ReleasedTable};
 
 /// Most rows of a layer that are sought in a new table.
 const SAMPLE_ROWS: usize = 100_000;

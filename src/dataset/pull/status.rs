@@ -6,13 +6,11 @@ use geoclaim_common::{
     Fault, FaultKind, FeatureFilter,
     store::{open_source, without_token},
 };
+use geoclaim_shard::plumbing::BoxedJob;
 use serde::Serialize;
 
 use super::{PullJob, group::HeldLayer, note::CopyNote};
-use crate::{
-    base::boxed::BoxedJob,
-    release::{ReleaseFiles, no_dataset},
-};
+use crate::release::{ReleaseFiles, no_dataset};
 
 /// A pulled layer, with its source and its selection.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -18,19 +18,21 @@ use geoclaim_common::{
 use geoclaim_producer::{
     PublishSettings, history::read_feature_list, identity::EventIds, publish::table::record,
 };
+use geoclaim_shard::{
+    Connection,
+    plumbing::{
+        CurrentState, Delta, FeatureRow, RowSorter, SortedRows, StateEntry, StateReader, Worker,
+        content_of, difference, span, values_of,
+    },
+};
 use geoclaim_table::{Losses, SortedBatches};
 
 use crate::{
-    Connection, Notice,
-    base::worker::Worker,
+    Notice,
     maintenance::Upkeep,
-    parts::{
-        Delta, FeatureRow, RowSorter, SortedRows, StateEntry, content_of, difference, values_of,
-    },
     release::{
         Announced, BodyStorage, EnvelopeMaker, Release, ReleaseFiles, ReleaseTally, ReleasedTable,
     },
-    state::{CurrentState, StateReader, span},
 };
 
 /// Number of times that the topic is compared while another writer adds records.

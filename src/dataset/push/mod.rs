@@ -27,6 +27,7 @@ mod schema;
 
 use std::{fmt, sync::Arc};
 
+use geoclaim_shard::Connection;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -34,8 +35,8 @@ use self::{
     draft::metadata::DescriptionRequest, guards::limits::Guards, input::tables::TableRequest,
 };
 use crate::{
-    Connection, DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings,
-    Source, StateProgress,
+    DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings, Source,
+    StateProgress,
     base::ProblemHandler,
     release::{
         DatasetDownload, DatasetSettings, DownloadFormat, GEOMETRY_LEVEL, KeepReleases, ReleaseDate,

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_producer::publish::table::unfit_problem;
+use geoclaim_shard::plumbing::{NoticeList, Worker};
 use geoclaim_table::{RowSort, SortedBatches};
 
 use super::{PushJob, Pushed, draft::table::ExaminedTable};
 use crate::{
     ConsumeSettings, JobFuture, Notice, TableDiff,
-    base::worker::Worker,
     dataset::diff::{DiffDetail, TableSide, compare},
-    notice::NoticeList,
     read::RowReading,
     release::{ReleasedTable, RowProblem, StagedTable, lazy},
 };

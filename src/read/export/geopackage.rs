@@ -7,12 +7,11 @@ use geoclaim_copies::{
     GroupChange, IdOrigin, LayerDescription, LayerLineage, RowScope, TableChange, TablePlace,
     TableRow,
 };
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
 
 use super::{ExportTable, RowOrder, ahead::TablesAhead, columns::TableSchema};
-use crate::{
-    JobFuture, ReadJob, ReadReport, TargetCrs, base::worker::Worker, release::ReleasedTable,
-};
+use crate::{JobFuture, ReadJob, ReadReport, TargetCrs, release::ReleasedTable};
 
 /// Returns the shape that the features of a stream show.
 fn shape_of(schema: &TableSchema) -> Result<TableShape, Fault> {

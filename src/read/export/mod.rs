@@ -21,13 +21,12 @@ use std::{
 
 use geoclaim_common::{Fault, clock::Stopwatch, platform};
 use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84};
+use geoclaim_shard::plumbing::{BoxedJob, Worker};
 use geoclaim_table::{Destination, Losses};
 
 use crate::{
     ReadJob, ReadReport, StateProgress, TargetCrs,
-    base::{boxed::BoxedJob, worker::Worker},
-    read::batches::feature_of_row,
-    read::{OpenedRead, PropertyForm},
+    read::{OpenedRead, PropertyForm, batches::feature_of_row},
     release::straight_rows,
     topics::blocking,
 };

@@ -8,6 +8,7 @@ use geoclaim_common::{
     store::{self, lasting_url},
 };
 use geoclaim_consumer::{ConsumeSettings, areas::AreaSet};
+use geoclaim_shard::plumbing::{BoxedJob, StoredArea, StoredWritten, restored_areas, stored_areas};
 use geoclaim_table::Destination;
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +17,7 @@ use crate::{
     ReadJob, ReadReport, TargetCrs,
     base::{
         address::DatasetAddress,
-        boxed::BoxedJob,
         selection::{TableChoice, TableSelection},
-        stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
     },
     read::{OpenedRead, run::FoundState},
     release::{Release, ReleaseFiles, TableSlice, no_dataset},

@@ -9,6 +9,7 @@ use geoclaim_common::{
     values::Column,
 };
 use geoclaim_consumer::ConsumeSettings;
+use geoclaim_shard::plumbing::{PartFile, Worker, is_part_near};
 use geoclaim_table::Rows;
 use parking_lot::Mutex;
 
@@ -18,8 +19,6 @@ use super::{
 };
 use crate::{
     JobFuture, ReadJob, ReadReport, StateProgress,
-    base::worker::Worker,
-    parts::{manifest::PartFile, near::is_part_near},
     read::{
         OpenedRead,
         run::{FoundState, StateRows},

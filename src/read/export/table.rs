@@ -17,9 +17,10 @@ use parking_lot::Mutex;
 use super::columns::{ColumnSurvey, TableSchema};
 use crate::{
     RegionFeature,
-    read::PropertyForm,
-    read::batches::feature_of_row,
-    read::batches::rows_of_features,
+    read::{
+        PropertyForm,
+        batches::{feature_of_row, rows_of_features},
+    },
     release::{IdSource, ReleasedTable, ordering_box, typed},
 };
 

@@ -10,10 +10,10 @@ use geoclaim_geometry::{
     wkb::{self, ArcEdges, straight},
 };
 use geoclaim_producer::PublishSettings;
+use geoclaim_shard::plumbing::key_of_box;
 use geoclaim_table::{Rows, arrow_array::BinaryArray, by_id};
 
 use super::manifest::ReleasedTable;
-use crate::parts::place::key_of_box;
 
 /// Number of metres that count as a degree in the order of rows whose boxes are in their own system.
 const DEGREE: f64 = 131_072.0;
@@ -136,7 +136,7 @@ pub(crate) fn by_place(rows: &Rows, row: usize) -> u128 {
 
 /// Returns the planar box around two boxes.
 pub(crate) fn joined(all: Option<[f64; 4]>, new: Option<[f64; 4]>) -> Option<[f64; 4]> {
-    crate::parts::place::enlarged(all, 0, new).or(all)
+    geoclaim_shard::plumbing::enlarged(all, 0, new).or(all)
 }
 
 /// Returns whether the box of a geometry says nearly as much as a cover would, which is slow to make and to check.

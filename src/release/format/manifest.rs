@@ -9,6 +9,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_geometry::system::{ReferenceSystem, WGS_84};
+use geoclaim_shard::plumbing::MANIFEST_BYTES;
 use geoclaim_table::{
     RowDigest, Rows, TableShape,
     description::{self, About, TableDescription},
@@ -19,7 +20,6 @@ use super::{
     links::Ancestors,
     rules::{DatasetRules, InputRules},
 };
-use crate::parts::snapshots::MANIFEST_BYTES;
 
 /// Version of the manifest and its files.
 const FORMAT: u32 = 2;

@@ -4,20 +4,17 @@
 //! a row at its old box. Only a feature that is absent or has moved can be in any part of a set.
 
 use geoclaim_common::{Fault, FaultKind};
+use geoclaim_shard::plumbing::{PartFile, TRANSFERS, Worker};
 use geoclaim_table::Rows;
 
-use crate::{
-    base::worker::Worker,
-    parts::{TRANSFERS, manifest::PartFile},
-    release::{
-        ChangeSet, Release, ReleaseFiles, ReleasedTable,
-        format::{
-            bbox::{edges_of, joined},
-            manifest::ReleaseCounts,
-        },
-        scan::id_filter::IdFilter,
-        store::prefetch::keep,
+use crate::release::{
+    ChangeSet, Release, ReleaseFiles, ReleasedTable,
+    format::{
+        bbox::{edges_of, joined},
+        manifest::ReleaseCounts,
     },
+    scan::id_filter::IdFilter,
+    store::prefetch::keep,
 };
 
 /// Most bytes of parts that are fetched before it is certain that they are needed.

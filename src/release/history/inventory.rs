@@ -12,19 +12,14 @@ use geoclaim_common::{
     envelope::Content,
     fetch::{BodyDestination, fetch},
 };
+use geoclaim_shard::plumbing::{
+    MANIFEST_BYTES, PART_BYTES, PartFile, Worker, damaged, transfers_for,
+};
 use object_store::path::Path;
 
-use crate::{
-    base::worker::Worker,
-    parts::{
-        manifest::PartFile,
-        snapshots::{MANIFEST_BYTES, PART_BYTES, damaged},
-        transfers_for,
-    },
-    release::{
-        DamagedFile, FileFlaw, FileRemedy, FileSizes, GeometryClaim, Release, ReleaseFiles,
-        ReleasedTable,
-    },
+use crate::release::{
+    DamagedFile, FileFlaw, FileRemedy, FileSizes, GeometryClaim, Release, ReleaseFiles,
+    ReleasedTable,
 };
 
 /// How parts and bodies are judged.

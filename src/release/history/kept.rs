@@ -2,12 +2,10 @@
 
 use futures_util::future::try_join_all;
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::TRANSFERS;
 
 use super::ancestors::AncestorGoal;
-use crate::{
-    parts::TRANSFERS,
-    release::{Release, ReleaseFiles},
-};
+use crate::release::{Release, ReleaseFiles};
 
 /// Most lost manifests in a row after which earlier ones are still sought.
 const LOST_MANIFESTS: usize = 3;

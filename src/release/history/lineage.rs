@@ -3,13 +3,11 @@
 
 use bytes::Bytes;
 use geoclaim_common::{Digest, Fault, FaultKind, store};
+use geoclaim_shard::plumbing::{MANIFEST_BYTES, damaged};
 use object_store::path::Path;
 use serde::Deserialize;
 
-use crate::{
-    parts::snapshots::{MANIFEST_BYTES, damaged},
-    release::{DamagedFile, FileFlaw, FileRemedy, FileSizes, Release, ReleaseFiles},
-};
+use crate::release::{DamagedFile, FileFlaw, FileRemedy, FileSizes, Release, ReleaseFiles};
 
 /// Number of earlier manifests that are tried after a lost one, in a store that cannot be listed.
 const GUESSES: u64 = 3;

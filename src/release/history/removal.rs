@@ -5,16 +5,11 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Fault, FaultKind, store};
+use geoclaim_shard::plumbing::{PART_BYTES, TRANSFERS, missing};
 use object_store::{ObjectStoreExt as _, path::Path};
 
 use super::lineage::ManifestHead;
-use crate::{
-    parts::{
-        TRANSFERS,
-        snapshots::{PART_BYTES, missing},
-    },
-    release::{FileSizes, Release, ReleaseFiles, store::files::RESERVATION},
-};
+use crate::release::{FileSizes, Release, ReleaseFiles, store::files::RESERVATION};
 
 impl ReleaseFiles {
     /// Returns the files that are proven to be ours, and that are not `kept`.

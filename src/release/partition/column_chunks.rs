@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use geoclaim_common::values::Column;
+use geoclaim_shard::plumbing::{PART_BYTES, PartFile, TRANSFERS};
 use geoclaim_table::{Rows, arrow_array::RecordBatch};
 use object_store::ObjectStoreExt as _;
 use parquet::{
@@ -23,7 +24,6 @@ use parquet::{
 
 use crate::{
     StateProgress,
-    parts::{TRANSFERS, manifest::PartFile, snapshots::PART_BYTES},
     release::{
         ReleaseFiles,
         format::part::{check_sizes, decode, is_in_heads},

@@ -7,13 +7,11 @@
 
 use std::ops::Range;
 
+use geoclaim_shard::plumbing::{PartFile, key_of_box};
 use geoclaim_table::Rows;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    parts::{manifest::PartFile, place::key_of_box},
-    release::format::bbox::{ordering_box, ordering_edges},
-};
+use crate::release::format::bbox::{ordering_box, ordering_edges};
 
 /// Position of a row in a list of parts: its place, and its id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

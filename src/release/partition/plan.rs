@@ -7,21 +7,16 @@ use std::num::NonZeroU64;
 
 use geoclaim_common::Fault;
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_shard::plumbing::{PartFile, is_near, is_part_near};
 use geoclaim_table::Rows;
 
 use super::key_range::{
     KeyRange, PartPosition, RowSortKey, TableSlice, place_of_single, sorted_count,
 };
-use crate::{
-    parts::{
-        manifest::PartFile,
-        near::{is_near, is_part_near},
-    },
-    release::{
-        GeometryClaim, ReleasedTable,
-        format::{bbox::edges_of, part::LONG_ROW_BYTES},
-        scan::table::TableScan,
-    },
+use crate::release::{
+    GeometryClaim, ReleasedTable,
+    format::{bbox::edges_of, part::LONG_ROW_BYTES},
+    scan::table::TableScan,
 };
 
 /// Size of a full slice: its rows, the bytes of its parts, or those of its large geometries before compression.

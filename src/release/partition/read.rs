@@ -4,21 +4,19 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_shard::plumbing::{PartFile, VerifiedPart, is_part_near};
 use geoclaim_table::{RowSort, Rows, by_id};
 
 use super::{
     key_range::{KeyRange, RowSortKey, TableSlice, place_of_row, place_of_single, sorted_count},
     search::PartSearch,
 };
-use crate::{
-    parts::{downloads::VerifiedPart, manifest::PartFile, near::is_part_near},
-    release::{
-        BatchReceiver,
-        scan::{
-            lazy::lazy,
-            merge::MergedRows,
-            table::{PartDecoder, TableScan},
-        },
+use crate::release::{
+    BatchReceiver,
+    scan::{
+        lazy::lazy,
+        merge::MergedRows,
+        table::{PartDecoder, TableScan},
     },
 };
 

@@ -6,15 +6,10 @@
 use std::ops::Range;
 
 use geoclaim_geometry::hilbert::{self, PLACE_BITS};
+use geoclaim_shard::plumbing::{PLACED_CLASSES, PartFile, key_of_box};
 
 use super::key_range::{KeyRange, RowSortKey};
-use crate::{
-    parts::{
-        manifest::PartFile,
-        place::{PLACED_CLASSES, key_of_box},
-    },
-    release::format::bbox::{LARGEST_DEGREES, ordering_edges},
-};
+use crate::release::format::bbox::{LARGEST_DEGREES, ordering_edges};
 
 /// Number of bits of each ordinate of a cell of the Hilbert curve.
 const CELL_BITS: u32 = PLACE_BITS / 2;

@@ -6,13 +6,11 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, RowFile, RowHead};
 
 use super::{id_filter::IdFilterBuilder, merge::MergedRows, table::IDS_IN_MEMORY};
-use crate::{
-    base::worker::Worker,
-    release::{ChangeSet, ReleaseFiles, ReleasedTable},
-};
+use crate::release::{ChangeSet, ReleaseFiles, ReleasedTable};
 
 /// A table of a release.
 pub(crate) struct TableState {

@@ -7,24 +7,18 @@ use std::sync::Arc;
 use geoclaim_common::{Envelope, Fault, digest::Digester, envelope::Content};
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_geometry::geojson::ScanOptions;
+use geoclaim_shard::plumbing::{
+    FeatureRow, PartFile, RowCursor, RowSorter, Worker, near_rows, row_reaches, rows_by_box,
+};
 use geoclaim_table::{HeadBuilder, RowHead, Rows, arrow_array::builder::StringBuilder};
 
 use super::lazy::{LazyBatch, LazyBatches};
+use crate::release::{
+    ChangeSet, ReleaseFiles, ReleaseTally, ReleasedTable, digest_of_number, feature_head,
+    scan_feature, store::claims::damaged_feature, typed, untyped, widened,
+};
 #[cfg(feature = "parquet")]
 use crate::release::{GeometryClaim, fetch_body};
-use crate::{
-    base::worker::Worker,
-    parts::{
-        FeatureRow,
-        manifest::PartFile,
-        near::{near_rows, row_reaches, rows_by_box},
-        sorted::{RowCursor, RowSorter},
-    },
-    release::{
-        ChangeSet, ReleaseFiles, ReleaseTally, ReleasedTable, digest_of_number, feature_head,
-        scan_feature, store::claims::damaged_feature, typed, untyped, widened,
-    },
-};
 
 /// Most rows of a batch, and the size of their envelopes at which it ends.
 const BATCH: (usize, usize) = (4_096, 1 << 20);

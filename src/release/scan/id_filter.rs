@@ -3,12 +3,10 @@
 
 use std::collections::HashSet;
 
+use geoclaim_shard::plumbing::{PartFile, key_of_box};
 use geoclaim_table::{RowHead, Rows};
 
-use crate::{
-    parts::{manifest::PartFile, place::key_of_box},
-    release::format::bbox::joined,
-};
+use crate::release::format::bbox::joined;
 
 /// Number of neighbouring boxes that are first compared as one.
 const GROUP: usize = 256;

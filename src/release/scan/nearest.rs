@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::{PartFile, is_near};
 use geoclaim_table::Rows;
 
 use super::table::TableScan;
-use crate::parts::{manifest::PartFile, near::is_near};
 
 /// When a reading of nearby rows stops.
 #[derive(Clone, Copy)]

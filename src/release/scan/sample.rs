@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::PartFile;
 use geoclaim_table::Rows;
 
 use super::{id_filter::IdFilter, table::TableScan};
-use crate::parts::manifest::PartFile;
 
 /// Most parts in which rows are sought.
 const PARTS_TRIED: usize = 4;

@@ -9,6 +9,9 @@ use std::{collections::HashSet, sync::Arc};
 
 use geoclaim_common::{Fault, values::Column};
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_shard::plumbing::{
+    PartFile, VerifiedPart, Worker, begin_reading, first_of, is_part_near, near_parts,
+};
 use geoclaim_table::{
     BatchCursor, EncodedRows, HeadBuilder, RowFile, RowHead, RowSort, Rows, StoredRows, by_id,
 };
@@ -20,18 +23,9 @@ use super::{
     lazy::{BatchReceiver, LazyBatches, lazy},
     merge::MergedRows,
 };
-use crate::{
-    base::worker::Worker,
-    parts::{
-        downloads::VerifiedPart,
-        manifest::PartFile,
-        near::{begin_reading, is_part_near, near_parts},
-        sorted::first_of,
-    },
-    release::{
-        ChangeSet, ReleaseFiles, ReleaseTally, ReleasedTable,
-        format::{bbox::edges_of, part},
-    },
+use crate::release::{
+    ChangeSet, ReleaseFiles, ReleaseTally, ReleasedTable,
+    format::{bbox::edges_of, part},
 };
 
 /// Most rows of change sets whose ids are kept in memory. They need about 100 bytes each.

@@ -16,16 +16,15 @@ use geoclaim_geometry::{
     wkb::{ArcEdges, straight, to_geojson},
 };
 use geoclaim_producer::{PublishSettings, publish::table::prepare_feature};
+use geoclaim_shard::plumbing::{
+    FeatureRow, OrderedWork, StateEntry, Worker, content_of, values_of,
+};
 use geoclaim_table::{Destination, Losses, RowHead, Rows};
 use tokio::runtime::Handle;
 
-use crate::{
-    base::worker::{OrderedWork, Worker},
-    parts::{FeatureRow, StateEntry, content_of, values_of},
-    release::{
-        BodyStorage, GeometryClaim, ReleaseFiles, ReleasedTable, fetch_body, format::bbox::for_box,
-        spelling_of,
-    },
+use crate::release::{
+    BodyStorage, GeometryClaim, ReleaseFiles, ReleasedTable, fetch_body, format::bbox::for_box,
+    spelling_of,
 };
 
 /// Makes the envelopes of the rows of a table.

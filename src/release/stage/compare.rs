@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, Setting};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, Rows, SortedBatches};
 
 use super::{
@@ -10,12 +11,9 @@ use super::{
     row_numbers::{number_of, numbered},
     table::StagedTable,
 };
-use crate::{
-    base::worker::Worker,
-    release::{
-        GeometryClaim, ReleaseFiles, ReleasedTable,
-        format::{bbox::joined, manifest::ReleaseCounts},
-    },
+use crate::release::{
+    GeometryClaim, ReleaseFiles, ReleasedTable,
+    format::{bbox::joined, manifest::ReleaseCounts},
 };
 
 /// Number of rows that are passed to a sorter at once.

@@ -5,14 +5,12 @@ use geoclaim_producer::{
     PublishSettings,
     publish::table::{SourceFacts, prepare_feature},
 };
+use geoclaim_shard::plumbing::{content_of, values_of};
 use geoclaim_table::{RowDigest, RowDigester, Rows, TableShape};
 
-use crate::{
-    parts::{content_of, values_of},
-    release::{
-        format::from_geojson::as_format_1,
-        scan::to_geojson::{feature_of, geometry_of},
-    },
+use crate::release::{
+    format::from_geojson::as_format_1,
+    scan::to_geojson::{feature_of, geometry_of},
 };
 
 const HALF: usize = size_of::<RowDigest>() / 2;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Spool};
 use geoclaim_producer::{publish::table::SourceFacts, read::USUAL_MEMBERS};
+use geoclaim_shard::plumbing::{OrderedWork, Worker};
 use geoclaim_table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows};
 use tokio::runtime::Handle;
 
@@ -12,12 +13,9 @@ use super::{
     digests::DigestScheme,
     table::{StagedTable, Staging},
 };
-use crate::{
-    base::worker::{OrderedWork, Worker},
-    release::{
-        BatchReceiver, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, chosen_members,
-        fetch_body, scan::format_1::FeatureBatch, scan_feature,
-    },
+use crate::release::{
+    BatchReceiver, GeometryClaim, LazyBatch, ReleaseFiles, ReleasedTable, chosen_members,
+    fetch_body, scan::format_1::FeatureBatch, scan_feature,
 };
 
 /// Stages batches on all cores.

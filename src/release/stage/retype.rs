@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{schema::SchemaColumn, values::Column};
 use geoclaim_producer::{PublishSettings, publish::table::SourceFacts};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{Rows, changes_digests};
 
 use super::{
@@ -14,7 +15,7 @@ use super::{
     table::{RowProblem, StagedTable, Staging},
     unchanged_rows::{LargeForm, each_left_out, each_presorted},
 };
-use crate::{base::worker::Worker, release::ReleasedTable};
+use crate::release::ReleasedTable;
 
 /// Returns whether rows with some columns can get other digests in the `wanted` ones.
 fn are_affected(columns: &[SchemaColumn], wanted: &[Column]) -> bool {

@@ -3,14 +3,13 @@
 use std::{borrow::Cow, sync::Arc};
 
 use geoclaim_common::{Fault, Spool, sort::ScratchFile};
+use geoclaim_shard::plumbing::failed;
 use geoclaim_table::{
     Rows,
     arrow_array::{Array as _, BinaryArray, builder::BinaryBuilder},
     arrow_buffer::{Buffer, OffsetBuffer},
 };
 use parking_lot::RwLock;
-
-use crate::parts::failed;
 
 /// Size from which a geometry is in the spill file, in bytes.
 const LEAST_BYTES: usize = 64 << 10;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Spool};
 use geoclaim_producer::{Problem, PublishSettings, publish::table::SourceFacts};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{
     RowFile, RowSort, Rows, SortedBatches, StoredRows, arrow_array::UInt64Array, by_id,
 };
@@ -20,10 +21,7 @@ use super::{
     spill::GeometrySpill,
     unchanged_filter::{ParentIndex, UnchangedFilter},
 };
-use crate::{
-    base::worker::Worker,
-    release::{ReleaseFiles, ReleaseTally, ReleasedTable},
-};
+use crate::release::{ReleaseFiles, ReleaseTally, ReleasedTable};
 
 /// Size of an input from which it gets a filter, in bytes. A smaller one stays in memory anyway, and
 /// if it is unchanged, it needs no index.

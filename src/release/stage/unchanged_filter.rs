@@ -15,12 +15,10 @@ use geoclaim_common::{
     Fault,
     values::{CellType, Column},
 };
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{RowDigest, RowFile, RowHead, Rows, StoredRows};
 
-use crate::{
-    base::worker::Worker,
-    release::{CompactionPolicy, ReleaseFiles, ReleasedTable},
-};
+use crate::release::{CompactionPolicy, ReleaseFiles, ReleasedTable};
 
 /// Most features of a table that gets a filter. Each needs 25 bytes of memory.
 const MOST_FEATURES: u64 = 10_000_000;

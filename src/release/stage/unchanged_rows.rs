@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_shard::plumbing::{OrderedWork, Worker};
 use geoclaim_table::{HeadBuilder, RowHead, Rows};
 
 use super::{
@@ -11,10 +12,7 @@ use super::{
     table::{RowProblem, StagedTable},
     unchanged_filter::{ParentIndex, UnchangedFilter},
 };
-use crate::{
-    base::worker::{OrderedWork, Worker},
-    release::{BatchReceiver, LazyBatch},
-};
+use crate::release::{BatchReceiver, LazyBatch};
 
 /// Receiver of fitted rows.
 type AddRows<'a> = &'a mut dyn FnMut(Rows) -> Result<(), Fault>;

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, Rows, SortedBatches};
 
 use super::{
@@ -13,10 +14,7 @@ use super::{
     table::{RowProblem, StagedBatch, StagedTable, Staging},
     unchanged_filter::ParentIndex,
 };
-use crate::{
-    base::worker::Worker,
-    release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleaseTally, ReleasedTable},
-};
+use crate::release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleaseTally, ReleasedTable};
 
 /// Receiver of some geometries as WKB. Returns `false` if it wants no more.
 type TakeGeometries<'a> = &'a mut dyn FnMut(&[&[u8]]) -> bool;

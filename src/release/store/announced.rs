@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{Fault, FaultKind, store};
+use geoclaim_shard::plumbing::LogSpan;
 use serde::{Deserialize, Serialize};
 
 use super::files::{NOTE_BYTES, ReleaseFiles};
-use crate::{release::ReleaseTally, topics::LogSpan};
+use crate::release::ReleaseTally;
 
 /// What the records of a topic lead to, up to some offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,12 +4,12 @@ use geoclaim_common::{
     Fault, FaultKind,
     store::{self, Store, layout::RELEASES},
 };
+use geoclaim_shard::plumbing::MANIFEST_BYTES;
 use geoclaim_table::description::About;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::files::ReleaseFiles;
-use crate::parts::snapshots::MANIFEST_BYTES;
 
 /// A plain file with a whole release, or with one of its tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,13 +21,11 @@ use geoclaim_producer::{
     publish::table::prepare_feature,
     put::{PutOutcome, Putter},
 };
+use geoclaim_shard::plumbing::UploadQueue;
 use object_store::ObjectStoreExt as _;
 use tokio::sync::OnceCell;
 
-use crate::{
-    parts::UploadQueue,
-    release::{ReleasedTable, feature_of_geometry, scan_feature},
-};
+use crate::release::{ReleasedTable, feature_of_geometry, scan_feature};
 
 /// Member of the envelope with the SHA-256 of the WKB, by which a push knows the geometry again.
 const WKB_DIGEST: &str = "wkb_sha256";

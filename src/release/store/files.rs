@@ -7,18 +7,13 @@ use geoclaim_common::{
     Digest, Fault, FaultKind, Setting,
     store::{self, Store, layout::RELEASES},
 };
+use geoclaim_shard::plumbing::{
+    FetchedFiles, MANIFEST_BYTES, POINTER_FILE, Snapshots, damaged, missing,
+};
 use object_store::{ObjectStore as _, path::Path};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    datasets::POINTER_FILE,
-    parts::{
-        Snapshots,
-        fetched::FetchedFiles,
-        snapshots::{MANIFEST_BYTES, damaged, missing},
-    },
-    release::{Release, format::manifest},
-};
+use crate::release::{Release, format::manifest};
 
 /// Maximum size of the pointer and of other notes, in bytes.
 pub(super) const NOTE_BYTES: u64 = 1 << 20;

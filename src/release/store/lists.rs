@@ -3,17 +3,11 @@
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Digest, Fault};
+use geoclaim_shard::plumbing::{PartFile, TRANSFERS, UploadQueue, damaged, missing};
 use geoclaim_table::description::TableDescription;
 
 use super::files::ReleaseFiles;
-use crate::{
-    parts::{
-        TRANSFERS, UploadQueue,
-        manifest::PartFile,
-        snapshots::{damaged, missing},
-    },
-    release::ReleasedTable,
-};
+use crate::release::ReleasedTable;
 
 impl ReleaseFiles {
     /// Returns the verified text of a list or of descriptions.

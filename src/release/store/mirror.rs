@@ -1,8 +1,7 @@
 //! What a missing file means to a reader, whose source can be a mirror that has got the pointer first.
 
 use geoclaim_common::{Fault, FaultKind, message::blank_quoted, store::layout::RELEASES};
-
-use crate::parts::snapshots::MISSING_FILE;
+use geoclaim_shard::plumbing::MISSING_FILE;
 
 /// Words of the error for a feature whose body the store lacks.
 pub(crate) const MISSING_BODY: &str = "cannot find the body";

@@ -9,12 +9,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::areas::AreaSet;
+use geoclaim_shard::plumbing::{PartFile, TRANSFERS, is_part_near};
 
 use super::files::ReleaseFiles;
-use crate::{
-    parts::{TRANSFERS, manifest::PartFile, near::is_part_near},
-    release::{ChangeSet, ReleasedTable},
-};
+use crate::release::{ChangeSet, ReleasedTable};
 
 /// Most bytes of parts that are kept for later.
 const AHEAD_BYTES: u64 = 8 << 20;

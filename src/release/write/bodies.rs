@@ -4,16 +4,14 @@ use std::{collections::VecDeque, sync::Arc};
 
 use geoclaim_common::{Body, Fault, Spool};
 use geoclaim_producer::PublishSettings;
+use geoclaim_shard::plumbing::{OrderedWork, Worker};
 use geoclaim_table::{EncodedRows, HeadBuilder, RowFile, RowHead, Rows, StoredRows};
 
-use crate::{
-    base::worker::{OrderedWork, Worker},
-    release::{
-        GeometryClaim, ReleasedTable,
-        format::bbox::{for_box, is_compact},
-        spilled_bytes,
-        stage::spill::{GeometrySpill, wkb_length},
-    },
+use crate::release::{
+    GeometryClaim, ReleasedTable,
+    format::bbox::{for_box, is_compact},
+    spilled_bytes,
+    stage::spill::{GeometrySpill, wkb_length},
 };
 
 struct LargeRow {

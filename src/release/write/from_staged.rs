@@ -5,22 +5,19 @@ use std::sync::Arc;
 use geoclaim_common::Fault;
 use geoclaim_geometry::wkb;
 use geoclaim_producer::PublishSettings;
+use geoclaim_shard::plumbing::{OrderedWork, UploadQueue, Worker};
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, Rows};
 
 use super::table::TableWriter;
-use crate::{
-    base::worker::{OrderedWork, Worker},
-    parts::UploadQueue,
-    release::{
-        Ancestors, BodyStorage, GEOMETRY_LEVEL, GeometryClaim, Release, ReleaseFiles,
-        ReleasedTable, RowProblem, StagedTable, TableComparison,
-        stage::{
-            compare::DELETED,
-            fit::{RowFitter, RowRole},
-            row_numbers::number_of,
-            table::StagedBatch,
-            unchanged_rows::{LargeForm, each_left_out, each_presorted},
-        },
+use crate::release::{
+    Ancestors, BodyStorage, GEOMETRY_LEVEL, GeometryClaim, Release, ReleaseFiles, ReleasedTable,
+    RowProblem, StagedTable, TableComparison,
+    stage::{
+        compare::DELETED,
+        fit::{RowFitter, RowRole},
+        row_numbers::number_of,
+        table::StagedBatch,
+        unchanged_rows::{LargeForm, each_left_out, each_presorted},
     },
 };
 

@@ -6,30 +6,25 @@ use std::sync::Arc;
 
 use geoclaim_common::{Digest, Fault, Setting};
 use geoclaim_producer::PublishSettings;
+use geoclaim_shard::plumbing::{
+    EncodedPart, PartFile, PartUploads, UploadQueue, Worker, base_part_bytes, change_part_bytes,
+    class_of, index_rows,
+};
 use geoclaim_table::{
     EncodedRows, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows, TableShape,
     by_id,
 };
 
 use super::bodies::LargeRows;
-use crate::{
-    base::worker::Worker,
-    parts::{
-        UploadQueue,
-        manifest::PartFile,
-        place::class_of,
-        uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
+use crate::release::{
+    BodyStorage, ChangeSet, CompactionPolicy, GeometryClaim, ReleaseFiles, ReleasedTable,
+    format::{
+        bbox::{by_place, edges_of, joined},
+        manifest::Base,
+        part::{self, LONG_ROW_BYTES},
     },
-    release::{
-        BodyStorage, ChangeSet, CompactionPolicy, GeometryClaim, ReleaseFiles, ReleasedTable,
-        format::{
-            bbox::{by_place, edges_of, joined},
-            manifest::Base,
-            part::{self, LONG_ROW_BYTES},
-        },
-        stage::{fit::RowRole, spill::GeometrySpill},
-        store::claims::large_bytes,
-    },
+    stage::{fit::RowRole, spill::GeometrySpill},
+    store::claims::large_bytes,
 };
 
 /// Collects the rows for a list of parts.

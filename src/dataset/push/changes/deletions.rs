@@ -4,14 +4,12 @@ use std::collections::HashMap;
 
 use geoclaim_common::{Fault, values::Cell};
 use geoclaim_producer::source::{FileIds, IdColumns};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{HeadBuilder, RowHead, RowSort, SortedBatches, by_id};
 use serde_json::Value;
 
 use super::DeletedIds;
-use crate::{
-    base::worker::Worker,
-    release::{ReleaseFiles, ReleasedTable},
-};
+use crate::release::{ReleaseFiles, ReleasedTable};
 
 /// Number of deleted ids that are passed to their sorter at once.
 const BATCH_ROWS: usize = 8_192;

@@ -13,6 +13,7 @@ use geoclaim_common::{
 use geoclaim_producer::{
     IdRule, identity::number_id, publish::table::SourceFacts, source::IdSpelling,
 };
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{
     HeadBuilder, RowHead, Rows, TableKey, TableShape, Unfit,
     arrow_array::{Array as _, ArrayRef, cast::AsArray as _, new_null_array},
@@ -21,7 +22,6 @@ use geoclaim_table::{
 
 use super::{geometries::widen, keys::spelling_of, needs_whole_table, refusal};
 use crate::{
-    base::worker::Worker,
     dataset::push::{
         draft::table::StagedInput,
         guards::refusals::{OF_CHANGES, Refusals},

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use geoclaim_common::{Fault, Setting, values::Spelling};
 use geoclaim_geometry::{system::WGS_84, wkb::GeometryKind};
 use geoclaim_producer::{IdRule, publish::table::SourceFacts};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{TableHeights, TableShape};
 
 use super::refusal;
 use crate::{
-    base::worker::Worker,
     dataset::push::{
         draft::table::StagedInput,
         input::statistics::{RowStatistics, StatisticsCollector},

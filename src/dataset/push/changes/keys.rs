@@ -13,6 +13,7 @@ use geoclaim_producer::{
     publish::table::SourceFacts,
     source::{FileIds, IdColumns, IdPlace, IdSpelling},
 };
+use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::{RowHead, TableKey, Unfit};
 
 use super::needs_whole_table;
@@ -23,7 +24,6 @@ use crate::{
         input::tables::InputTable,
         schema::ids::{described, tell},
     },
-    notice::NoticeList,
     release::{IdSource, ReleasedTable},
 };
 

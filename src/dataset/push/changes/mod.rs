@@ -11,6 +11,7 @@ mod keys;
 mod tables;
 
 use geoclaim_common::{Fault, FaultKind, Setting, message::without_advice};
+use geoclaim_shard::plumbing::{NoticeList, Worker};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
@@ -27,8 +28,6 @@ use super::{
 };
 use crate::{
     Source,
-    base::worker::Worker,
-    notice::NoticeList,
     release::{InputRules, Release, ReleasedTable},
 };
 

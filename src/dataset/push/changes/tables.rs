@@ -4,13 +4,13 @@ use std::path::Path;
 
 use geoclaim_common::{Fault, Setting};
 use geoclaim_producer::source::TableSet;
+use geoclaim_shard::plumbing::NoticeList;
 
 use super::DeletedIds;
 use crate::{
     Notice, PushJob, Source,
     base::selection::{listed, needs_one_table},
     dataset::push::input::tables::{InputTable, TableRequest, column_choices, with_columns},
-    notice::NoticeList,
     release::Release,
 };
 

@@ -9,12 +9,13 @@ use geoclaim_common::{
     store,
 };
 use geoclaim_producer::IdRule;
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
 use geoclaim_table::TableKey;
 
 use super::open::lacks_topic;
 use crate::{
     Notice,
-    base::{address::check_name, worker::Worker},
+    base::address::check_name,
     dataset::push::{
         PushJob, Pushed,
         announce::Announcer,
@@ -22,10 +23,8 @@ use crate::{
         input::tables::several_with_topic,
     },
     maintenance::Upkeep,
-    notice::NoticeList,
     release::{Announced, BodyStorage, Release, ReleaseFiles, check_folder, no_dataset},
     site::DatasetSite,
-    state::CurrentState,
 };
 
 /// Maximum length of a message, in bytes.
@@ -68,7 +67,8 @@ impl PushJob {
     pub(crate) async fn prepare(&mut self) -> Result<(), Fault> {
         self.connection.place().validate()?;
         check_name(self.connection.topic_name())?;
-        if let Some(directory) = crate::connection::directory_of(self.connection.store_url()) {
+        if let Some(directory) = geoclaim_shard::plumbing::directory_of(self.connection.store_url())
+        {
             check_folder(&directory, self.connection.topic_name())?;
         }
         let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));

@@ -2,10 +2,11 @@
 
 use geoclaim_common::{Clock as _, Fault, clock::SystemClock};
 use geoclaim_producer::identity::new_run;
+use geoclaim_shard::plumbing::{UploadQueue, Worker};
 
 use crate::{
     Notice,
-    base::{selection::in_table, worker::Worker},
+    base::selection::in_table,
     dataset::push::{
         PushJob,
         announce::ReleaseEvents,
@@ -14,7 +15,6 @@ use crate::{
             table::{ComparedRows, ExaminedTable},
         },
     },
-    parts::UploadQueue,
     release::{
         Ancestors, BodyStorage, CompactionPolicy, Release, ReleaseDate, ReleaseFiles,
         ReleasedTable, Rewrite, TableWriter,

@@ -1,13 +1,13 @@
 //! Tells what a release makes public and what it removes, and gives the options that undo this.
 
 use geoclaim_common::{Fault, Setting, message::HINT_LINE, platform::shell_word};
+use geoclaim_shard::plumbing::NoticeList;
 
 use super::release::ReleaseDraft;
 use crate::{
     Notice,
     base::selection::listed,
     dataset::{column_changes::column_changes, push::guards::refusals::of_table},
-    notice::NoticeList,
     release::{InputRules, Release, ReleaseFiles, ReleasedTable, add_names, has_name},
 };
 

@@ -1,13 +1,14 @@
 //! Keeps credentials out of the descriptions that a release takes from a kept one, and tells of those of a source.
 
 use geoclaim_common::Fault;
+use geoclaim_shard::plumbing::{NoticeList, Worker};
 use geoclaim_table::description::About;
 
 use super::{
     metadata::SourceDescription,
     table::{ExaminedTable, Predecessor},
 };
-use crate::{Notice, base::worker::Worker, notice::NoticeList, release::DatasetRules};
+use crate::{Notice, release::DatasetRules};
 
 fn tell(examined: &ExaminedTable, notices: &NoticeList) {
     notices.give(Notice::DescriptionLeftOut {

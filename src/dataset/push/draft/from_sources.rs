@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{Fault, values::Spelling};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
 
 use super::{
     column_changes::still_released,
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     Notice, Source,
-    base::{selection::in_table, worker::Worker},
+    base::selection::in_table,
     dataset::push::{
         PushJob, Pushed,
         guards::{
@@ -25,9 +26,7 @@ use crate::{
         },
         schema::{earlier_rules::recall, exported::complete_description, ids::check_successor},
     },
-    notice::NoticeList,
     release::{PrefetchPlan, Prefetcher, Release, ReleaseFiles, ReleasedTable},
-    state::CurrentState,
 };
 
 /// Number of rows from which a table probably needs its index while it is read, to leave out the unchanged ones.

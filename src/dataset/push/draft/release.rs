@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use geoclaim_common::Fault;
 use geoclaim_producer::read::InputNote;
+use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::description::About;
 
 use super::{
@@ -17,7 +18,6 @@ use crate::{
         input::{read::InputFacts, tables::InputTable},
         schema::ids::with_id_source,
     },
-    notice::NoticeList,
     release::{DatasetRules, InputRules, Release, ReleasedTable, add_names, token_of},
 };
 

@@ -1,10 +1,10 @@
 //! Tells a renamed table from one that is new, and that no one has asked for.
 
 use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_shard::plumbing::Worker;
 
 use super::table::{Predecessor, StagedInput};
 use crate::{
-    base::worker::Worker,
     dataset::push::PushJob,
     release::{ReleasedTable, has_name},
 };

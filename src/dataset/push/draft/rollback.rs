@@ -1,6 +1,7 @@
 //! The draft of a rollback: the tables of a kept release, without what the dataset has withheld since.
 
 use geoclaim_common::{Fault, FaultKind, schema::ColumnType};
+use geoclaim_shard::plumbing::{NoticeList, Worker};
 use geoclaim_table::TableKey;
 
 use super::{
@@ -12,13 +13,11 @@ use super::{
 };
 use crate::{
     Notice,
-    base::worker::Worker,
     dataset::push::{
         PushJob,
         input::{read::InputFacts, tables::several_with_topic},
         schema::ids::described,
     },
-    notice::NoticeList,
     release::{DatasetRules, InputRules, Release, ReleasedTable, add_names, has_name, no_dataset},
 };
 

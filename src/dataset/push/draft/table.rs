@@ -12,11 +12,12 @@ use geoclaim_producer::{
     read::{InputNote, InputNotes},
     source::{DescriptionNeed, EarlierData, InputRole},
 };
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
 use geoclaim_table::RowHead;
 
 use crate::{
     Source,
-    base::worker::Worker,
+    base::input_sameness::InputSameness,
     dataset::push::{
         PushJob,
         announce::features_of_topic,
@@ -33,12 +34,10 @@ use crate::{
             shape::{ShapeFacts, breaks},
         },
     },
-    notice::{InputSameness, NoticeList},
     release::{
         Comparer, DatasetRules, DigestScheme, InputRules, Release, ReleaseFiles, ReleasedTable,
         RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
     },
-    state::CurrentState,
 };
 
 /// A table in temporary files.

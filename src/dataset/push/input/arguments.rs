@@ -13,11 +13,11 @@ use geoclaim_common::{
     Fault, Setting,
     store::{self, InputBucket, Store, layout::RELEASES, without_token},
 };
+use geoclaim_shard::plumbing::directory_of;
 use object_store::{ObjectStore as _, path::Path as Key, prefix::PrefixStore};
 
 use crate::{
     base::address::{DatasetAddress, check_name},
-    connection::directory_of,
     release::{ReleaseFiles, datasets},
 };
 

@@ -11,6 +11,7 @@ use geoclaim_producer::{
     publish::table::{SourceFacts, TableReader, unfit_problem},
     source::{EarlierData, InputRole, advice_for_pages, is_address},
 };
+use geoclaim_shard::plumbing::{OrderedWork, Worker};
 use geoclaim_table::{RowFile, StoredRows};
 
 use super::{
@@ -19,10 +20,7 @@ use super::{
     validate::{BatchValidator, ValidatedBatch, ValidatedRows},
 };
 use crate::{
-    base::{
-        ProblemHandler,
-        worker::{OrderedWork, Worker},
-    },
+    base::ProblemHandler,
     dataset::push::schema::shape::expected_table,
     release::{LARGE_BYTES, ReleasedTable, RowProblem, StagedTable, Staging, spelled, typed},
 };

@@ -5,8 +5,9 @@
 //! from the start.
 
 use geoclaim_common::{Fault, FaultKind, message::without_advice};
+use geoclaim_shard::plumbing::NoticeList;
 
-use crate::{Notice, Source, dataset::push::PushJob, notice::NoticeList};
+use crate::{Notice, Source, dataset::push::PushJob};
 
 /// Whether a push can read its input again.
 #[derive(Default)]

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{IdRule, source::TableSet};
+use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::description::is_table_of_qgis;
 
 use crate::{
     Notice, Source,
     base::selection::{columns_by_table, listed, split_column},
     dataset::push::PushJob,
-    notice::NoticeList,
     release::{DatasetRules, InputRules, Release, add_names},
 };
 

@@ -8,11 +8,12 @@ use geoclaim_common::{
     values::{CellType, ValueTypes},
 };
 use geoclaim_producer::read::{InputNote, InputNotes, NoteKind};
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{Rows, TableShape, inferred_type, keeps};
 use serde_json::Value;
 
 use crate::{
-    base::{values::FieldValue, worker::Worker},
+    base::values::FieldValue,
     release::{ReleasedTable, StagedTable},
 };
 

@@ -2,10 +2,10 @@
 
 use geoclaim_common::{Fault, schema::ColumnType, values::CellType};
 use geoclaim_producer::source::WrittenLayer;
+use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{TableKey, TableShape, description::TableDescription};
 
 use crate::{
-    base::worker::Worker,
     dataset::push::input::statistics::RowStatistics,
     release::{ReleaseFiles, ReleasedTable},
 };

@@ -8,11 +8,11 @@ use geoclaim_producer::{
     publish::table::{SourceFacts, SourceKey},
     source::EarlierKey,
 };
+use geoclaim_shard::plumbing::NoticeList;
 
 use crate::{
     Notice,
     dataset::push::input::{read::InputFacts, tables::InputTable},
-    notice::NoticeList,
     release::{IdSource, InputRules, Release, ReleasedTable, has_name, token_of},
 };
 

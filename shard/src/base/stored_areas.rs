@@ -1,0 +1,56 @@
+//! Areas in the form in which the notes of copies and the partitions of a release have them.
+
+use std::sync::Arc;
+
+use geoclaim_consumer::areas::{Area, AreaError, AreaForms, AreaSet, WrittenAreas};
+use geoclaim_geometry::system::ReferenceSystem;
+
+use crate::base::rings::{PolygonRings, polygon_of, rings_of};
+
+/// Id of an area, and the rings of each of its polygons.
+pub type StoredArea = (String, Vec<PolygonRings>);
+
+/// Areas with the coordinates that they were given in, which are not in WGS 84.
+pub type StoredWritten = (ReferenceSystem, Vec<StoredArea>);
+
+/// Returns all areas of a set in WGS 84, and as they were written.
+pub fn stored_areas(set: &AreaSet) -> (Vec<StoredArea>, Option<StoredWritten>) {
+    let stored = |area: &Area| {
+        (
+            area.id.to_string(),
+            area.polygons.iter().map(rings_of).collect(),
+        )
+    };
+    let written = set.written();
+    (
+        set.all().areas().iter().map(stored).collect(),
+        written.map(|it| (it.system().clone(), it.areas().iter().map(stored).collect())),
+    )
+}
+
+/// Returns the set with exactly these areas.
+pub fn restored_areas(areas: &[StoredArea], written: Option<&StoredWritten>) -> AreaSet {
+    let polygon =
+        |rings: &PolygonRings| polygon_of(rings.iter().filter(|ring| ring.len() > 3).cloned());
+    let area = |(id, polygons): &StoredArea| Area {
+        id: id.as_str().into(),
+        polygons: polygons.iter().filter_map(polygon).collect(),
+    };
+    let written = written.map(|(system, areas)| {
+        Arc::new(WrittenAreas::new(
+            system.clone(),
+            areas.iter().map(area).collect(),
+        ))
+    });
+    let in_wgs84 = match &written {
+        Some(written) if areas.is_empty() => Err(AreaError {
+            area: "the areas".to_owned(),
+            problem: format!(
+                "they are in {}, and the dataset is not; hint: give areas in its CRS, or in WGS 84",
+                written.system()
+            ),
+        }),
+        _ => Ok(areas.iter().map(area).collect()),
+    };
+    AreaForms { in_wgs84, written }.into_set()
+}

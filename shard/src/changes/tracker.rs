@@ -1,0 +1,257 @@
+//! Keeps the [checkpoint](GroupCheckpoint) of a group up to date, for a sink that cannot be compared
+//! with the state. All members of the group write it.
+
+use std::{sync::Weak, time::Duration};
+
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Spool,
+    retention::{output_status, portable_key},
+    telemetry,
+};
+
+use super::checkpoint::{GroupCheckpoint, GroupOffsets};
+use crate::{
+    Connection, Notice,
+    copy::CopyContext,
+    notice::NoticeList,
+    order::{GroupPast, OrderedRun},
+    state::{CurrentState, positions},
+    stored_json::StoredJson,
+};
+
+/// Time for which the first batch waits for its checkpoint.
+const SAVING_TIME: Duration = Duration::from_secs(5);
+
+/// How far a group has come, also after Kafka has deleted its offsets.
+#[derive(Debug, Default)]
+pub(crate) struct GroupTracker {
+    group: String,
+    /// The topic, if it deletes the offsets of an idle group, which then looks new. Kafka does.
+    expiring: Option<Connection>,
+    /// `None` before the first run.
+    checkpoint: Option<GroupCheckpoint>,
+    /// `None` if the store does not take the checkpoint.
+    file: Option<StoredJson<GroupCheckpoint>>,
+    /// First offsets of the log at the start of the run, until its first batch.
+    unsaved_log: Option<GroupOffsets>,
+    /// Receives the first refusal of the store.
+    notices: Option<NoticeList>,
+    /// The topic and the temporary files of a run of `changes`, for its batches.
+    pub(super) topic_id: String,
+    pub(super) spool: Spool,
+    /// The run that the batches come from.
+    pub(crate) run: Weak<OrderedRun>,
+}
+
+impl GroupTracker {
+    pub(crate) fn new(connection: Connection, group: &str) -> Self {
+        Self {
+            group: group.to_owned(),
+            expiring: Some(connection).filter(|it| !it.place().is_local()),
+            ..Self::default()
+        }
+    }
+
+    /// Keeps what the batches of a run of `changes` need.
+    pub(crate) fn prepare_batches(&mut self, context: &CopyContext, now: &CurrentState) {
+        self.topic_id.clone_from(&now.span.id);
+        self.spool.clone_from(context.progress.spool());
+    }
+
+    /// Begins a run of `changes`, and stores its first checkpoint. Refuses a group that cannot continue.
+    pub(crate) async fn begin_changes(
+        &mut self,
+        context: &CopyContext,
+        now: &CurrentState,
+    ) -> Result<(), Fault> {
+        let file = self.find_file(now).await?;
+        let new = GroupCheckpoint::new(context, now);
+        let mut own = new.clone();
+        let open = |stored: Option<GroupCheckpoint>| {
+            own = stored.clone().unwrap_or_else(|| new.clone());
+            // After an upgrade of the brokers, the longer id also tells a recreated topic.
+            if now.span.has_id(&own.topic_id) && own.topic_id.len() < new.topic_id.len() {
+                own.topic_id.clone_from(&new.topic_id);
+            }
+            Ok((stored.as_ref() != Some(&own)).then(|| own.clone()))
+        };
+        self.file = match file.update(open).await.flatten() {
+            Ok(()) => Some(file),
+            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
+            // The store may allow this client to read only.
+            Err(fault) => {
+                let cause = fault.one_line();
+                context.notices.give(Notice::UnnotedGroup { cause });
+                None
+            }
+        };
+        own.check(&new, now, &self.group)?;
+        self.begin(own, now).await;
+        Ok(())
+    }
+
+    /// Begins a run with any other sink. Its areas may change, so a new checkpoint is stored only
+    /// when it has something to say.
+    pub(crate) async fn begin_sink(
+        &mut self,
+        context: &CopyContext,
+        now: &CurrentState,
+    ) -> Result<(), Fault> {
+        if self.checkpoint.is_none() {
+            self.notices = Some(context.notices.clone());
+        }
+        let file = self.file.insert(self.find_file(now).await?);
+        let stored = file.read().await?.intact().unwrap_or_default();
+        let stored = stored.filter(|it| now.span.has_id(&it.topic_id));
+        let checkpoint = stored.unwrap_or_else(|| GroupCheckpoint::new(context, now));
+        self.begin(checkpoint, now).await;
+        // Such a sink saves its first batch in advance, and an empty topic has none.
+        self.unsaved_log
+            .take_if(|_| now.span.ends().values().all(|end| *end == 0));
+        Ok(())
+    }
+
+    async fn find_file(&self, now: &CurrentState) -> Result<StoredJson<GroupCheckpoint>, Fault> {
+        let store = &now.snapshots.store;
+        // The folder outlives the recreation of a Kafka topic, and keeps local directories apart.
+        let names = format!("{}\n{}", now.snapshots.folder, self.group);
+        let key = portable_key(store, output_status(Digest::of(names.as_bytes()))).await?;
+        Ok(StoredJson::new(store, key))
+    }
+
+    async fn begin(&mut self, checkpoint: GroupCheckpoint, now: &CurrentState) {
+        self.checkpoint = Some(checkpoint);
+        self.save_offsets().await;
+        let is_new = self.expiring.is_some() && self.saved_offsets().is_none();
+        self.unsaved_log = is_new.then(|| now.span.starts());
+    }
+
+    /// Changes the stored checkpoint, so that what other members have added stays.
+    async fn change(&mut self, mut change: impl FnMut(&mut GroupCheckpoint)) -> Result<(), Fault> {
+        let (Some(own), Some(file)) = (&self.checkpoint, &self.file) else {
+            self.checkpoint.iter_mut().for_each(change);
+            return Ok(());
+        };
+        let mut changed = None;
+        let apply = |stored: Option<GroupCheckpoint>| {
+            changed = stored.filter(|it| it.topic_id == own.topic_id);
+            change(changed.get_or_insert_with(|| own.clone()));
+            Ok(changed.clone())
+        };
+        file.update(apply).await??;
+        self.checkpoint = changed;
+        Ok(())
+    }
+
+    fn report(&mut self, action: &'static str, saved: Result<(), Fault>) {
+        let Err(fault) = saved else { return };
+        let is_refused = fault.kind != FaultKind::Unavailable;
+        let cause = fault.one_line();
+        match self.notices.take_if(|_| is_refused) {
+            Some(notices) => notices.give(Notice::UnnotedGroup { cause }),
+            None => telemetry::minor_failure(action, &fault),
+        }
+    }
+
+    /// Saves the offsets of the group in the store, where they do not expire.
+    pub(crate) async fn save_offsets(&mut self) {
+        let saved = self.try_save_offsets().await;
+        self.report("save the offsets of the group", saved);
+    }
+
+    async fn try_save_offsets(&mut self) -> Result<(), Fault> {
+        let (Some(topic), Some(own)) = (&self.expiring, &self.checkpoint) else {
+            return Ok(());
+        };
+        // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
+        let group = positions(topic, &self.group).await;
+        let group = group
+            .map_err(|it| Fault::unavailable(it.detail))?
+            .into_iter();
+        let offsets = GroupOffsets::from_iter(group.map(|(id, at)| (id, at.next - at.missed)));
+        if offsets == own.committed || !offsets.values().any(|next| *next > 0) {
+            return Ok(());
+        }
+        let mut first_read = None;
+        let advance = |it: &mut GroupCheckpoint| {
+            // A member that overtakes this write has later offsets, which must stay.
+            if *first_read.get_or_insert_with(|| it.committed.clone()) == it.committed {
+                it.committed.clone_from(&offsets);
+            }
+        };
+        self.change(advance).await
+    }
+
+    /// Saves that the sink gets features. A run that is killed before the group has offsets leaves
+    /// no other trace of that.
+    pub(crate) async fn save_first_batch(&mut self) {
+        if let Some(log) = self.unsaved_log.take() {
+            let saving = self.change(|it| {
+                if it.offsets().is_none() {
+                    it.first_batch.clone_from(&log);
+                }
+            });
+            let late = Err(Fault::unavailable("the store has not answered in time"));
+            let saved = tokio::time::timeout(SAVING_TIME, saving).await;
+            self.report("save the first batch of the group", saved.unwrap_or(late));
+        }
+    }
+
+    /// Saves that the sink has features whose deletions are forgotten. Returns whether later runs know it.
+    pub(crate) async fn save_loss(&mut self) -> bool {
+        let saved = self.change(|it| it.has_missed_deletions = true).await;
+        self.report("save the missed deletions of the group", saved);
+        self.has_loss()
+    }
+
+    pub(crate) fn past(&self) -> GroupPast {
+        let checkpoint = self.checkpoint.as_ref();
+        checkpoint.map(GroupCheckpoint::past).unwrap_or_default()
+    }
+
+    pub(crate) fn has_loss(&self) -> bool {
+        matches!(&self.checkpoint, Some(own) if own.has_missed_deletions)
+    }
+
+    /// Returns the offsets that the group has had, if it has had any that can expire.
+    pub(crate) fn saved_offsets(&self) -> Option<&GroupOffsets> {
+        self.checkpoint.as_ref()?.offsets()
+    }
+
+    /// For a group without offsets, returns whether the state has forgotten a deletion after the saved ones.
+    pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
+        let checkpoint = self.checkpoint.as_ref();
+        self.expiring.is_some() && checkpoint.is_some_and(|it| it.lacks_forgotten(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use geoclaim_common::store::Store;
+
+    use super::*;
+    use crate::stored_json::tests::LimitedClient;
+
+    #[tokio::test]
+    async fn a_delayed_write_keeps_the_loss_that_another_member_has_saved() {
+        let store: Store = Arc::new(object_store::memory::InMemory::new());
+        let client = Arc::new(LimitedClient::of(&store));
+        let [mut slow, mut other] = [client.clone(), store].map(|store: Store| GroupTracker {
+            checkpoint: Some(GroupCheckpoint::default()),
+            file: Some(StoredJson::new(&store, "group".into())),
+            unsaved_log: Some([(0, 7)].into()),
+            ..GroupTracker::default()
+        });
+        client
+            .delay(slow.save_first_batch(), async {
+                assert!(other.save_loss().await)
+            })
+            .await;
+        let stored = other.file.unwrap().read().await.unwrap();
+        let stored = stored.intact().unwrap().unwrap();
+        assert!(stored.has_missed_deletions);
+        assert_eq!(stored.first_batch, [(0, 7)].into());
+    }
+}

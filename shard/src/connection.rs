@@ -1,0 +1,308 @@
+//! The way into the library: a topic, its dead letters, and its store.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+#[cfg(feature = "kafka")]
+use geoclaim_common::kafka::KafkaSettings;
+use geoclaim_common::{
+    Fault, Setting, Spool,
+    clock::SystemClock,
+    fault::RetrySettings,
+    limits,
+    store::{self, Bucket, Lifecycle, Store},
+};
+use geoclaim_consumer::resolve::{BodyBudgets, Resolver};
+
+#[cfg(feature = "gpkg")]
+use crate::topics::LocalDirectory;
+use crate::{
+    base::{area_reader::AreaReader, areas_file::GEOJSON_AND_WKT},
+    datasets::{ReleaseReader, is_dataset},
+    notice::{Notice, NoticeHandler, log},
+    topics::{TopicPlace, default_dead_letters},
+};
+
+/// A topic with its store: at Kafka brokers, or in a directory on this machine.
+///
+/// Creating a connection sends no request. Each job opens its own clients, so a connection is cheap
+/// to clone and can run several jobs at the same time.
+#[derive(Clone)]
+#[must_use]
+pub struct Connection {
+    place: TopicPlace,
+    topic: String,
+    dead_letter_topic: Option<String>,
+    /// URL of the store. It is not printed, because a wrong one can contain a password.
+    store: String,
+    /// Store of `memory://`, which all jobs of the connection share.
+    memory: Arc<OnceLock<Store>>,
+    /// Client of the caller, which is used instead of opening the URL.
+    client: Option<Store>,
+    on_notice: NoticeHandler,
+    pub(crate) area_reader: AreaReader,
+    releases: Option<&'static dyn ReleaseReader>,
+}
+
+impl Connection {
+    /// Topic of a local directory, unless [`Connection::topic`] names another one.
+    pub const LOCAL_TOPIC: &str = "features";
+
+    /// Connects to a directory that has the topic and the store. The first publisher creates it.
+    #[cfg(feature = "gpkg")]
+    pub fn local(directory: impl AsRef<std::path::Path>) -> Self {
+        let directory = LocalDirectory::new(directory);
+        let store = directory.store();
+        Self::new(TopicPlace::Local(directory), Self::LOCAL_TOPIC, store)
+    }
+
+    /// Connects to a topic of Kafka or Redpanda, and to the store of its bodies.
+    ///
+    /// `brokers` is `HOST:PORT[,HOST:PORT…]`, or a [`KafkaSettings`] with properties for TLS and
+    /// SASL. `store` is a URL for [`store::open`], such as `s3://bucket/prefix`.
+    #[cfg(feature = "kafka")]
+    pub fn kafka(
+        brokers: impl Into<KafkaSettings>,
+        topic: impl Into<String>,
+        store: impl Into<String>,
+    ) -> Self {
+        Self::new(TopicPlace::Kafka(brokers.into()), topic, store)
+    }
+
+    /// Connects to a topic at a place that the caller chooses at run time.
+    pub fn new(place: TopicPlace, topic: impl Into<String>, store: impl Into<String>) -> Self {
+        Self {
+            place,
+            topic: topic.into(),
+            dead_letter_topic: None,
+            store: store.into(),
+            memory: Arc::default(),
+            client: None,
+            on_notice: Arc::new(log),
+            area_reader: GEOJSON_AND_WKT,
+            releases: None,
+        }
+    }
+
+    /// Sets the topic of the envelopes.
+    pub fn topic(mut self, topic: impl Into<String>) -> Self {
+        self.topic = topic.into();
+        self
+    }
+
+    /// Sets the URL of the store. Default with a local directory: its folder `bodies`. Replaces an
+    /// earlier [`object_store`](Self::object_store).
+    pub fn store(mut self, url: impl Into<String>) -> Self {
+        (self.store, self.client) = (url.into(), None);
+        self
+    }
+
+    /// Makes all jobs use this client for the store, with its own credentials, retries and layers. Keys
+    /// are relative to its root, so put a `PrefixStore` around a bucket that has other content. It must
+    /// support conditional creates.
+    ///
+    /// The URL of the connection is then never opened, and can be empty. Give the URL if other programs use
+    /// the same store: a pulled copy remembers it, and pushes to a directory take turns by a lock in it.
+    ///
+    /// Such a client cannot tell the lifecycle rules of its bucket. So topics keep a state, for which the
+    /// bucket must not delete objects, and a sweep of Kafka needs `Referrers::lifecycle`.
+    pub fn object_store(mut self, client: Store) -> Self {
+        let is_address = self.store.contains("://") || std::path::Path::new(&self.store).is_dir();
+        // A local directory deletes the unused bodies of its own store, but others can share this one.
+        #[cfg(feature = "gpkg")]
+        let is_address = is_address
+            && !self
+                .place
+                .directory()
+                .is_some_and(|it| it.owns(&self.store));
+        // An invalid URL can have a password, which no copy and no message may get.
+        if !is_address || store::is_remote(&self.store).is_err() {
+            store::UNNAMED.clone_into(&mut self.store);
+        }
+        self.client = Some(client);
+        self
+    }
+
+    /// Sets the topic for records that a consumer cannot apply. Default: `TOPIC.dead-letters`.
+    pub fn dead_letter_topic(mut self, topic: impl Into<String>) -> Self {
+        self.dead_letter_topic = Some(topic.into());
+        self
+    }
+
+    /// Sets a function that receives each notice when it arises. Default: notices are logged with
+    /// `tracing`. The result of a job has its notices in both cases.
+    pub fn on_notice(mut self, on_notice: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
+        self.on_notice = Arc::new(on_notice);
+        self
+    }
+
+    /// Returns where the topics are. Use it to read their records.
+    pub fn place(&self) -> &TopicPlace {
+        &self.place
+    }
+
+    /// Returns the name of the topic of the envelopes.
+    pub fn topic_name(&self) -> &str {
+        &self.topic
+    }
+
+    /// Returns the name of the topic for dead letters.
+    pub fn dead_letter_topic_name(&self) -> String {
+        let named = self.dead_letter_topic.clone();
+        named.unwrap_or_else(|| default_dead_letters(&self.topic))
+    }
+
+    /// Returns a resolver that fetches and verifies the bodies of the store.
+    ///
+    /// # Errors
+    /// Returns an error if the store does not exist or does not answer.
+    pub async fn resolver(&self) -> Result<Resolver, Fault> {
+        let budgets = BodyBudgets::new(
+            limits::BODY_BYTES,
+            limits::CONSUME_IN_FLIGHT_BYTES,
+            Spool::default(),
+        );
+        Ok(Resolver::new(
+            self.readable_store().await?,
+            Arc::new(SystemClock),
+            RetrySettings::default(),
+            budgets,
+            Arc::default(),
+        ))
+    }
+
+    /// Opens the store, and checks that it answers and creates objects only once. Creates a local
+    /// directory if it is missing.
+    ///
+    /// # Errors
+    /// Returns an error if the URL is wrong or a check fails.
+    pub async fn writable_store(&self) -> Result<Store, Fault> {
+        let store = self.open_store(store::open)?;
+        store::check(&store).await?;
+        store::check_creates(&store).await?;
+        Ok(store)
+    }
+
+    /// Opens an existing store, and checks that it answers.
+    ///
+    /// # Errors
+    /// Returns an error if the URL is wrong, the check fails, or `push` feeds the topic.
+    pub async fn readable_store(&self) -> Result<Store, Fault> {
+        let store = self.open_store(store::open_existing)?;
+        store::check(&store).await?;
+        // Each job begins here.
+        self.releases(&store).await?;
+        Ok(store)
+    }
+
+    /// Gives the connection the readers of the crate `geoclaim`.
+    #[doc(hidden)]
+    pub fn with_readers(mut self, areas: AreaReader, releases: &'static dyn ReleaseReader) -> Self {
+        self.area_reader = areas;
+        self.releases = Some(releases);
+        self
+    }
+
+    /// Returns the reader of releases. Without one, refuses a topic that needs it.
+    pub(crate) async fn releases(
+        &self,
+        store: &Store,
+    ) -> Result<Option<&dyn ReleaseReader>, Fault> {
+        if self.releases.is_none() && is_dataset(store, &self.topic).await? {
+            return Err(Fault::configuration(format!(
+                "cannot read topic {}: `push` feeds it, and the crate geoclaim-shard does not read the releases of a \
+                 dataset; hint: use the crate `geoclaim`, which has the same methods",
+                self.topic
+            )));
+        }
+        Ok(self.releases)
+    }
+
+    /// Returns the connection for one job, whose questions to Kafka share their clients. A job
+    /// within another one uses the clients of that.
+    #[doc(hidden)]
+    pub fn for_job(&self) -> Self {
+        #[cfg(feature = "kafka")]
+        if let Some(kafka) = self.place.kafka() {
+            return Self {
+                place: TopicPlace::Kafka(kafka.for_job()),
+                ..self.clone()
+            };
+        }
+        self.clone()
+    }
+
+    #[doc(hidden)]
+    pub fn open_store(&self, open: fn(&str) -> Result<Store, Fault>) -> Result<Store, Fault> {
+        if let Some(client) = &self.client {
+            return Ok(Arc::clone(client));
+        }
+        if self.store.is_empty() {
+            let detail =
+                "cannot open the store: its URL is empty; hint: name a directory or a bucket";
+            return Err(Fault::configuration(detail).about(Setting::Store));
+        }
+        let store = open(&self.store)?;
+        Ok(match self.store.starts_with("memory://") {
+            true => Arc::clone(self.memory.get_or_init(|| store)),
+            false => store,
+        })
+    }
+
+    /// Returns the store if its URL does not open it: that of the caller, or of `memory://`.
+    #[doc(hidden)]
+    pub fn held_store(&self) -> Option<Store> {
+        let is_held = self.client.is_some() || self.store.starts_with("memory://");
+        is_held.then(|| self.open_store(store::open).ok()).flatten()
+    }
+
+    /// Returns whether the store can be behind a network.
+    #[doc(hidden)]
+    pub fn has_remote_store(&self) -> Result<bool, Fault> {
+        Ok(self.store == store::UNNAMED || store::is_remote(&self.store)?)
+    }
+
+    /// Returns the rule by which the bucket deletes bodies.
+    #[doc(hidden)]
+    pub async fn lifecycle(&self) -> Result<Lifecycle, Fault> {
+        if self.client.is_some() && self.has_remote_store()? {
+            let why = "a client that the program has passed does not report it";
+            return Ok(Lifecycle::Unknown(why.to_owned()));
+        }
+        Ok(Bucket::open(&self.store)?.lifecycle().await)
+    }
+
+    #[doc(hidden)]
+    pub fn store_url(&self) -> &str {
+        &self.store
+    }
+
+    /// Returns whether the caller has named the topic for dead letters.
+    #[cfg(feature = "kafka")]
+    #[doc(hidden)]
+    pub fn names_dead_letters(&self) -> bool {
+        self.dead_letter_topic.is_some()
+    }
+
+    #[doc(hidden)]
+    pub fn notice_handler(&self) -> NoticeHandler {
+        Arc::clone(&self.on_notice)
+    }
+}
+
+/// Returns the directory of a store; `None` for any other. Opens no client of a cloud.
+pub fn directory_of(url: &str) -> Option<std::path::PathBuf> {
+    store::is_remote(url).ok().filter(|is_remote| !is_remote)?;
+    Some(Bucket::open(url).ok()?.directory()?.to_owned())
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection")
+            .field("place", &self.place)
+            .field("topic", &self.topic)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,137 @@
+//! Finds out, beside a running engine, when its copy has caught up with the selection and the topic.
+
+use std::{future::pending, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind, Setting, telemetry};
+use geoclaim_consumer::Bookmarks;
+
+use super::{
+    live::LiveSelection,
+    parts::JobParts,
+    plan::Step,
+    shared_group::OtherBookmarks,
+    start::{RunStart, group_positions},
+};
+use crate::{order::OrderedRun, state::CurrentState};
+
+/// Time between two looks at the bookmarks, which needs no request.
+const BOOKMARK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Pause after an outage, and while a comparison is outstanding.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a look at a copy has shown.
+enum CatchUpFinding {
+    Answer(Result<(), Fault>),
+    /// The engine must stop for this step first. The question stays open.
+    Due(Step),
+    Unknown,
+}
+
+/// Answers the callers of [`ConsumeStatus::caught_up`](super::ConsumeStatus::caught_up). Returns the
+/// step for which the engine must stop.
+pub(super) async fn answer(
+    parts: &JobParts,
+    start: &RunStart,
+    selection: &LiveSelection,
+    order: Option<&OrderedRun>,
+) -> Step {
+    let questions = &parts.status.copy.questions;
+    loop {
+        let number = questions.next().await;
+        match look(parts, start, selection, order).await {
+            Ok(CatchUpFinding::Answer(answer)) => questions.answer(number, answer),
+            Ok(CatchUpFinding::Due(step)) => return step,
+            Ok(CatchUpFinding::Unknown) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(fault) => {
+                telemetry::minor_failure("find out whether the copy has caught up", &fault);
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn look(
+    parts: &JobParts,
+    start: &RunStart,
+    selection: &LiveSelection,
+    order: Option<&OrderedRun>,
+) -> Result<CatchUpFinding, Fault> {
+    let bookmarks = start.bookmarks.as_deref();
+    if bookmarks.is_none() && order.is_none() {
+        let detail = "cannot wait for the copy: its sink keeps no position; hint: use gpkg:FILE, postgres://… or an ordered job";
+        let fault = Fault::configuration(detail).about(Setting::Sink);
+        return Ok(CatchUpFinding::Answer(Err(fault)));
+    }
+    if let Err(refusal) = selection.taken().await {
+        return Ok(CatchUpFinding::Answer(Err(refusal)));
+    }
+    if selection.differs_from(&parts.context.selection.areas) {
+        // The engine stops for the new selection, and the next one gets the question.
+        return pending().await;
+    }
+    let state = start.state.again().await?;
+    let is_reached = |bookmarks: &Bookmarks| {
+        let mut ranges = state.span.offsets.iter();
+        ranges.all(|(id, range)| bookmarks.reached(*id) >= range.end)
+    };
+    while bookmarks.is_some_and(|it| it.have_other_areas() || !is_reached(it)) {
+        tokio::time::sleep(BOOKMARK_INTERVAL).await;
+    }
+    if let Some(order) = order {
+        wait_for_group(parts, order, &state).await?;
+        parts.show_gap_of(order);
+    }
+    // The records alone do not make every copy right, so the plan has the last word.
+    let state = state.again().await?;
+    #[cfg(feature = "kafka")]
+    parts.route.look(&state, &selection.areas.now()).await?;
+    let mut others = OtherBookmarks::new();
+    let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+    let step = parts.decide(&facts).await?;
+    match step {
+        Step::Follow => {}
+        // The next look of the job begins that comparison, unless it is running.
+        Step::Compare(_) => return Ok(CatchUpFinding::Unknown),
+        step => return Ok(CatchUpFinding::Due(step)),
+    }
+    if parts.status.is_unchecked() || bookmarks.is_some_and(Bookmarks::is_lost) {
+        return Ok(CatchUpFinding::Unknown);
+    }
+    let incomplete = |gap| {
+        let detail = format!("cannot complete the copy: {gap}");
+        Err(Fault::new(FaultKind::Missing, detail))
+    };
+    let gap = parts.status.now().gap;
+    Ok(CatchUpFinding::Answer(gap.map_or(Ok(()), incomplete)))
+}
+
+/// Waits until the members of a group have passed on a state, for the selection of this one.
+async fn wait_for_group(
+    parts: &JobParts,
+    order: &OrderedRun,
+    state: &CurrentState,
+) -> Result<(), Fault> {
+    for (id, end) in state.span.ends() {
+        loop {
+            match order.reached().get(&id) {
+                Some(next) if *next >= end => break,
+                None if parts.status.has_joined()
+                    && !order.is_busy()
+                    && !parts.job.connection.place().is_local() =>
+                {
+                    let positions = group_positions(parts).await?;
+                    let is_read = positions
+                        .get(&id)
+                        .is_some_and(|at| at.next - at.missed >= end);
+                    if is_read && order.has_selection(id).await? {
+                        break;
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                _ => tokio::time::sleep(BOOKMARK_INTERVAL).await,
+            }
+        }
+    }
+    Ok(())
+}

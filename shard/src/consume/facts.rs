@@ -1,0 +1,254 @@
+//! Reads the facts from which [the next step](super::plan::next) follows.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use geoclaim_common::Fault;
+use geoclaim_consumer::sink::CopyStatus;
+
+use super::{
+    parts::JobParts,
+    plan::{CopyFacts, CopyPlace, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
+    shared_group::{OtherBookmarks, is_group_shared},
+    start::RunStart,
+};
+use crate::{
+    Shortfall,
+    copy::{CopyStamp, position_in_tail, records_behind},
+    sink::SinkUrl,
+    state::{CurrentState, span},
+};
+
+/// Number of records before a snapshot from which on a new copy loads it. A shorter log costs
+/// little, and has every event.
+const WORTH_A_LOAD: i64 = 10_000;
+
+/// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+impl JobParts {
+    /// Returns whether the sink is a topic that was recreated during this run.
+    pub(super) async fn has_recreated_output(&self) -> Result<bool, Fault> {
+        #[cfg(feature = "kafka")]
+        if let Some(output) = &self.output {
+            return output.is_recreated().await;
+        }
+        Ok(false)
+    }
+}
+
+impl RunStart {
+    /// Returns the facts before the engine starts.
+    pub(super) async fn facts(&self, parts: &JobParts) -> Result<Facts, Fault> {
+        #[cfg(feature = "kafka")]
+        if let Some(output) = &parts.output {
+            output.begin_run().await?;
+        }
+
+        let mut missed = self.missed(parts);
+        let mut sink = match parts.job.changes {
+            Some(_) => SinkFacts::Changes,
+            None => SinkFacts::Other,
+        };
+        if let Some(status) = &self.status {
+            let place = self.first_place(parts, missed.is_empty()).await?;
+            // A replay also misses the records that the copy has read before.
+            if let Some(bookmarks) = self
+                .bookmarks
+                .as_ref()
+                .filter(|_| parts.job.replay.is_some())
+            {
+                missed.retain(|id, range| bookmarks.reached(*id) < range.end);
+            }
+            sink = SinkFacts::Copy(CopyFacts {
+                phase: status.phase,
+                place,
+                has_basis: true,
+                is_due: false,
+                is_unsure: false,
+                resting: None,
+            });
+        }
+        // A sink that begins with the state has none of the forgotten features.
+        let can_lose = missed.values().any(|range| range.start > 0);
+        #[cfg(feature = "kafka")]
+        let can_lose = can_lose && !(self.watches_output(parts) && parts.job.emits_envelopes());
+        #[cfg(feature = "kafka")]
+        if let Some(output) = self.output(parts) {
+            let has_read =
+                self.positions.values().any(|at| at.next > 0) || !self.state.is_log_enough();
+            let is_outdated = output
+                .is_outdated(&parts.context, &self.state, has_read)
+                .await?;
+            sink = SinkFacts::Output { is_outdated };
+        }
+        let looks_new = !self.has_offsets() && self.bookmarks.is_none();
+        let has_lost = match parts.any_tracker() {
+            Some(tracker) if looks_new => tracker.lock().await.lacks_forgotten(&self.state),
+            _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
+            _ => can_lose && self.state.has_forgotten(&missed),
+        };
+        Ok(Facts {
+            moment: Occasion::Start,
+            reading: parts.reading(),
+            state: self.kind,
+            missed: match missed.is_empty() {
+                true => Missed::Nothing,
+                false if has_lost => Missed::Deletions,
+                false => Missed::Records,
+            },
+            is_replaced: false,
+            sink,
+        })
+    }
+
+    /// Returns where a copy is at the start. `has_log` says that the run misses no record.
+    async fn first_place(&self, parts: &JobParts, has_log: bool) -> Result<CopyPlace, Fault> {
+        let Some(bookmarks) = &self.bookmarks else {
+            return Ok(CopyPlace::InLog);
+        };
+        let needs_state = !(has_log && self.state.is_log_enough());
+        if parts.job.replay.is_some() {
+            // A replay skips the records that a load has stood for.
+            let was_loaded = bookmarks.all().iter().any(|mark| mark.first > 0);
+            let needs_load = needs_state || was_loaded;
+            return Ok(CopyPlace::Nowhere { needs_load });
+        }
+        let reached = BTreeMap::from_iter(
+            self.positions
+                .keys()
+                .map(|id| (*id, bookmarks.reached(*id))),
+        );
+        if self.cause != Some(Shortfall::OlderSink) && reached.values().all(|next| *next == 0) {
+            let needs_load = needs_state || self.prefers_load(parts);
+            return Ok(CopyPlace::Nowhere { needs_load });
+        }
+        // Other members can have moved the bookmarks since the ends were read.
+        let is_beyond = self.positions.iter().any(|(id, at)| reached[id] > at.end)
+            && !span(&parts.job.connection).await?.reaches(&reached);
+        Ok(match is_beyond {
+            true => CopyPlace::Beyond,
+            false if self.cause == Some(Shortfall::OlderSink) => CopyPlace::InLog,
+            // The sink has taken the offsets of its group, and was never at an earlier place.
+            false => CopyPlace::Nowhere { needs_load: false },
+        })
+    }
+
+    /// Returns whether a copy without a position loads the state, although the log would do.
+    fn prefers_load(&self, parts: &JobParts) -> bool {
+        let snapshot = &self.state.manifest;
+        let covered: i64 = snapshot.offsets.values().sum();
+        let records = covered.unsigned_abs() + self.state.tail_records();
+        // Even a short log can have many versions of a large body.
+        let is_superseded =
+            self.cause == Some(Shortfall::NewSink) && records >= 2 * snapshot.features();
+        // The empty first snapshot of a topic says nothing about the number of its features.
+        covered > WORTH_A_LOAD
+            || (covered > 0 && is_superseded)
+            || (records > 0 && parts.job.starts_from_state)
+    }
+
+    /// Returns the facts beside the engine, or after it. `others` has those of the look before.
+    pub(super) async fn later_facts(
+        &self,
+        parts: &JobParts,
+        state: &CurrentState,
+        others: Option<&mut OtherBookmarks>,
+    ) -> Result<Facts, Fault> {
+        let moment = others.as_ref().map_or(Occasion::End, |_| Occasion::Running);
+        let is_ordered = parts.checkpoints.is_some();
+        let has_begun =
+            (parts.copy.is_some() || is_ordered) && state.is_kept() && !self.state.is_kept();
+        let is_output_old =
+            (self.watches_output(parts) || is_ordered) && !state.has_basis(&self.state.basis());
+        let mut facts = Facts {
+            moment,
+            reading: parts.reading(),
+            state: parts.kind_of(state).await,
+            missed: Missed::Nothing,
+            // The client would keep its offsets in a recreated topic.
+            is_replaced: !state.span.has_id(&self.state.span.id)
+                || (moment == Occasion::Running && (has_begun || is_output_old))
+                || parts.has_recreated_output().await?,
+            sink: SinkFacts::Other,
+        };
+        let both = parts.copy.as_ref().zip(self.bookmarks.as_deref());
+        let Some((copy, bookmarks)) = both.filter(|_| !facts.is_replaced) else {
+            return Ok(facts);
+        };
+        let is_stranded = match others {
+            Some(others) => is_group_shared(parts, bookmarks, state, others).await?,
+            None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
+                self.is_behind(parts, state).await?
+            }
+            None => false,
+        };
+        let place = match position_in_tail(bookmarks, state) {
+            _ if is_stranded => CopyPlace::Stranded,
+            Some(_) => CopyPlace::InTail,
+            None => CopyPlace::InLog,
+        };
+        if bookmarks.take_redriven() {
+            parts.loads.lock().retry_now();
+        }
+        let status = copy.status("").await?;
+        facts.sink = SinkFacts::Copy(copy_facts(parts, state, &status, place, moment).await?);
+        Ok(facts)
+    }
+
+    /// Returns whether the copy lacks records from before the run, and nobody applies them. Other members
+    /// of the group may have other sinks, or may have stopped.
+    async fn is_behind(&self, parts: &JobParts, now: &CurrentState) -> Result<bool, Fault> {
+        let Some(bookmarks) = parts.context.bookmarks(&self.state).await? else {
+            return Ok(false);
+        };
+        // The log can have lost its end during the run.
+        let mut wanted = self.state.clone();
+        for (id, range) in &mut wanted.span.offsets {
+            range.end = range
+                .end
+                .min(now.span.offsets.get(id).map_or(0, |now| now.end));
+        }
+        let behind = records_behind(&bookmarks, &wanted, PATIENCE).await?;
+        let has_records = || wanted.span.offsets.values().any(|at| at.end > 0);
+        Ok(behind.map_or_else(has_records, |records| records > 0))
+    }
+}
+
+async fn copy_facts(
+    parts: &JobParts,
+    state: &CurrentState,
+    status: &CopyStatus,
+    place: CopyPlace,
+    moment: Occasion,
+) -> Result<CopyFacts, Fault> {
+    let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
+    let compared = context.compared_with(state).await?;
+    stamp.inform(&context.counters);
+    let is_outdated = stamp.compared != compared;
+    // The topic was plain when this copy began, and its state has not been complete since.
+    let is_older = stamp.basis.is_empty() && state.manifest.epoch == 0 && !state.manifest.complete;
+    let report = context.counters.report(0.0);
+    let mut loads = parts.loads.lock();
+    let is_unclean = loads.unclean_run.is_some() && loads.unclean_run == stamp.open_run;
+    let is_unsure = loads.is_unsure(&context.counters);
+    Ok(CopyFacts {
+        phase: status.phase,
+        place,
+        has_basis: (state.has_basis(&stamp.basis) || is_older)
+            && !stamp.compared.is_contradicted_by(&compared),
+        // A busy publisher must not keep a job from ending. The next run takes its snapshot.
+        is_due: (is_outdated || is_unclean)
+            && !(moment == Occasion::End && loads.has_loaded && state.ahead.is_none()),
+        is_unsure: match moment {
+            // No comparison can follow. A copy that has read all events needs none.
+            _ if !(state.is_kept() && state.is_complete()) => {
+                let was_unsure = is_unclean || stamp.compared.snapshot == CopyStamp::UNSURE;
+                stamp.known_since_ms.is_some() && (is_unsure || was_unsure)
+            }
+            Occasion::End => is_unsure || loads.has_duplicates(&context.counters),
+            // Each rebalance brings duplicates, and each load a rebalance.
+            _ => is_unsure && !loads.is_calm(),
+        },
+        resting: loads.resting(status.phase, report.dead_lettered + report.rejected > 0),
+    })
+}

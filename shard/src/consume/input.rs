@@ -1,0 +1,164 @@
+//! Topics of a consumer: that of the envelopes, and that for dead letters.
+
+use std::sync::Arc;
+
+#[cfg(feature = "kafka")]
+use geoclaim_common::kafka::{self, KafkaSettings, KafkaTopic, KafkaWriter};
+use geoclaim_common::{
+    Fault,
+    stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
+};
+
+use super::ConsumeJob;
+use crate::{
+    notice::NoticeList,
+    order::{OrderedRun, Resumption},
+    topics::{TopicPlace, blocking},
+};
+
+/// Topic of either kind, which a consumer can start to read, also several times.
+#[derive(Clone)]
+pub(super) struct AnyTopic(Arc<OpenSource>);
+
+type OpenSource = dyn Fn(Arc<dyn Prefilter>) -> Result<PolledSource, Fault> + Send + Sync;
+
+impl AnyTopic {
+    fn new(topic: impl IntoSource<Source = PolledSource> + Clone + Send + Sync + 'static) -> Self {
+        Self(Arc::new(move |prefilter| {
+            topic.clone().into_source(prefilter)
+        }))
+    }
+
+    /// Returns the topic, which tells an ordered run of its partitions and its gaps.
+    pub(super) fn watched_by(
+        &self,
+        order: Option<Arc<OrderedRun>>,
+        gaps: Option<Arc<Resumption>>,
+    ) -> Self {
+        let open = Arc::clone(&self.0);
+        Self(Arc::new(move |prefilter| match &order {
+            Some(order) => open(order.watching(prefilter, gaps.clone())),
+            None => open(prefilter),
+        }))
+    }
+}
+
+impl IntoSource for AnyTopic {
+    type Source = PolledSource;
+
+    fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
+        self.0(prefilter)
+    }
+}
+
+/// Function that moves the group to the start of the topic.
+pub(super) type Rewind = Box<dyn Fn() -> Result<(), Fault> + Send + Sync>;
+
+/// Opened topics of a consumer.
+pub(super) struct ConsumerInput {
+    pub(super) source: AnyTopic,
+    pub(super) dead_letters: Arc<dyn EnvelopeWriter>,
+    /// Whether the retention of the ledger fits the topics, if they are plain.
+    pub(super) ledger_check: Result<(), Fault>,
+    /// Only a local topic can be read again at once, because its group has a single member.
+    pub(super) rewind: Option<Rewind>,
+    /// Id of a local topic.
+    pub(super) topic_id: Option<String>,
+    /// Id of the Kafka cluster.
+    pub(super) cluster: Option<String>,
+    /// The Kafka topic, with the group membership of the consumer.
+    #[cfg(feature = "kafka")]
+    pub(super) kafka: Option<KafkaTopic>,
+}
+
+impl ConsumerInput {
+    /// Opens both topics. Creates the topic for dead letters if it does not exist.
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    pub(super) async fn open(
+        job: &ConsumeJob,
+        source: SourceSettings,
+        notices: &NoticeList,
+    ) -> Result<Self, Fault> {
+        match job.connection.place() {
+            TopicPlace::Nowhere => Err(crate::topics::no_topic()),
+            #[cfg(feature = "kafka")]
+            TopicPlace::Kafka(kafka) => Self::of_kafka(job, kafka, source, notices).await,
+            #[cfg(feature = "gpkg")]
+            TopicPlace::Local(directory) => {
+                Self::of_directory(job, directory.clone(), source).await
+            }
+        }
+    }
+
+    #[cfg(feature = "kafka")]
+    async fn of_kafka(
+        job: &ConsumeJob,
+        kafka: &KafkaSettings,
+        source: SourceSettings,
+        notices: &NoticeList,
+    ) -> Result<Self, Fault> {
+        let topic = job.connection.topic_name();
+        let letters = job.connection.dead_letter_topic_name();
+        let topics =
+            super::kafka_topics::KafkaTopics::open(kafka, topic, &letters, notices.clone()).await?;
+        let retention = job.settings.ledger_retention;
+        let ledger_check = topics.check_ledger(kafka, retention).await;
+        if let Some(from) = job.replay.clone() {
+            let (kafka, topic, group) = (kafka.clone(), topic.to_owned(), source.group.clone());
+            blocking(move || kafka::begin_at(&kafka, &topic, &group, &from)).await?;
+        }
+        let dead_letters = KafkaWriter::open_compressing(kafka, &letters, topics.letter_bytes)?;
+        let topic = KafkaTopic::new(kafka.clone(), topic).source_settings(source);
+        Ok(Self {
+            ledger_check,
+            dead_letters: Arc::new(dead_letters),
+            rewind: None,
+            topic_id: None,
+            cluster: topics.cluster(),
+            kafka: Some(topic.clone()),
+            source: AnyTopic::new(topic),
+        })
+    }
+
+    #[cfg(feature = "gpkg")]
+    async fn of_directory(
+        job: &ConsumeJob,
+        directory: crate::topics::LocalDirectory,
+        source: SourceSettings,
+    ) -> Result<Self, Fault> {
+        let ledger_check = job.settings.ledger_retention.map_or(Ok(()), |_| {
+            let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; hint: set no retention";
+            Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention))
+        });
+        let topic = job.connection.topic_name().to_owned();
+        let letters = job.connection.dead_letter_topic_name();
+        // A replay joins no group. The ordered run moves it to the offsets of the job.
+        let without_group = job
+            .uncommitted
+            .as_ref()
+            .map(|_| geoclaim_common::stream::ReplayFrom::Start);
+        let replay = job.replay.clone().or(without_group);
+        blocking(move || {
+            let topic = directory.open(&topic)?;
+            let id = topic.id()?;
+            let topic = topic.source_settings(source);
+            let topic = match replay {
+                Some(from) => topic.replay(from),
+                // A second consumer of the group must not touch the sink.
+                None => topic.check_group().map(|()| topic)?,
+            };
+            let rewound = topic.clone();
+            Ok(Self {
+                ledger_check,
+                dead_letters: Arc::new(directory.create(&letters)?.writer()?),
+                rewind: Some(Box::new(move || rewound.rewind())),
+                topic_id: Some(id),
+                cluster: None,
+                #[cfg(feature = "kafka")]
+                kafka: None,
+                source: AnyTopic::new(topic),
+            })
+        })
+        .await
+    }
+}

@@ -1,0 +1,157 @@
+//! Default names of a consumer: its group, and its name in the ledger.
+//!
+//! Topics and sinks store these names, so they must stay the same in later versions.
+
+use std::path::Path;
+
+use geoclaim_common::Digest;
+
+use super::ConsumeJob;
+use crate::{
+    copy::{LayerAddress, names_of_copies},
+    sink::{DEFAULT_LAYER, SinkContext, SinkUrl},
+};
+
+/// Consumer group and name in the ledger, unless the caller names others.
+const GROUP: &str = "geoclaim";
+
+/// Start of the default name of a consumer of a local topic.
+const LOCAL: &str = "local-";
+
+impl ConsumeJob {
+    /// Returns the sink and the layer, as the caller has named them.
+    pub(super) fn layer_address(&self) -> LayerAddress<'_> {
+        LayerAddress {
+            url: self.url.as_ref(),
+            layer: self.options.layer.as_deref(),
+        }
+    }
+
+    /// Returns the consumer group.
+    pub(super) fn group_name(&self) -> String {
+        let is_local = self.connection.place().is_local();
+        let own = || is_local.then(|| self.group_of_layer()).flatten();
+        let group = self.group.clone().or_else(own);
+        group.unwrap_or_else(|| GROUP.to_owned())
+    }
+
+    /// Returns the group of the sink, with digits for a layer other than the default.
+    fn group_of_layer(&self) -> Option<String> {
+        let group = self.group_of_sink()?;
+        let layer = self.options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+        let layer = match self.url {
+            Some(SinkUrl::GeoPackage(_)) => layer.to_lowercase(),
+            _ => layer.to_owned(),
+        };
+        Some(match &*layer {
+            DEFAULT_LAYER => group,
+            _ => format!("{group}-{}", eight_digits(&layer)),
+        })
+    }
+
+    /// Returns a group for the sink and its consumer alone, so that they get all events.
+    fn group_of_sink(&self) -> Option<String> {
+        let (place, digits) = match self.url.as_ref()? {
+            SinkUrl::GeoPackage(file) => (file, short_digest(file.as_ref())),
+            SinkUrl::Postgis(url) => {
+                // Without the user and the password.
+                let server = url.rsplit('@').next().unwrap_or_default();
+                // Each consumer has its own rows.
+                let rows = match &self.name {
+                    Some(consumer) => format!("{server} {consumer}"),
+                    None => server.to_owned(),
+                };
+                return Some(format!("postgis-{}", eight_digits(&rows)));
+            }
+            #[cfg(feature = "objects")]
+            SinkUrl::Objects(url) => {
+                // Other areas and parameters need other copies.
+                let areas: Vec<u64> = self
+                    .areas
+                    .matching(self.filter.as_ref())
+                    .selected_digests()
+                    .collect();
+                let copies = format!("{url} {areas:?} {:?}", self.options.copies.parameters);
+                (url, eight_digits(&copies))
+            }
+            SinkUrl::Http(url) => {
+                // Without the user and the password.
+                let url = url::Url::parse(url).ok()?;
+                let service = &url[url::Position::BeforeHost..];
+                return Some(format!("http-{}", eight_digits(service)));
+            }
+            SinkUrl::StandardOutput => return Some("stdout".to_owned()),
+            _ => return None,
+        };
+        let name = Path::new(place).file_stem().unwrap_or_default();
+        let name: String = name.to_string_lossy().chars().take(40).collect();
+        Some(format!("{name}-{digits}"))
+    }
+
+    /// Returns the name that the consumer has in the ledger if the caller gives none. `topic_id` is
+    /// the id of a local topic. If that was moved or recreated, the consumer keeps its name, and so its
+    /// rows.
+    pub(super) async fn default_name(&self, topic_id: Option<&str>) -> String {
+        let name = self.first_name(topic_id);
+        let is_of_topic = name.starts_with(LOCAL) && self.group.is_none() && self.name.is_none();
+        let earlier = async {
+            let url = self
+                .url
+                .as_ref()
+                .filter(|url| is_of_topic && url.keeps_state())?;
+            // Opening the sink for the job reports its errors.
+            let sink = url
+                .open(&self.options, SinkContext::quiet(&name))
+                .await
+                .ok()?;
+            let names =
+                names_of_copies(sink.replica()?.bookkeeping()?, &self.connection, topic_id?).await;
+            let _ = sink.close().await;
+            names
+                .ok()?
+                .into_iter()
+                .filter(|other| other.starts_with(LOCAL) && other.len() == name.len())
+                .min()
+        };
+        let earlier = earlier.await;
+        earlier.unwrap_or(name)
+    }
+
+    /// Returns the default name of a consumer whose sink does not know the topic yet.
+    fn first_name(&self, topic_id: Option<&str>) -> String {
+        match (&self.group, topic_id) {
+            (Some(name), _) => name.clone(),
+            // Two topics can fill one GeoPackage. The id of a topic stays the same if its directory
+            // is moved.
+            (None, Some(id)) => format!("{LOCAL}{}", eight_digits(id)),
+            (None, None) => GROUP.to_owned(),
+        }
+    }
+}
+
+/// Returns eight hexadecimal digits for a path.
+fn short_digest(path: &Path) -> String {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    eight_digits(&path.to_string_lossy())
+}
+
+fn eight_digits(text: &str) -> String {
+    Digest::of(text.as_bytes()).to_string()[..8].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Connection;
+
+    #[test]
+    fn each_local_layer_has_its_own_group_and_the_default_keeps_its_name() {
+        for (sink, ignores_case) in [("a.gpkg", true), ("postgres://host/a", false)] {
+            let job = || Connection::local("data").consume(sink);
+            let group = |layer| job().layer(layer).group_name();
+            assert_eq!(Some(group("features")), job().group_of_sink());
+            assert_ne!(group("roads"), group("features"));
+            assert_ne!(group("roads"), group("parcels"));
+            assert_eq!(group("roads") == group("Roads"), ignores_case);
+        }
+    }
+}

@@ -1,0 +1,363 @@
+//! Checks a consume job, and opens its topics, its store and its sink.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use geoclaim_common::{
+    Fault, Setting,
+    clock::new_run,
+    retention::{add_topic, listed_name},
+    store::Store,
+    stream::{SourceEnd, SourceSettings},
+};
+use geoclaim_consumer::{ConsumeSettings, Consumer, DeadLetters, sink::OnLeft};
+
+use super::{
+    ConsumeJob,
+    input::ConsumerInput,
+    opened::{OpenConsume, OpenJob},
+    parts::JobParts,
+    run::SinkJob,
+    status::ConsumeStatus,
+};
+use crate::{
+    Notice,
+    base::selection::Selection,
+    changes::GroupTracker,
+    copy::CopyContext,
+    handler::MAX_CALLS,
+    notice::NoticeList,
+    sink::{SinkContext, SinkUrl},
+    state::CurrentState,
+};
+
+/// Time that a replay waits at the end of the topic before it stops. During this time, the regular
+/// consumer group learns which features the replay has added.
+const REPLAY_LINGER: Duration = Duration::from_secs(2);
+
+impl ConsumeJob {
+    /// Returns whether a sink that is no copy goes on from where its group is, and keeps what it is not told to remove.
+    fn can_miss_deletions(&self) -> bool {
+        let is_exempt = match &self.url {
+            // Clipped copies are never deleted.
+            Some(SinkUrl::Objects(_)) => true,
+            Some(SinkUrl::StandardOutput) => self.begins_anew(),
+            // The consumer reads such a topic back.
+            #[cfg(feature = "kafka")]
+            Some(SinkUrl::Topic(_)) => self.emits_envelopes(),
+            _ => false,
+        };
+        !is_exempt && self.changes.is_none() && self.replay.is_none() && self.uncommitted.is_none()
+    }
+
+    /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if a setting is wrong, and
+    /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker, the store or the
+    /// database does not answer.
+    pub async fn open(self) -> Result<OpenConsume, Fault> {
+        self.boxed_open().await
+    }
+
+    #[inline(never)]
+    fn boxed_open(self) -> crate::JobFuture<OpenConsume> {
+        Box::pin(self.open_all())
+    }
+
+    async fn open_all(mut self) -> Result<OpenConsume, Fault> {
+        #[cfg(feature = "http")]
+        self.open_service()?;
+        self.check()?;
+        self.read_selection();
+        self.check_start()?;
+        if self.starts_from_state {
+            self.is_ordered = Some(true);
+        }
+        #[cfg(feature = "kafka")]
+        if let Some(pattern) = self.route_pattern().map(str::to_owned) {
+            let router = Box::pin(self.open_router(pattern)).await?;
+            return Ok(OpenConsume(OpenJob::Router(Box::new(router))));
+        }
+        let notices = NoticeList::new(self.connection.notice_handler());
+        let source = self.source_settings();
+        let group = source.group.clone();
+        let input = ConsumerInput::open(&self, source, &notices).await?;
+        let store = self.connection.readable_store().await?;
+        let default_name = self.default_name(input.topic_id.as_deref()).await;
+        let name = self.name.clone().unwrap_or_else(|| default_name.clone());
+        let state = CurrentState::find(&self.connection, &store).await?;
+        #[cfg(feature = "kafka")]
+        crate::state::route::check_areas(&state, &self.areas).await?;
+        if let Some(token) = self.token.as_ref().filter(|_| self.changes.is_some()) {
+            crate::changes::check_token(token, &state).await?;
+        }
+        if !state.is_kept() {
+            input.ledger_check.clone()?;
+        }
+        let mut context = self
+            .open_sink(store, &name, Some((&input, &group)), notices.clone())
+            .await?;
+        self.register_topics(&context.store, input.cluster.as_deref(), &notices)
+            .await;
+        if let Some(handler) = &self.handler {
+            handler.spool.lock().clone_from(&self.settings.spool);
+            handler
+                .calls
+                .store(self.concurrent_calls, Ordering::Relaxed);
+        }
+        let checkpoints = self.open_ordering(&context, &state, &group).await;
+        if let Some(rewind) = &input.rewind
+            && self.begins_anew()
+            && self.replay.is_none()
+        {
+            rewind()?;
+        }
+        if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url) {
+            let held = super::replayed::held_before(&context, &state, &group, from).await?;
+            context.sink.assume_held(held);
+        }
+        let letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
+        context.engine = context.engine.dead_letters(letters);
+        if state.is_kept() {
+            // The job prunes the ledger by what the topic still has.
+            context.engine = context.engine.settings(ConsumeSettings {
+                ledger_retention: None,
+                ..self.settings.clone()
+            });
+        }
+        let status = ConsumeStatus {
+            connection: self.connection.clone(),
+            group,
+            uncommitted: self.uncommitted.clone(),
+            name,
+            default_name,
+            counters: Arc::clone(&context.counters),
+            progress: context.progress.clone(),
+            copy: Arc::default(),
+            started: geoclaim_common::clock::Stopwatch::start(),
+            notices,
+            #[cfg(feature = "kafka")]
+            membership: input.kafka.as_ref().map(|topic| topic.input().membership),
+        };
+        let copy = context.open_copy(&status.name, &state.span.id, self.layer_address(), true);
+        let copy = copy.await?.map(|open| open.copy);
+        let needs_tracker = copy.is_none() && self.can_miss_deletions();
+        let parts = JobParts {
+            copy,
+            checkpoints,
+            tracker: needs_tracker
+                .then(|| GroupTracker::new(self.connection.clone(), &status.group).into()),
+            #[cfg(feature = "kafka")]
+            output: match &self.url {
+                Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(
+                    &self.connection,
+                    topic,
+                    &status.name,
+                )),
+                _ => None,
+            },
+            #[cfg(feature = "kafka")]
+            route: Arc::new(
+                super::route_watch::RouteWatch::open(&status, &state, &self.areas, self.until_end)
+                    .await?,
+            ),
+            job: self,
+            run: new_run(),
+            input,
+            context,
+            status,
+            loads: Default::default(),
+            lifecycle: Default::default(),
+        };
+        let job = SinkJob::new(parts, state).await?;
+        Ok(OpenConsume(OpenJob::Sink(Box::new(job))))
+    }
+
+    /// Checks that the settings fit together, before any request.
+    pub(super) fn check(&self) -> Result<(), Fault> {
+        let cannot = |detail: &str, setting| Err(Fault::configuration(detail).about(setting));
+        self.connection.place().validate()?;
+        self.settings.validate()?;
+        let letters = self.connection.dead_letter_topic_name();
+        if letters == self.connection.topic_name() {
+            let detail = "cannot write dead letters to the topic of the envelopes; hint: name another topic for them";
+            return cannot(detail, Setting::DeadLetterTopic);
+        }
+        if self.changes.is_some() && self.selection.is_some() {
+            let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS";
+            return cannot(detail, Setting::Group);
+        }
+        if self.changes.is_some() && self.order != crate::ConsumeOrder::Partition {
+            return Err(Fault::configuration(
+                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; hint: keep the order of the partition, or use a handler",
+            ));
+        }
+        if self.areas_file.is_some() && self.selection.is_some() {
+            return Err(Fault::configuration(
+                "cannot follow both a file of areas and a selection handle: each would overrule the other; hint: use one of them",
+            ));
+        }
+        let calls = self.concurrent_calls;
+        if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
+            return Err(Fault::configuration(format!(
+                "cannot allow {calls} concurrent calls: only the closure of `consume_with` and a sink http://… take them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
+            )));
+        }
+        let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);
+        if self.options.layer.is_some() && !has_layers {
+            self.url.as_ref().map_or(Ok(()), SinkUrl::check)?;
+            let detail =
+                "cannot choose a layer: this sink has none; hint: use gpkg:FILE or postgres://…";
+            return cannot(detail, Setting::Layer);
+        }
+        let Some(url) = &self.url else {
+            return Ok(());
+        };
+        url.check()?;
+        let bare = |url: &str| {
+            url.trim_start_matches("file://")
+                .trim_end_matches('/')
+                .to_owned()
+        };
+        let needs_state =
+            "it needs a sink that stores features; hint: use gpkg:FILE or postgres://…";
+        match url {
+            SinkUrl::Topic(topic) if *topic == letters => cannot(
+                &format!(
+                    "cannot use the sink kafka:{topic}: dead letters go to this topic; hint: name another one"
+                ),
+                Setting::Sink,
+            ),
+            SinkUrl::Objects(url) if bare(url) == bare(self.connection.store_url()) => cannot(
+                "cannot use the sink: it is the store of the bodies; hint: name another prefix or directory",
+                Setting::Sink,
+            ),
+            _ if url.keeps_state() => Ok(()),
+            _ if self.settings.ledger_retention.is_some() => cannot(
+                &format!("cannot use a retention of the ledger: {needs_state}"),
+                Setting::LedgerRetention,
+            ),
+            _ if self.options.on_left == OnLeft::Mark => cannot(
+                &format!("cannot mark features that leave: {needs_state}"),
+                Setting::OnLeft,
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the settings of the source. A replay has its own group, and ends at the end of the
+    /// topic.
+    pub(super) fn source_settings(&self) -> SourceSettings {
+        let mut group = self.group_name();
+        if self.uncommitted.is_some() {
+            group = format!("{group}.from-state.{}", new_run());
+        }
+        let source = SourceSettings {
+            group,
+            in_flight_bytes: self.settings.record_bytes(),
+            ..SourceSettings::default()
+        };
+        if self.replay.is_some() {
+            return SourceSettings {
+                group: format!("{}.from-start.{}", source.group, new_run()),
+                end: SourceEnd::EndOfTopic,
+                end_linger: REPLAY_LINGER,
+                ..source
+            };
+        }
+        let end = match self.until_end {
+            true => SourceEnd::EndOfTopic,
+            false => SourceEnd::Never,
+        };
+        SourceSettings { end, ..source }
+    }
+
+    /// Opens the sink for the consumer with this name, and makes the engine for it. `input` has its
+    /// topics and its group.
+    pub(super) async fn open_sink(
+        &mut self,
+        store: Store,
+        name: &str,
+        input: Option<(&ConsumerInput, &str)>,
+        notices: NoticeList,
+    ) -> Result<CopyContext, Fault> {
+        self.settings.topic = self.connection.topic_name().to_owned();
+        let guard = Arc::new(super::filter::FilterGuard::new(&self.connection, &store));
+        if let Some(filter) = guard.adopt(self.filter.clone()).await? {
+            self.areas = Arc::new(self.areas.matching(Some(&filter)));
+        }
+        self.areas.check_wgs84()?;
+        self.guard = Some(Arc::clone(&guard));
+        let clip_bytes = self.settings.budget_bytes / 2;
+        let context = SinkContext {
+            consumer: name,
+            store: self.connection.store_url(),
+            clip_bytes,
+            spool: self.settings.spool.clone(),
+            #[cfg(feature = "kafka")]
+            input: input.and_then(|(input, group)| Some((input.kafka.as_ref()?, group))),
+            #[cfg(feature = "kafka")]
+            connection: Some(&self.connection),
+            notices: notices.clone(),
+        };
+        let url = self.url.as_ref().unwrap_or(&SinkUrl::Unknown);
+        let sink = match &self.sink {
+            Some(sink) => Arc::clone(sink),
+            None => url.open(&self.options, context).await?,
+        };
+        let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
+            .settings(self.settings.clone())
+            .order(self.order)
+            .cache(self.cache.take())
+            .waits_for_room(input.is_some() && !self.until_end && self.replay.is_none())
+            .removal_guard(Some(guard))
+            .without_closing();
+        // A sink in an object store always clips.
+        let clips = self.is_clipping && !matches!(url, SinkUrl::Objects(_));
+        Ok(CopyContext {
+            connection: self.connection.clone(),
+            store,
+            sink,
+            selection: Selection {
+                areas: Arc::clone(&self.areas),
+                clip_bytes: clips.then_some(clip_bytes),
+                keeps_systems: false,
+            },
+            has_end: self.until_end || input.is_none(),
+            marks: self.options.on_left == OnLeft::Mark,
+            engine,
+            counters: Arc::default(),
+            progress: crate::StateProgress::default().in_spool(&self.settings.spool),
+            notices,
+        })
+    }
+
+    /// Registers the topics that this consumer writes in the store, so that a sweep reads them. The
+    /// consumer may lack the permission to write to the store.
+    pub(super) async fn register_topics(
+        &self,
+        store: &Store,
+        cluster: Option<&str>,
+        notices: &NoticeList,
+    ) {
+        let output = match &self.url {
+            // Records that are no envelopes refer to no bodies, and a sweep could not read them.
+            #[cfg(feature = "kafka")]
+            Some(SinkUrl::Topic(topic))
+                if self.emits_envelopes() && self.route_pattern().is_none() =>
+            {
+                Some(topic.clone())
+            }
+            _ => None,
+        };
+        for topic in std::iter::once(self.connection.dead_letter_topic_name()).chain(output) {
+            if let Err(fault) = add_topic(store, &listed_name(&topic, cluster)).await {
+                let cause = fault.one_line();
+                notices.give(Notice::UnregisteredTopic { topic, cause });
+            }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Decides whether a job applies the [ordering rule](crate::order) for its sink, and shows what that finds.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use geoclaim_common::Fault;
+
+use super::{ConsumeJob, parts::JobParts};
+use crate::{
+    CopyGap, Notice,
+    copy::CopyContext,
+    order::{CheckpointStore, GroupPast, OrderedRun},
+    sink::SinkUrl,
+    state::CurrentState,
+};
+
+impl ConsumeJob {
+    /// Returns whether the job can order for its sink. The other built-in sinks have their own ledgers.
+    fn takes_ordering(&self) -> bool {
+        matches!(
+            self.url,
+            None | Some(SinkUrl::StandardOutput | SinkUrl::Http(_))
+        )
+    }
+
+    /// Checks that a start from the state fits the sink and the other settings.
+    pub(super) fn check_start(&self) -> Result<(), Fault> {
+        let is_copy = self.url.as_ref().is_some_and(SinkUrl::keeps_state)
+            || self.sink.as_ref().is_some_and(|it| it.replica().is_some());
+        let can_order = self.takes_ordering()
+            && self.is_ordered != Some(false)
+            && self.areas.selected_digests().count() == self.areas.digests().len();
+        let cause = if !self.starts_from_state {
+            return Ok(());
+        } else if self.replay.is_some() {
+            "a replay reads the log; hint: choose one of the two"
+        } else if is_copy && self.uncommitted.is_some() {
+            "a copy outlasts its job, so it needs a group; hint: give it one"
+        } else if !is_copy && !can_order {
+            "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout:, http://… or an ordered handler with all its areas"
+        } else {
+            return Ok(());
+        };
+        Err(Fault::configuration(format!(
+            "cannot start from the state: {cause}"
+        )))
+    }
+
+    /// Returns whether each job writes all events, because its lines keep nothing of the last one.
+    pub(super) fn begins_anew(&self) -> bool {
+        self.url == Some(SinkUrl::StandardOutput)
+            && self.group.is_none()
+            && self.uncommitted.is_none()
+            && self.connection.place().is_local()
+    }
+
+    /// Returns the checkpoints of the group, if the job applies the rule. Gives a notice if the sink can end wrong
+    /// although the caller has not chosen that.
+    pub(super) async fn open_ordering(
+        &self,
+        context: &CopyContext,
+        state: &CurrentState,
+        group: &str,
+    ) -> Option<Arc<CheckpointStore>> {
+        let weaken = |cause: &str| {
+            let cause = cause.to_owned();
+            context.notices.give(Notice::WeakOrdering { cause });
+        };
+        if self.handler.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
+            weaken(
+                "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`",
+            );
+        }
+        let sink = &context.sink;
+        if !self.takes_ordering()
+            || sink.replica().is_some()
+            || !self.is_ordered.unwrap_or(self.replay.is_none())
+        {
+            return None;
+        }
+        if self.is_ordered.is_none() && !sink.wants_ordering() {
+            context.notices.give(Notice::UnorderedSink);
+            return None;
+        }
+        if self.areas.selected_digests().count() < self.areas.digests().len() {
+            weaken("the job reads only some of its areas; hint: select all of them");
+            return None;
+        }
+        // The first publisher gives such a topic its state.
+        let is_new = state.span.is_kept_forever && state.is_empty();
+        if !(state.is_kept() || is_new) || CurrentState::has_lifecycle(&self.connection).await {
+            weaken(
+                "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
+            );
+            // The log must then stand in for a snapshot, which is too slow to be the default of a released sink.
+            if self.is_ordered.is_none() && self.handler.is_none() {
+                return None;
+            }
+        }
+        sink.trust_ordering();
+        let continues = self.replay.is_none() && self.uncommitted.is_none() && !self.begins_anew();
+        Some(Arc::new(CheckpointStore::new(
+            context, state, group, continues,
+        )))
+    }
+}
+
+impl JobParts {
+    /// Returns the ordering rule for the next run of the engine, if the job applies it.
+    pub(super) async fn ordered_run(
+        &self,
+        has_state: bool,
+        first: &BTreeMap<i32, i64>,
+    ) -> Option<Arc<OrderedRun>> {
+        let checkpoints = self.checkpoints.clone()?;
+        let past = GroupPast {
+            first: first.clone(),
+            uncommitted: self.job.uncommitted.clone(),
+            ..self.group_past().await
+        };
+        let context = self.context.clone();
+        let run = OrderedRun::new(context, checkpoints, past, has_state);
+        if let Some(changes) = &self.job.changes {
+            changes.lock().await.run = Arc::downgrade(&run);
+        }
+        Some(run)
+    }
+
+    /// Returns what the checkpoint of the whole group knows.
+    pub(super) async fn group_past(&self) -> GroupPast {
+        match self.any_tracker() {
+            Some(tracker) if self.job.replay.is_none() => GroupPast {
+                was_unordered: self.job.changes.is_none(),
+                ..tracker.lock().await.past()
+            },
+            _ => GroupPast::default(),
+        }
+    }
+
+    /// Shows whether the sink of an ordered run is right, unless a worse gap is known.
+    pub(super) fn show_gap_of(&self, order: &OrderedRun) {
+        let gap = order.gap();
+        let can_change = match self.status.gap_to_topic() {
+            None => true,
+            Some(CopyGap::FailedFeatures | CopyGap::IncompleteState) => order.has_taken_over(),
+            Some(_) => false,
+        };
+        if can_change {
+            self.status.show(gap, false);
+        }
+    }
+}

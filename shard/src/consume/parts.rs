@@ -1,0 +1,81 @@
+//! What the runs of a consume job share.
+
+use geoclaim_common::stream::ReplayFrom;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::{
+    ConsumeJob,
+    input::ConsumerInput,
+    loads::LoadHistory,
+    plan::{Reading, StateKind},
+    status::ConsumeStatus,
+};
+use crate::{
+    changes::GroupTracker,
+    copy::{CopyContext, RegionalCopy},
+    state::CurrentState,
+};
+
+/// A consume job with its open topics and its open sink.
+pub(super) struct JobParts {
+    pub(super) job: ConsumeJob,
+    /// Unique name of the job.
+    pub(super) run: String,
+    pub(super) input: ConsumerInput,
+    pub(super) context: CopyContext,
+    /// `None` if the sink is no replica.
+    pub(super) copy: Option<RegionalCopy>,
+    /// `None` if the sink is no topic.
+    #[cfg(feature = "kafka")]
+    pub(super) output: Option<crate::copy::Output>,
+    #[cfg(feature = "kafka")]
+    pub(super) route: std::sync::Arc<super::route_watch::RouteWatch>,
+    /// `None` if the sink needs no checkpoint of its group, or keeps that itself.
+    pub(super) tracker: Option<tokio::sync::Mutex<GroupTracker>>,
+    /// `None` unless the job applies the ordering rule for its sink.
+    pub(super) checkpoints: Option<std::sync::Arc<crate::order::CheckpointStore>>,
+    pub(super) status: ConsumeStatus,
+    pub(super) loads: Mutex<LoadHistory>,
+    /// Whether the bucket has a lifecycle rule.
+    pub(super) lifecycle: OnceCell<bool>,
+}
+
+impl JobParts {
+    /// Returns the tracker of the group, also that of `changes`.
+    pub(super) fn any_tracker(&self) -> Option<&tokio::sync::Mutex<GroupTracker>> {
+        self.job.changes.as_deref().or(self.tracker.as_ref())
+    }
+
+    pub(super) fn reading(&self) -> Reading {
+        let areas = &self.context.selection.areas;
+        let has_all_areas = areas.selected_digests().count() == areas.digests().len();
+        match self.job.replay {
+            None => Reading::Onwards,
+            Some(ReplayFrom::Start) if has_all_areas => Reading::WholeReplay {
+                has_loaded: self.loads.lock().has_loaded,
+            },
+            Some(_) => Reading::PartialReplay,
+        }
+    }
+
+    pub(super) fn has_end(&self) -> bool {
+        self.job.until_end || self.job.replay.is_some()
+    }
+
+    /// Returns what a state can tell, as far as the job knows. A lifecycle rule makes each topic plain;
+    /// the job asks the bucket for that once.
+    pub(super) async fn kind_of(&self, state: &CurrentState) -> StateKind {
+        let ask = || CurrentState::has_lifecycle(&self.job.connection);
+        let is_lost = state.is_lost() || (!state.is_kept() && self.loads.lock().had_state);
+        if !(state.is_kept() || is_lost) || *self.lifecycle.get_or_init(ask).await {
+            StateKind::Plain
+        } else if is_lost {
+            StateKind::Lost
+        } else if state.is_complete() && self.loads.lock().unreadable != Some(state.identity()) {
+            StateKind::Complete
+        } else {
+            StateKind::Incomplete
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! Run of a consume job: takes one [planned](super::plan) step after the other.
+
+use std::{
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::FutureExt as _;
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, fault::pause, telemetry};
+
+use super::{
+    control::RunControl,
+    following::EngineRun,
+    gap_report::GapReport,
+    live::LiveSelection,
+    parts::JobParts,
+    plan::{Reading, Step},
+    questions::QuestionsEnd,
+    stall,
+    start::RunStart,
+    status::{ConsumeStatus, Consumed},
+};
+use crate::{Notice, Shortfall, state::CurrentState};
+
+/// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
+const MAX_LOSSES: u32 = 5;
+
+/// Time after which a lost bookmark is not blamed on another consumer.
+const CALM: Duration = Duration::from_secs(60);
+
+/// Time for which a job with an end outlives an outage between two runs.
+const OUTAGE_TIME: Duration = Duration::from_secs(75);
+
+/// An open job that applies its events to one sink.
+pub(super) struct SinkJob {
+    parts: JobParts,
+    start: RunStart,
+    first: Step,
+    _questions: QuestionsEnd,
+}
+
+/// Plans the first step of a run, and says what the sink lacks.
+async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), Fault> {
+    let step = parts.decide(&start.facts(parts).await?).await?;
+    let step = parts.save_start(step).await;
+    if matches!(step, Step::Follow | Step::PassMissed) {
+        start.give_notices(parts).await?;
+    }
+    Ok((start, step))
+}
+
+impl SinkJob {
+    /// Plans the first step of a job.
+    pub(super) async fn new(parts: JobParts, state: CurrentState) -> Result<Self, Fault> {
+        let start = RunStart::read(&parts, state).await?;
+        if let Some(status) = &start.status {
+            parts.loads.lock().begin(status);
+        }
+        let (start, first) = prepare(&parts, start).await?;
+        Ok(Self {
+            _questions: QuestionsEnd(parts.status.copy.questions.clone()),
+            parts,
+            start,
+            first,
+        })
+    }
+
+    pub(super) fn status(&self) -> ConsumeStatus {
+        self.parts.status.clone()
+    }
+
+    pub(super) async fn run_until(
+        self,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<Consumed, Fault> {
+        let (job, status) = (&self.parts.job, self.status());
+        let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
+        #[cfg(feature = "gpkg")]
+        let url = job.url.clone();
+        #[cfg(feature = "kafka")]
+        let route = Arc::clone(&self.parts.route);
+        let control = RunControl::new(LiveSelection::of(job));
+        let mut gap_report = GapReport::of(&self.parts, &self.start.state);
+        status.copy.is_paused.store(true, Ordering::Relaxed);
+        let stopping = async {
+            shutdown.await;
+            control.stop();
+            pending::<Infallible>().await
+        };
+        let ended = tokio::select! {
+            // Without optimisation, each level above would copy the large future onto its stack.
+            // With its type, the check for `Send` would come close to the recursion limit.
+            ended = self.run_to_true_end(&control).boxed() => ended,
+            never = stopping => match never {},
+            never = Box::pin(control.selection.follow(&status.notices)) => match never {},
+            never = stall::watch(&status).boxed() => match never {},
+            never = gap_report.follow().boxed() => match never {},
+        };
+        gap_report.save().boxed().await;
+        let ended = ended.and(sink.close().await);
+        #[cfg(feature = "kafka")]
+        let ended = match ended {
+            Ok(()) => {
+                let is_at_end = has_end && !control.is_stopped();
+                Box::pin(route.close(&control.selection, is_at_end)).await
+            }
+            Err(fault) => Err(route.explain(fault).boxed().await),
+        };
+        status.copy.gauges.withdraw();
+        ended?;
+        if let Some((feature_id, fault)) =
+            status.counters.retried().filter(|_| control.is_stopped())
+        {
+            let cause = fault.one_line();
+            status
+                .notices
+                .give(Notice::StoppedInRetry { feature_id, cause });
+        }
+        let report = status.now().report;
+        tracing::info!(
+            target: "geoclaim::stream::consume::run",
+            events = report.consumed,
+            applied = report.applied,
+            outside = report.discarded,
+            dead_letters = report.dead_lettered,
+            bodies = report.fetched,
+            body_bytes = report.bytes_fetched,
+            "closed the sink"
+        );
+        #[cfg(feature = "gpkg")]
+        let log = match url.filter(|_| has_end) {
+            Some(url) => url.remaining_log().await,
+            None => None,
+        };
+        #[cfg(not(feature = "gpkg"))]
+        let log = None;
+        let needs_log = log.map(|notice| status.notices.give(notice)).is_some();
+        Ok(Consumed {
+            needs_log,
+            interrupted: has_end && control.is_stopped(),
+            ..status.now()
+        })
+    }
+
+    /// Runs the job. One that ends with the topic first waits for open transactions, and fails at its
+    /// end if they have stayed open.
+    async fn run_to_true_end(self, control: &RunControl) -> Result<(), Fault> {
+        #[cfg(feature = "kafka")]
+        if let Some(topic) = self
+            .parts
+            .input
+            .kafka
+            .as_ref()
+            .filter(|_| self.parts.has_end())
+        {
+            let notices = &self.parts.status.notices;
+            let open = tokio::select! {
+                open = crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices) => open?,
+                () = control.stopped() => return Ok(()),
+            };
+            return self.run(control).await.and(open.map_or(Ok(()), Err));
+        }
+        self.run(control).await
+    }
+
+    /// Runs the job, and records its end.
+    async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
+        let ended = Box::pin(self.take_steps(control)).await;
+        // A run that fails has moved its group, too.
+        self.parts.save_offsets().await;
+        ended?;
+        self.parts.close_run(&self.start).await;
+        Ok(())
+    }
+
+    /// Takes steps until the job is done or stopped.
+    async fn take_steps(&mut self, control: &RunControl) -> Result<(), Fault> {
+        let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
+        while step != Step::Done {
+            tracing::info!(target: "geoclaim::stream::consume::run", "{}", step.in_words());
+            *self.parts.status.copy.step.lock() = Some(step);
+            step = match step {
+                Step::Follow => {
+                    let started = Stopwatch::start();
+                    let interruption = EngineRun::new(&self.parts, &self.start, control)
+                        .run(is_restarted)
+                        .await?;
+                    losses *= u32::from(started.elapsed() < CALM);
+                    match interruption {
+                        _ if control.is_stopped() => Step::Done,
+                        Some(step) => step,
+                        None if self.has_lost_bookmarks() => Step::Restart,
+                        None => match self.end(control).await? {
+                            // The selection can change during the last check.
+                            Step::Done
+                                if !control.is_stopped()
+                                    && (self.start.bookmarks.is_some()
+                                        || self.parts.checkpoints.is_some())
+                                    && control.has_other_areas(&self.parts) =>
+                            {
+                                Step::Restart
+                            }
+                            step => step,
+                        },
+                    }
+                }
+                Step::Restart => {
+                    is_restarted = true;
+                    self.restart(control, &mut losses).await?
+                }
+                step => {
+                    let taken = self.parts.take(step, &self.start, control.stopped()).await;
+                    let leads_on = matches!(step, Step::PassMissed | Step::Resync);
+                    match self.parts.outlive(taken).await? {
+                        _ if control.is_stopped() => Step::Done,
+                        true if leads_on => Step::Follow,
+                        _ => Step::Restart,
+                    }
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Reads all facts anew, for the latest areas. A running consumer outlives an outage meanwhile.
+    async fn restart(&mut self, control: &RunControl, losses: &mut u32) -> Result<Step, Fault> {
+        let is_lost = self.has_lost_bookmarks();
+        let has_new_areas = control.has_other_areas(&self.parts);
+        self.parts.context.selection.areas = control.selection.areas.now();
+        let (mut start, step) = tokio::select! {
+            biased;
+            () = control.stopped() => return Ok(Step::Done),
+            prepared = self.prepare_patiently() => prepared?,
+        };
+        // A gap that no restart closes: the group is beyond the end of the topic, and must begin anew.
+        if self.start.has_gap() && start.next() == self.start.next() {
+            start.gaps = None;
+        }
+        // A load of another member is no loss, unless it has other areas.
+        let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
+        let is_contested = (is_lost && token(&start) == token(&self.start))
+            || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
+        *losses += u32::from(is_contested);
+        if *losses > MAX_LOSSES {
+            let detail = format!(
+                "cannot keep the position in the sink: another consumer with the name {} changes it; hint: give all members of one copy the same areas, and give each regional copy its own group and name",
+                self.parts.status.name
+            );
+            return Err(Fault::configuration(detail).about(Setting::Group));
+        }
+        self.start = start;
+        Ok(step)
+    }
+
+    fn has_lost_bookmarks(&self) -> bool {
+        self.start.bookmarks.as_ref().is_some_and(|it| it.is_lost())
+    }
+
+    /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
+    async fn end(&self, control: &RunControl) -> Result<Step, Fault> {
+        let (parts, start) = (&self.parts, &self.start);
+        if parts.job.replay.is_none() && parts.has_recreated_output().await? {
+            return Ok(Step::Restart);
+        }
+        start.end(parts).await?;
+        // A replay of a part makes no copy.
+        let mut is_open = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;
+        let mut is_first = true;
+        while is_open {
+            let look = async {
+                let state = match std::mem::take(&mut is_first) {
+                    true => start.state.again().await?,
+                    false => {
+                        CurrentState::find(&parts.job.connection, &parts.context.store).await?
+                    }
+                };
+                let state = parts.context.with_release(state).await?;
+                let facts = start.later_facts(parts, &state, None).await?;
+                Ok::<_, Fault>((parts.decide(&facts).await?, state))
+            };
+            let (step, state) = tokio::select! {
+                biased;
+                () = control.stopped() => return Ok(Step::Done),
+                looked = look => looked?,
+            };
+            match (step, state.damage.clone()) {
+                (Step::Restart, _) => return Ok(step),
+                (Step::Done, Some(damage)) if parts.status.gap_to_topic().is_some() => {
+                    return Err(damage);
+                }
+                (Step::Done, _) => {
+                    parts.prune_ledger(&state).await;
+                    is_open = false;
+                }
+                _ => parts.take(step, start, control.stopped()).await?,
+            }
+        }
+        if let Some(notice) = start.notice_at_end(parts).filter(|_| parts.job.until_end) {
+            parts.status.notices.give(notice);
+        }
+        Ok(Step::Done)
+    }
+
+    /// Prepares the next run.
+    async fn prepare(&self) -> Result<(RunStart, Step), Fault> {
+        let parts = &self.parts;
+        let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
+        #[cfg(feature = "kafka")]
+        parts
+            .route
+            .look(&state, &parts.context.selection.areas)
+            .await?;
+        // The group may have committed its old offsets in the new topic.
+        if !state.span.has_id(&self.start.state.span.id) {
+            parts.commit(state.span.starts()).await;
+        }
+        prepare(parts, RunStart::read(parts, state).await?).await
+    }
+
+    /// Prepares the next run. A running consumer outlives an outage of the broker or the sink.
+    async fn prepare_patiently(&self) -> Result<(RunStart, Step), Fault> {
+        let parts = &self.parts;
+        let mut failures = 0;
+        let waiting = Stopwatch::start();
+        loop {
+            match self.prepare().await {
+                Err(fault)
+                    if parts.has_end()
+                        && (fault.is_full_disk() || waiting.elapsed() > OUTAGE_TIME) =>
+                {
+                    return Err(fault);
+                }
+                Err(fault) if fault.kind == FaultKind::Unavailable => {
+                    failures += 1;
+                    telemetry::retried("compare the sink with its group", &fault, failures);
+                    tokio::time::sleep(pause(failures, &parts.job.settings.retry)).await;
+                }
+                prepared => return prepared,
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds out for how long a job has been stuck, and shows that in its status, a gauge and the log.
+//!
+//! A job is stuck while the same event stays its first unfinished one. The age of that event would
+//! not tell: a job that works off a backlog has only old ones. Without an event, any step of a load
+//! is progress, and so is an answer of the brokers to a job that has nothing to do.
+
+use std::{convert::Infallible, sync::atomic::Ordering, time::Duration};
+
+use geoclaim_common::{
+    clock::Stopwatch,
+    telemetry::{JobGauges, metrics::STALLED},
+};
+use parking_lot::Mutex;
+
+use super::{plan::Step, status::ConsumeStatus};
+
+/// Time without progress from which a job counts as stuck.
+const STALL_TIME: Duration = Duration::from_secs(30);
+
+/// Time without progress after which an idle job asks the brokers.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Shows the stall of a running job, until it is dropped.
+pub(super) struct StallDisplay<'a> {
+    status: &'a ConsumeStatus,
+    gauges: JobGauges,
+    warned: Option<Stopwatch>,
+}
+
+impl<'a> StallDisplay<'a> {
+    pub(super) fn of(status: &'a ConsumeStatus) -> Self {
+        Self {
+            status,
+            gauges: JobGauges::default(),
+            warned: None,
+        }
+    }
+
+    pub(super) fn show(&mut self, stall: Option<Duration>, cause: &str) {
+        let seconds = stall.unwrap_or_default().as_secs();
+        self.gauges.set_in_max(STALLED, seconds as f64);
+        *self.status.copy.stall.lock() = stall.map(|time| (time, cause.to_owned()));
+
+        if stall.is_some()
+            && self
+                .warned
+                .is_none_or(|last| last.elapsed() >= WARNING_INTERVAL)
+        {
+            tracing::warn!(target: "geoclaim::stream::consume::stall", group = self.status.group, "stuck for {seconds} s: {cause}");
+            self.warned = Some(Stopwatch::start());
+        }
+    }
+}
+
+impl Drop for StallDisplay<'_> {
+    fn drop(&mut self) {
+        self.show(None, "");
+    }
+}
+
+/// Watches a job that has a sink.
+pub(super) async fn watch(status: &ConsumeStatus) -> Infallible {
+    let silence = Mutex::new(Stopwatch::start());
+    tokio::select! {
+        never = follow_work(status, &silence) => never,
+        never = follow_brokers(status, &silence) => never,
+    }
+}
+
+async fn follow_work(status: &ConsumeStatus, silence: &Mutex<Stopwatch>) -> Infallible {
+    let mut display = StallDisplay::of(status);
+    let mut last_mark = None;
+    loop {
+        let (event, wait) = status.counters.first_wait();
+        // A comparison can go on beside an event that is stuck.
+        let steps = wait
+            .is_none()
+            .then(|| (status.progress.step(), status.progress.bytes_read()));
+        let mark = Some((event, steps));
+        if mark != last_mark {
+            last_mark = mark;
+            *silence.lock() = Stopwatch::start();
+        }
+
+        let silent = silence.lock().elapsed();
+        let cause = pending_work(status);
+        display.show(
+            (silent >= STALL_TIME).then_some(silent),
+            cause.as_deref().unwrap_or("the job waits for the brokers"),
+        );
+        tokio::time::sleep(UPDATE_INTERVAL).await;
+    }
+}
+
+async fn follow_brokers(status: &ConsumeStatus, silence: &Mutex<Stopwatch>) -> Infallible {
+    let is_idle = || silence.lock().elapsed() >= IDLE_TIME && pending_work(status).is_none();
+    let connection = &status.connection;
+    loop {
+        tokio::time::sleep(UPDATE_INTERVAL).await;
+        if is_idle()
+            && connection
+                .place()
+                .has_topic(connection.topic_name())
+                .await
+                .is_ok()
+            && is_idle()
+        {
+            *silence.lock() = Stopwatch::start();
+        }
+    }
+}
+
+/// Returns what the job waits for; `None` if it has nothing to do.
+fn pending_work(status: &ConsumeStatus) -> Option<String> {
+    let health = &status.copy;
+    let step = health.step.lock().unwrap_or(Step::Restart);
+    let order = health.order.lock().upgrade();
+
+    if let (_, Some(cause)) = status.counters.first_wait() {
+        Some(cause)
+    } else if step == Step::Wait {
+        // The member that loads the copy says if that is stuck.
+        None
+    } else if health.is_paused.load(Ordering::Relaxed) {
+        Some(format!(
+            "the job waits for the sink, the store or the brokers while {}",
+            step.in_words()
+        ))
+    } else if order.is_some_and(|order| order.is_working.load(Ordering::Relaxed)) {
+        Some("the job waits for the state of the topic, from the store and the brokers".to_owned())
+    } else if !status.has_joined() {
+        Some("the job waits for the sink or its consumer group before its first event".to_owned())
+    } else {
+        None
+    }
+}

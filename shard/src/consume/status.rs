@@ -1,0 +1,278 @@
+//! Progress and result of a consume job.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    clock::Stopwatch,
+    stream::{GroupPosition, GroupProgress},
+    telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
+};
+use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions, PatchCounts};
+use parking_lot::Mutex;
+
+use super::{plan::Step, questions::CatchUpQuestions};
+use crate::{
+    Connection, CopyGap, Notice, StateProgress,
+    notice::NoticeList,
+    order::{OrderedRun, UncommittedOffsets},
+};
+
+/// Result of a consume job. The copy can be incomplete although the job has no error, so
+/// [check](Self::check) it.
+#[derive(Clone, Debug)]
+#[must_use = "the copy can be incomplete; call `check`"]
+#[non_exhaustive]
+pub struct Consumed {
+    /// Numbers of events and bytes.
+    pub report: ConsumeReport,
+    /// Features that the sink lacks, or has in another form than they were published.
+    pub omissions: Omissions,
+    /// Patches that were applied, and those that could not be used.
+    pub patches: PatchCounts,
+    /// Whether a shutdown stopped a job that should have read the topic to its end.
+    pub interrupted: bool,
+    /// Why the copy may differ from the published state, if the job knows that it may.
+    pub gap: Option<CopyGap>,
+    /// Whether a GeoPackage is whole only together with the file `NAME-wal`, after a job that has an end.
+    pub needs_log: bool,
+    /// Notices of the job, in order. Only the first hundred are kept.
+    pub notices: Vec<Notice>,
+}
+
+impl Consumed {
+    /// Returns whether the job was not interrupted, no event was dead-lettered or refused by the
+    /// sink, and the copy has no [gap](Self::gap).
+    pub fn is_complete(&self) -> bool {
+        !self.interrupted
+            && self.gap.is_none()
+            && self.report.dead_lettered + self.report.rejected == 0
+    }
+
+    /// Checks that the result [is complete](Self::is_complete).
+    ///
+    /// # Errors
+    /// [`FaultKind::Missing`], with the reason and what to do.
+    pub fn check(&self) -> Result<(), Fault> {
+        let is_retry = |it: &&Notice| matches!(it, Notice::StoppedInRetry { .. });
+        let why = match self.gap {
+            _ if self.is_complete() => return Ok(()),
+            Some(gap) => gap.to_string(),
+            None if self.interrupted => match self.notices.iter().find(is_retry) {
+                Some(retry) => retry.to_string(),
+                None => {
+                    "the job was stopped before the end of the topic; hint: run it again".to_owned()
+                }
+            },
+            None => format!(
+                "{} events became dead letters, and the sink has refused {}; hint: see the log for the reasons",
+                self.report.dead_lettered, self.report.rejected
+            ),
+        };
+        let detail = format!("cannot complete the copy: {why}");
+        Err(Fault::new(FaultKind::Missing, detail))
+    }
+}
+
+/// Progress and health of a consume job. It stays readable after the job has ended, also with an
+/// error.
+#[derive(Clone, Debug)]
+pub struct ConsumeStatus {
+    pub(super) connection: Connection,
+    /// Group that reads the topic. A replay has its own.
+    pub(super) group: String,
+    /// Takes the place of its offsets, in a job without a group.
+    pub(super) uncommitted: Option<Arc<UncommittedOffsets>>,
+    pub(super) name: String,
+    pub(super) default_name: String,
+    pub(super) counters: Arc<ConsumeCounters>,
+    pub(super) progress: StateProgress,
+    pub(super) copy: Arc<CopyHealth>,
+    pub(super) started: Stopwatch,
+    pub(super) notices: NoticeList,
+    #[cfg(feature = "kafka")]
+    pub(super) membership: Option<geoclaim_common::kafka::Membership>,
+}
+
+/// What a job knows about its copy.
+#[derive(Debug, Default)]
+pub(super) struct CopyHealth {
+    gap: Mutex<Option<CopyGap>>,
+    /// Whether a load has yet to tell if the copy is right.
+    is_unchecked: AtomicBool,
+    /// Whether the router lacks a part of the areas. That comes and goes beside any other gap.
+    is_unrouted: AtomicBool,
+    pub(super) questions: CatchUpQuestions,
+    /// Whether the job is between two runs of its engine, and polls no broker.
+    pub(super) is_paused: AtomicBool,
+    pub(super) gauges: JobGauges,
+    pub(super) regional_topics: Mutex<Vec<String>>,
+    /// For how long the job has been stuck, and why.
+    pub(super) stall: Mutex<Option<(Duration, String)>>,
+    /// The step that the job takes.
+    pub(super) step: Mutex<Option<Step>>,
+    /// The ordering rule of the running engine.
+    pub(super) order: Mutex<Weak<OrderedRun>>,
+    /// Number of times that the job has come to a new verdict on its copy.
+    pub(super) verdicts: AtomicU64,
+}
+
+impl ConsumeStatus {
+    /// Shows whether the copy is right. `is_unchecked` says that a load has yet to tell.
+    pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
+        let incomplete = f64::from(gap.is_some() || is_unchecked || self.is_unrouted());
+        self.copy.gauges.set_in_max(COPY_INCOMPLETE, incomplete);
+        let was_unchecked = self.copy.is_unchecked.swap(is_unchecked, Ordering::Relaxed);
+        if is_unchecked {
+            return;
+        }
+        let before = std::mem::replace(&mut *self.copy.gap.lock(), gap);
+        let verdicts = &self.copy.verdicts;
+        if was_unchecked || gap != before || verdicts.load(Ordering::Relaxed) == 0 {
+            verdicts.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(cause) = gap.filter(|_| gap != before) {
+            self.notices.give(Notice::IncompleteCopy { cause });
+        }
+    }
+
+    /// Shows whether the router of a regional topic lacks a part of the areas.
+    #[cfg(feature = "kafka")]
+    pub(super) fn show_unrouted(&self, is_unrouted: bool) {
+        let was_unrouted = self.copy.is_unrouted.swap(is_unrouted, Ordering::Relaxed);
+        let incomplete = is_unrouted || self.gap_to_topic().is_some() || self.is_unchecked();
+        self.copy
+            .gauges
+            .set_in_max(COPY_INCOMPLETE, f64::from(incomplete));
+        match (was_unrouted, is_unrouted) {
+            (false, true) => self.notices.give(Notice::IncompleteCopy {
+                cause: CopyGap::UnroutedArea,
+            }),
+            (true, false) => self.notices.give(Notice::RoutedAgain),
+            _ => {}
+        }
+    }
+
+    fn is_unrouted(&self) -> bool {
+        self.copy.is_unrouted.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the copy may differ from the topic that the job reads, whatever a router sends there.
+    pub(super) fn gap_to_topic(&self) -> Option<CopyGap> {
+        *self.copy.gap.lock()
+    }
+
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.copy.is_unchecked.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the copy has all that was published before this call, for the selection that was
+    /// [set](crate::SelectionHandle) before it or a later one. So a service can tell when a moved border has
+    /// caught up. It waits through an outage; to limit that, drop the future.
+    ///
+    /// # Errors
+    /// - [`FaultKind::Missing`] if the copy has a [gap](Consumed::gap).
+    /// - [`FaultKind::Configuration`] if the job has refused the selection, or if its sink keeps no position
+    ///   and is not [ordered](super::ConsumeJob::ordered).
+    /// - [`FaultKind::Fenced`] if the job ends first. A job that has an end gives no other answer.
+    pub async fn caught_up(&self) -> Result<(), Fault> {
+        self.copy.questions.ask().await
+    }
+
+    /// Returns the progress of reading the state of the topic.
+    pub fn state(&self) -> &StateProgress {
+        &self.progress
+    }
+
+    /// Returns what the job has done so far.
+    pub fn now(&self) -> Consumed {
+        Consumed {
+            report: self.counters.report(self.started.elapsed().as_secs_f64()),
+            omissions: self.counters.omissions(),
+            patches: self.counters.patches(),
+            interrupted: false,
+            needs_log: false,
+            gap: self
+                .gap_to_topic()
+                .or(self.is_unrouted().then_some(CopyGap::UnroutedArea)),
+            notices: self.notices.all(),
+        }
+    }
+
+    /// Returns the topics that the job fills, if it is a router that has begun to run.
+    #[doc(hidden)]
+    pub fn regional_topics(&self) -> Vec<String> {
+        self.copy.regional_topics.lock().clone()
+    }
+
+    /// Returns for how long the job has been stuck, once that is half a minute. A job that is idle, or
+    /// works off a backlog, is not stuck.
+    ///
+    /// Use it for alerts and readiness, but not for liveness. The job goes on by itself after an outage.
+    pub fn stalled_for(&self) -> Option<Duration> {
+        self.copy.stall.lock().as_ref().map(|(time, _)| *time)
+    }
+
+    /// Returns what a [stuck](Self::stalled_for) job waits for, with the feature if there is one.
+    /// The text is for people, and can change.
+    pub fn stall_cause(&self) -> Option<String> {
+        self.copy.stall.lock().clone().map(|(_, cause)| cause)
+    }
+
+    /// Returns the name of the consumer in the ledger.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the name that the consumer would have without [`name`](super::ConsumeJob::name).
+    pub fn default_name(&self) -> &str {
+        &self.default_name
+    }
+
+    /// Returns the number of events that the group has not committed yet.
+    ///
+    /// # Errors
+    /// Returns an error if the broker does not answer.
+    pub async fn unread(&self) -> Result<u64, Fault> {
+        Ok(GroupProgress::of(self.positions().await?.values()).unread)
+    }
+
+    /// Reads the position of the job in each partition.
+    pub(super) async fn positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+        let mut positions = crate::state::positions(&self.connection, &self.group).await?;
+        if let Some(uncommitted) = &self.uncommitted {
+            uncommitted.apply_to(&mut positions);
+        }
+        Ok(positions)
+    }
+
+    /// Returns whether the consumer group has assigned partitions. A local topic needs no
+    /// assignment.
+    pub fn has_joined(&self) -> bool {
+        #[cfg(feature = "kafka")]
+        if let Some(membership) = &self.membership {
+            return membership.assignments() > 0;
+        }
+        true
+    }
+
+    /// Returns the time since the consumer last polled Kafka; `None` before its first poll, while it
+    /// loads the state, and for a local topic. A consumer that does not poll for minutes is stuck.
+    pub fn since_last_poll(&self) -> Option<Duration> {
+        if self.copy.is_paused.load(Ordering::Relaxed) {
+            return None;
+        }
+        #[cfg(feature = "kafka")]
+        if let Some(membership) = &self.membership {
+            return membership.since_last_poll();
+        }
+        None
+    }
+}

@@ -1,0 +1,303 @@
+//! Executes the steps of a consumer other than following the topic.
+
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+
+use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, telemetry};
+use geoclaim_consumer::sink::CopyPhase;
+
+use super::{
+    parts::JobParts,
+    plan::{self, Facts, Standing, StateKind, Step},
+    start::RunStart,
+};
+use crate::{
+    CopyGap,
+    copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
+    state::CurrentState,
+    topics::blocking,
+};
+
+/// Least age of a pruned event. Dead letters can be redriven for 30 days by default.
+const LEDGER_AGE: Duration = Duration::from_secs(31 * DAY);
+
+const DAY: u64 = 86_400;
+
+/// Number of events that one transaction deletes from the ledger.
+const PRUNED_AT_ONCE: u32 = 5_000;
+
+/// Time for recording a clean end. Without that stamp, the next run compares the copy.
+const LAST_WRITE: Duration = Duration::from_secs(5);
+
+/// Pause after an outage that has ended a run.
+pub(super) const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
+impl JobParts {
+    /// Returns the step that follows from the facts. Stores and shows what they say about the sink.
+    pub(super) async fn decide(&self, facts: &Facts) -> Result<Step, Fault> {
+        let plan = plan::next(facts);
+        if let Some((copy, phase)) = self.copy.as_ref().zip(plan.lowers) {
+            copy.lower(phase).await?;
+        }
+        match plan.standing {
+            Standing::Unchanged => {}
+            Standing::Right => self.status.show(None, false),
+            Standing::Unchecked => self.status.show(None, true),
+            Standing::Wrong(gap) => self.status.show(Some(gap), false),
+        }
+        Ok(plan.step)
+    }
+
+    /// Executes a step until `stop` completes.
+    pub(super) async fn take(
+        &self,
+        step: Step,
+        start: &RunStart,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Fault> {
+        let work = async {
+            match (step, &self.copy, &start.bookmarks) {
+                (Step::Wait, Some(copy), _) => copy.wait_for_load(&self.status.notices).await,
+                (Step::Rewind, _, Some(bookmarks)) => {
+                    let starts = start
+                        .positions
+                        .iter()
+                        .map(|(id, at)| (*id, at.start..at.start));
+                    bookmarks.set(starts.collect()).await
+                }
+                (Step::PassMissed, ..) => self.pass_missed(start).await,
+                #[cfg(feature = "kafka")]
+                (Step::Resync, ..) => self.resync_output(start).await,
+                _ => Ok(()),
+            }
+        };
+        match (step, &self.copy) {
+            // A load must give up its turn when it is stopped.
+            (Step::Load(kind), Some(copy)) => self.load(copy, kind, stop).await,
+            _ => tokio::select! {
+                biased;
+                () = stop => Ok(()),
+                done = Box::pin(work) => done,
+            },
+        }
+    }
+
+    /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
+    /// the load of another one.
+    pub(super) async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
+        match step {
+            Err(fault) if self.is_fenced(&fault) => Ok(false),
+            Err(fault) if fault.kind == FaultKind::Unavailable && !self.has_end() => {
+                telemetry::retried("load the state", &fault, 1);
+                tokio::time::sleep(RESTART_PAUSE).await;
+                Ok(false)
+            }
+            step => step.map(|()| true),
+        }
+    }
+
+    pub(super) fn is_fenced(&self, fault: &Fault) -> bool {
+        fault.kind == FaultKind::Fenced && self.copy.is_some()
+    }
+
+    async fn load(
+        &self,
+        copy: &RegionalCopy,
+        kind: LoadKind,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Fault> {
+        let end = Box::pin(self.context.load(copy, kind, stop)).await?;
+        self.loads
+            .lock()
+            .add(kind, end.clone(), &self.context.counters);
+        let LoadEnd::Compared { gap, has_changed } = end else {
+            return Ok(());
+        };
+        if self.loads.lock().is_group_shared {
+            // The next records go to the other sink again.
+            return copy.lower(CopyPhase::Doubtful).await;
+        }
+        self.status.show(gap, false);
+        // The cleaning of a local directory keeps the records that a group has not read.
+        if has_changed && self.input.topic_id.is_some() && self.job.replay.is_none() {
+            let state = CurrentState::find(&self.job.connection, &self.context.store).await?;
+            if let Some(bookmarks) = self.context.bookmarks(&state).await? {
+                self.commit([(0, bookmarks.reached(0))].into()).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Resyncs the output topic, which includes the records that the group has missed.
+    #[cfg(feature = "kafka")]
+    async fn resync_output(&self, start: &RunStart) -> Result<(), Fault> {
+        if let Some(output) = &self.output {
+            let mut next = output.resync(&self.context, start.next()).await?;
+            let committed = |id: &i32| start.positions.get(id).map(|at| at.next - at.missed);
+            next.retain(|id, next| committed(id) != Some(*next));
+            self.commit(next).await;
+        }
+        Ok(())
+    }
+
+    /// Gives the sink what the state has of missed records, and moves its position past them.
+    async fn pass_missed(&self, start: &RunStart) -> Result<(), Fault> {
+        let missed = start.missed(self);
+        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
+        for (partition, range) in missed.iter().filter(|(_, range)| range.start > 0) {
+            // Without bookmarks, the Kafka client reports it.
+            if start.bookmarks.is_some() {
+                telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
+            }
+        }
+        let is_complete = start.kind == StateKind::Complete;
+        let has_past = start.earlier_offsets(self).await.is_some() && start.bookmarks.is_none();
+        #[cfg(feature = "kafka")]
+        let written = match start.output(self) {
+            Some(output) if is_complete && start.state.has_forgotten(&missed) => {
+                Some(output.written(&self.context).await?)
+            }
+            Some(output) if !is_complete => {
+                output.mark_incomplete(&self.context).await;
+                None
+            }
+            _ => None,
+        };
+        #[cfg(not(feature = "kafka"))]
+        let written = None;
+        if let Some(checkpoints) = &self.checkpoints {
+            // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
+            if start.gaps.is_some() {
+                return Ok(());
+            }
+            checkpoints
+                .save_missed(&self.context.selection, &missed, &self.group_past().await)
+                .await?;
+        } else if start.kind.is_kept() {
+            let state = match written {
+                Some(_) => start.state.again().await?,
+                None => start.state.clone(),
+            };
+            self.context
+                .apply_missed(state, missed, written, has_past)
+                .await?;
+        }
+        match &start.bookmarks {
+            _ if self.job.replay.is_some() => {}
+            Some(bookmarks) => {
+                let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
+                // An older sink has read from a lower offset, and keeps that as its first.
+                bookmarks.set(ranges.collect()).await?;
+            }
+            None if is_complete => self.commit(ends).await,
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Sets the offsets of the group. This fails while it has members, which commit their own.
+    pub(super) async fn commit(&self, offsets: BTreeMap<i32, i64>) {
+        if let Some(uncommitted) = &self.job.uncommitted {
+            return uncommitted.set(offsets);
+        }
+        if offsets.is_empty() {
+            return;
+        }
+        let (connection, group) = (self.job.connection.clone(), self.status.group.clone());
+        let commit = move || {
+            connection
+                .place()
+                .commit(connection.topic_name(), &group, &offsets)
+        };
+        if let Err(fault) = blocking(commit).await {
+            telemetry::minor_failure("set the offsets of the group", &fault);
+        }
+    }
+
+    /// Records in the copy that this job writes, unless the stamp of another job is still there.
+    pub(super) async fn open_run(&self) -> Result<(), Fault> {
+        let Some(copy) = &self.copy else {
+            return Ok(());
+        };
+        let open = copy.restamp(|stamp| {
+            stamp.open_run.get_or_insert_with(|| self.run.clone());
+        });
+        open.await
+    }
+
+    /// Keeps in the checkpoint of the group what later runs must know of this one, and shows what earlier runs have
+    /// missed. Returns the step to take.
+    pub(super) async fn save_start(&self, step: Step) -> Step {
+        let Some(tracker) = &self.tracker else {
+            return step;
+        };
+        let mut tracker = tracker.lock().await;
+        let lost = Some(CopyGap::ForgottenDeletions);
+        if self.status.gap_to_topic() == lost && !tracker.save_loss().await {
+            // The group stays where it is, so that each run says so.
+            return Step::Done;
+        }
+        if tracker.has_loss() {
+            self.status.show(lost, false);
+        }
+        tracker.save_first_batch().await;
+        step
+    }
+
+    /// Records the offsets of the group in the store, unless the sink is a copy.
+    pub(super) async fn save_offsets(&self) {
+        let save = async {
+            if let Some(tracker) = self.any_tracker() {
+                tracker.lock().await.save_offsets().await;
+            }
+        };
+        // The sink can wait for the lock meanwhile. With older offsets, a run can only report too many lost deletions.
+        drop(tokio::time::timeout(LAST_WRITE, save).await);
+    }
+
+    /// Records in the copy that this job has ended cleanly, and after which record.
+    pub(super) async fn close_run(&self, start: &RunStart) {
+        let Some(copy) = self.copy.as_ref().filter(|_| start.is_stamped(self)) else {
+            return;
+        };
+        let close = async {
+            let is_unsure = self.loads.lock().is_unsure(&self.context.counters);
+            let last_record = self.context.last_record().await?;
+            let close = copy.restamp(|stamp| {
+                stamp.open_run.take_if(|run| *run == self.run);
+                // The next run must compare the copy, whichever other job ends meanwhile.
+                if is_unsure {
+                    stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
+                    stamp.compared.unsure_run = Some(self.run.clone());
+                }
+                let counters = &self.context.counters;
+                stamp.may_lack_versions |= counters.may_lack_versions.load(Ordering::Relaxed);
+                stamp.last_record = last_record.or(stamp.last_record);
+            });
+            close.await
+        };
+        if let Ok(Err(fault)) = tokio::time::timeout(LAST_WRITE, close).await {
+            telemetry::minor_failure("record the end of the run", &fault);
+        }
+    }
+
+    /// Deletes the events from the ledger whose records the topic no longer has.
+    pub(super) async fn prune_ledger(&self, state: &CurrentState) {
+        let is_trimmed = state.span.is_trimmed();
+        let retention = self.job.settings.ledger_retention;
+        if !(state.is_kept() && is_trimmed && (self.copy.is_some() || retention.is_some())) {
+            return;
+        }
+        let pruned = async {
+            let connection = self.job.connection.clone();
+            let earliest = blocking(move || connection.place().earliest(connection.topic_name()));
+            let age = earliest.await?.map(|time| SystemClock.now().since(time));
+            let least = age.unwrap_or_default().max(LEDGER_AGE) + Duration::from_secs(DAY);
+            let age = least.max(retention.unwrap_or_default());
+            while self.context.sink.forget(age, PRUNED_AT_ONCE).await? >= PRUNED_AT_ONCE.into() {}
+            Ok::<_, Fault>(())
+        };
+        if let Err(fault) = pruned.await {
+            telemetry::minor_failure("delete old events from the ledger", &fault);
+        }
+    }
+}

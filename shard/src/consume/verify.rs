@@ -1,0 +1,251 @@
+//! Job that compares a regional copy with the state of its topic.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
+
+use super::ConsumeJob;
+#[cfg(feature = "kafka")]
+use crate::state::route::TopicRoute;
+use crate::{
+    CopyGap, JobFuture, StateProgress, Verified,
+    copy::{
+        BOOKMARK_PATIENCE, CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy,
+        records_behind, without_applied_changes,
+    },
+    notice::{COMPLETING, NoticeList},
+    sink::SinkUrl,
+    state::CurrentState,
+};
+
+/// Number of features of each kind that the result names.
+const EXAMPLES: usize = 100;
+
+/// Job that answers whether a copy is complete and current. It compares the values of all rows, so
+/// it downloads the stored bodies of the region. It also checks the spatial index and the types of the
+/// columns. It can run beside a consumer, and writes nothing to the sink unless it repairs.
+///
+/// Made by [`ConsumeJob::verify`].
+#[derive(Debug)]
+#[must_use = "a job does nothing until it is awaited"]
+pub struct VerifyJob {
+    job: ConsumeJob,
+    repairs: bool,
+    progress: StateProgress,
+}
+
+impl ConsumeJob {
+    /// Compares the sink with the state of the topic, instead of consuming. Give the job the areas,
+    /// the clipping and the names of the consumer. The sink must be a GeoPackage or PostGIS.
+    pub fn verify(self) -> VerifyJob {
+        VerifyJob {
+            job: self,
+            repairs: false,
+            progress: StateProgress::default(),
+        }
+    }
+}
+
+impl VerifyJob {
+    /// Makes the copy equal first. A running consumer pauses meanwhile.
+    pub fn repair(mut self) -> Self {
+        self.repairs = true;
+        self
+    }
+
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn progress(&self) -> StateProgress {
+        self.progress.clone()
+    }
+
+    async fn run(mut self) -> Result<Verified, Fault> {
+        let started = Stopwatch::start();
+        self.job.check()?;
+        self.job.read_selection();
+        let no_replica = || {
+            let detail = "cannot verify the sink: it does not keep features; hint: use gpkg:FILE or postgres://…";
+            Fault::configuration(detail).about(Setting::Sink)
+        };
+        match &self.job.url {
+            Some(url) if !url.keeps_state() => return Err(no_replica()),
+            Some(SinkUrl::GeoPackage(file))
+                if !self.repairs && !std::path::Path::new(file).exists() =>
+            {
+                let detail = format!(
+                    "cannot verify {file}: it does not exist; hint: check its name, or consume into it"
+                );
+                return Err(Fault::new(FaultKind::Missing, detail));
+            }
+            Some(url) if self.repairs => url.check_layer(&self.job.options).await?,
+            _ => {}
+        }
+        self.job.options.is_read_only = !self.repairs;
+        let connection = self.job.connection.clone();
+        let span = crate::state::span(&connection).await?;
+        let store = connection.readable_store().await?;
+        let local_id = connection.place().is_local().then_some(&*span.id);
+        let default_name = self.job.default_name(local_id).await;
+        let name = self.job.name.clone().unwrap_or(default_name);
+        let notices = NoticeList::new(connection.notice_handler());
+        let mut context = self.job.open_sink(store, &name, None, notices).await?;
+        context.progress = self.progress.in_spool(context.progress.spool());
+        let verified = async {
+            let open = context.open_copy(&name, &span.id, self.job.layer_address(), self.repairs);
+            let open = open.await?.ok_or_else(no_replica)?;
+            Ok::<_, Fault>(Verified {
+                other_owners: open.others,
+                ..verify(&context, &open.copy, self.repairs).await?
+            })
+        };
+        let verified = verified.await;
+        let closed = context.sink.close().await;
+        let verified = verified?;
+        tracing::info!(
+            target: "geoclaim::stream::consume::verify",
+            equal = verified.equal,
+            missing = verified.missing,
+            different = verified.different,
+            extra = verified.extra,
+            "compared the copy with the state of the topic"
+        );
+        closed.map(|()| Verified {
+            snapshot_bytes: context.progress.bytes_read(),
+            seconds: started.elapsed().as_secs_f64(),
+            ..verified
+        })
+    }
+}
+
+async fn verify(
+    context: &CopyContext,
+    copy: &RegionalCopy,
+    repairs: bool,
+) -> Result<Verified, Fault> {
+    let mut state = CurrentState::find(&context.connection, &context.store).await?;
+    if !state.is_complete() {
+        return Err(unknown(state));
+    }
+    #[cfg(feature = "kafka")]
+    let route = checked_route(context, &state).await?;
+    let check = context.sink.replica().and_then(|it| it.layer_check());
+    // A damaged index would make the writes of the load fail.
+    if let Some(check) = check.filter(|_| repairs)
+        && check.index_flaw().await?.is_some()
+    {
+        check.rebuild_index().await?;
+    }
+    if repairs && let Some(check) = check {
+        check.restore_system().await?;
+    }
+    let mut is_repaired = !repairs;
+    while !is_repaired {
+        copy.wait_for_load(&context.notices).await?;
+        let ended = context
+            .load(copy, LoadKind::Repair, std::future::pending())
+            .await?;
+        is_repaired = ended != LoadEnd::Left;
+        state = state.again().await?;
+    }
+    let repair = context.counters.report(0.0);
+    let region = context.region(context.with_release(state).await?).await?;
+    let state = region.reader.state.clone();
+    if !region.reader.is_complete() {
+        return Err(unknown(state));
+    }
+    // The router can have changed the area during the repair.
+    #[cfg(feature = "kafka")]
+    let route = match repairs {
+        true => checked_route(context, &state).await?,
+        false => route,
+    };
+    #[cfg(feature = "kafka")]
+    if let Some(route) = route
+        && let Some(notice) = route.lag_notice(&context.connection).await
+    {
+        context.notices.give(notice);
+    }
+    let behind = match context.bookmarks(&state).await? {
+        Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
+        None => None,
+    };
+    let (findings, strangers) = context
+        .reconcile(copy, region, Depth::Bodies, false)
+        .await?;
+    let Findings {
+        equal,
+        named,
+        mut unnamed,
+        ..
+    } = without_applied_changes(findings, state, copy, &context.progress).await?;
+    let (index_flaw, column_flaws) = match check {
+        Some(check) => (
+            check.index_flaw().await?,
+            check.column_flaws(repairs).await?,
+        ),
+        None => Default::default(),
+    };
+    let mut shown = [0; 3];
+    let named = named.into_iter().map(|(id, (kind, _))| (id, kind));
+    let examples = BTreeMap::from_iter(named).into_iter().filter(|(_, kind)| {
+        let at = Findings::place(*kind);
+        (unnamed[at], shown[at]) = (unnamed[at] + 1, shown[at] + 1);
+        shown[at] <= EXAMPLES
+    });
+    let examples = examples.collect();
+    let [missing, extra, different] = unnamed;
+    Ok(Verified {
+        behind,
+        equal,
+        missing,
+        extra,
+        different,
+        foreign: strangers.foreign,
+        unreadable: context.counters.report(0.0).dead_lettered - repair.dead_lettered,
+        index_flaw,
+        column_flaws,
+        examples,
+        repaired: repair.applied + repair.left,
+        ..Verified::default()
+    })
+}
+
+/// Returns the route of a regional topic. Refuses one whose state is not that of the source within the areas.
+#[cfg(feature = "kafka")]
+async fn checked_route(
+    context: &CopyContext,
+    state: &CurrentState,
+) -> Result<Option<TopicRoute>, Fault> {
+    let Some(route) = TopicRoute::of(state).await? else {
+        return Ok(None);
+    };
+    route.check("read", &context.selection.areas).await?;
+    if let Some(cause) = route.retirement() {
+        let detail =
+            format!("cannot verify the copy: {cause}; hint: give the router that area again");
+        return Err(Fault::new(FaultKind::Missing, detail));
+    }
+    route.check_resynced(&context.selection.areas).await?;
+    route.check_offsets(&state.span.ends(), "try again")?;
+    Ok(Some(route))
+}
+
+/// Returns the fault for a state that a copy cannot be compared with.
+fn unknown(state: CurrentState) -> Fault {
+    let why = match state.is_kept() {
+        true => CopyGap::IncompleteState.to_string(),
+        false => format!(
+            "the topic has deleted events, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}"
+        ),
+    };
+    let fault = || Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}"));
+    state.damage.unwrap_or_else(fault)
+}
+
+impl IntoFuture for VerifyJob {
+    type Output = Result<Verified, Fault>;
+    type IntoFuture = JobFuture<Verified>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}

@@ -1,0 +1,184 @@
+//! Keeps an output topic equal to the state within the areas, so that copies behind it are right.
+//!
+//! A topic has no place for a status, so the store has it: the areas and the state that the output was
+//! last made to agree with. After a change of these, the state passes through the sink's ledger again.
+
+use std::collections::BTreeMap;
+
+use geoclaim_common::{
+    Digest, Fault,
+    kafka::layout_of,
+    retention::{output_status, portable_key},
+    store,
+};
+use object_store::{ObjectStoreExt as _, path::Path};
+use parking_lot::Mutex;
+
+use super::{context::CopyContext, resync::SinkResync};
+use crate::{
+    Connection, Notice,
+    state::{CurrentState, StateReader},
+    topics::blocking,
+};
+
+/// Status of an output that has missed records which the state lacks, too.
+const INCOMPLETE: &str = "incomplete";
+
+/// Topic that a consumer writes.
+#[derive(Debug)]
+pub(crate) struct Output {
+    connection: Connection,
+    key: Path,
+    /// Id of the topic when the run began. `None` if the broker has no ids for topics.
+    topic_id: Mutex<Option<u128>>,
+}
+
+impl Output {
+    /// Names the output of a consumer.
+    pub(crate) fn new(input: &Connection, topic: &str, consumer: &str) -> Self {
+        let names = format!("{}\n{topic}\n{consumer}", input.topic_name());
+        Self {
+            connection: input.clone().topic(topic),
+            key: output_status(Digest::of(names.as_bytes())),
+            topic_id: Mutex::default(),
+        }
+    }
+
+    /// Notes the topic that a run begins with.
+    pub(crate) async fn begin_run(&self) -> Result<(), Fault> {
+        let id = self.current_id().await?;
+        let earlier = std::mem::replace(&mut *self.topic_id.lock(), id);
+        if earlier.is_some() && earlier != id {
+            tracing::warn!(
+                target: "geoclaim::stream::copy::output",
+                topic = self.connection.topic_name(),
+                "the output topic was recreated; it gets the state again, if the input keeps one"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the topic is another than at the start of the run.
+    pub(crate) async fn is_recreated(&self) -> Result<bool, Fault> {
+        let id = self.current_id().await?;
+        Ok(*self.topic_id.lock() != id)
+    }
+
+    async fn current_id(&self) -> Result<Option<u128>, Fault> {
+        let connection = self.connection.clone();
+        blocking(move || {
+            let kafka = connection.place().kafka_to("write to a topic")?;
+            Ok(layout_of(kafka, connection.topic_name())?.0)
+        })
+        .await
+    }
+
+    /// Returns the status of an output that agrees with a state.
+    async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
+        let id = crate::state::span(&self.connection).await?.id;
+        let status = format!("{id} {} {}", state.basis(), context.selection.text());
+        Ok(format!(
+            "{}{}",
+            partitions(state),
+            Digest::of(status.as_bytes())
+        ))
+    }
+
+    /// Returns whether the output must be [resynced](Self::resync). `has_read` says that the records
+    /// from the position of the group on do not fill an empty output.
+    pub(crate) async fn is_outdated(
+        &self,
+        context: &CopyContext,
+        state: &CurrentState,
+        has_read: bool,
+    ) -> Result<bool, Fault> {
+        let status = self.status(context, state).await?;
+        if let Some(stored) = self.stored(context).await? {
+            return Ok(stored != status);
+        }
+        // An output of an earlier release counts as right.
+        let is_outdated = has_read && context.sink.features(0).await?.is_empty();
+        if !is_outdated {
+            self.store(context, status).await;
+        }
+        Ok(is_outdated)
+    }
+
+    /// Remembers that the output lacks changes.
+    pub(crate) async fn mark_incomplete(&self, context: &CopyContext) {
+        self.store(context, INCOMPLETE.to_owned()).await;
+    }
+
+    async fn stored(&self, context: &CopyContext) -> Result<Option<bytes::Bytes>, Fault> {
+        let key = portable_key(&context.store, self.key.clone()).await?;
+        store::read(&context.store, &key, 1 << 10).await
+    }
+
+    async fn store(&self, context: &CopyContext, status: String) {
+        let write = async {
+            let key = portable_key(&context.store, self.key.clone()).await?;
+            Ok::<_, Fault>(context.store.put(&key, status.into()).await?)
+        };
+        if let Err(fault) = write.await {
+            let cause = fault.one_line();
+            context.notices.give(Notice::UnwatchedOutput { cause });
+        }
+    }
+
+    /// Reads what the output has. Read it before the input, so that the state of the input knows all
+    /// that other members have written.
+    pub(crate) async fn written(&self, context: &CopyContext) -> Result<StateReader, Fault> {
+        let state = CurrentState::find(&self.connection, &context.store).await?;
+        state.read(&context.progress, StateReader::of_entries).await
+    }
+
+    /// Passes on what differs between the output and the state. Features with a record at or after
+    /// `next` are left to their events. Returns the offsets at which the group continues.
+    pub(crate) async fn resync(
+        &self,
+        context: &CopyContext,
+        mut next: BTreeMap<i32, i64>,
+    ) -> Result<BTreeMap<i32, i64>, Fault> {
+        // This lets the sink drop the ledger of an earlier topic, which would hold events back.
+        context.sink.features(0).await?;
+        let written = self.written(context).await?;
+        let is_trimmed = written.state.span.is_trimmed();
+        // The snapshots are those of an earlier output, and the log has all of this one.
+        let is_recreated = written.state.is_kept() && !written.state.is_complete() && !is_trimmed;
+        let state = CurrentState::find(&context.connection, &context.store).await?;
+        let region = context.region(state).await?;
+        let (state, is_complete) = (region.reader.state.clone(), region.reader.is_complete());
+        let status = self.status(context, &state).await?;
+        let stored = self.stored(context).await?;
+        // Since partitions were added, only the state has the events of a feature in their order.
+        let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
+        if is_recreated || !(is_ordered || state.is_log_enough()) {
+            next = state.span.ends();
+        }
+        let resync = SinkResync {
+            ranges: next.iter().map(|(id, next)| (*id, 0..*next)).collect(),
+            includes_older: true,
+            includes_deletions: false,
+            // The ledger has forgotten events that copies behind the output remember.
+            renames_events: is_trimmed,
+            written: Some(written),
+        };
+        context.resync(region, resync).await?;
+        if is_recreated && is_complete {
+            let job = self.connection.snapshot().within(&context.progress);
+            if let Err(fault) = job.declare_complete().run_in(&context.store, true).await {
+                let cause = fault.one_line();
+                context.notices.give(Notice::NoSnapshot { cause });
+                // The next run tries again.
+                return Ok(next);
+            }
+        }
+        self.store(context, status).await;
+        Ok(next)
+    }
+}
+
+/// Returns the start of a status.
+fn partitions(state: &CurrentState) -> String {
+    format!("{} partitions ", state.span.offsets.len())
+}

@@ -1,0 +1,78 @@
+//! Why a sink or a copy lacks events.
+
+use std::fmt;
+
+use geoclaim_common::Setting;
+
+/// Why a sink lacks events that its consumer group has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Shortfall {
+    /// The sink has not read the topic yet.
+    NewSink,
+    /// The sink has no bookmarks in the topic, but other data, as from an earlier release.
+    NoBookmarks,
+    /// The sink was filled with other areas, or with other clipping.
+    NewAreas,
+    /// The sink was restored from a backup, another sink uses the same group, or a replay with other
+    /// areas has changed it.
+    OlderSink,
+}
+
+/// Why a copy may differ from the published state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyGap {
+    /// A plain topic has deleted records that the copy has not read.
+    ExpiredRecords,
+    /// The copy must be compared with the state, but that is incomplete.
+    IncompleteState,
+    /// Features were dead-lettered, or refused by the sink.
+    FailedFeatures,
+    /// The sink has this number of rows from an earlier release, which the state does not know.
+    UnknownRows(u64),
+    /// The topic must have snapshots, but the store has none.
+    LostSnapshots,
+    /// The consumer has missed deletions that the state no longer remembers.
+    ForgottenDeletions,
+    /// Other members of the consumer group write their events to another sink.
+    SharedGroup,
+    /// The sink cannot be compared with the state, and its group has passed records that the topic lacks.
+    LostRecords,
+    /// The router of a regional topic has a smaller area than the consumer, no longer has that area, or
+    /// has not yet sent all of its features.
+    UnroutedArea,
+    /// The group has changed between the topics of a router, so its sink can have features that
+    /// this topic never removes.
+    OtherTopic,
+    /// A call of a handler has ended after another member had got its partition, so it can have
+    /// overwritten a later change. [`Notice::LateCalls`](crate::Notice::LateCalls) names the features.
+    LateCalls,
+}
+
+/// How an incomplete state becomes complete.
+pub const COMPLETING: &str = "publish the whole dataset and delete missing features";
+
+/// The same for a topic that a router feeds.
+pub const REFILLING: &str = "for a regional topic, run its router instead, which refills it; hint: if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";
+
+/// How the table of a handler becomes right, whatever it has got.
+const BEGINNING_ANEW: &str = "begin anew, with a new group and without the features that you have";
+
+impl fmt::Display for CopyGap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
+            Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; hint: {COMPLETING}; hint: for a handler that has got features, then also {BEGINNING_ANEW}; hint: {REFILLING}"),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; hint: remove these causes, such as a damaged body, a limit or another owner of their rows, and the next run applies them".to_owned(),
+            Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; hint: check the address of the store; hint: if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"),
+            Self::ForgottenDeletions => format!("the group has missed deletions that are more than 35 days old, and the topic has forgotten them; hint: {BEGINNING_ANEW}"),
+            Self::LostRecords => format!("the topic was recreated or truncated after the group had read it, or has lost events that no snapshot had, or the group's offset was set beyond its end, so removals can be missing; hint: {BEGINNING_ANEW}; hint: if the source has not been published whole since then, first {COMPLETING}"),
+            Self::LateCalls => format!("this member has written features after it had lost their partition, so the table can have outdated ones; hint: stop the group, reset its offsets to the earliest, and start it again, so that it resyncs; hint: or {BEGINNING_ANEW}"),
+            Self::OtherTopic => format!("the group has read another topic of the same router or its source, so removals can be missing; hint: {BEGINNING_ANEW}"),
+            Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
+            Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
+            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+        })
+    }
+}

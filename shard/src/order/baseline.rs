@@ -1,0 +1,131 @@
+//! Fills the histories from the parts of a snapshot near the areas, and from the records after it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
+
+use geoclaim_common::Fault;
+
+use super::{
+    Offsets,
+    histories::Histories,
+    journal::{EventJournal, JournalEntry},
+    offset_of,
+    outline::SelectionOutline,
+};
+use crate::{
+    base::worker::Worker,
+    copy::CopyContext,
+    parts::{FeatureRow, near_rows, reaches},
+    state::{CurrentState, ForgottenDeletions},
+};
+
+/// Histories with the state from which they began.
+#[derive(Debug)]
+pub(super) struct Baseline {
+    /// Ends at the offsets that it was read for, or at its snapshot if that is ahead.
+    pub(super) state: CurrentState,
+    pub(super) histories: Histories,
+    /// Offsets before which the histories have all records of the tail.
+    pub(super) reached: Offsets,
+    pub(super) outline: SelectionOutline,
+}
+
+impl Baseline {
+    /// Reads the last snapshot before these offsets, or else the first one after them.
+    pub(super) async fn read(
+        context: &CopyContext,
+        now: &CurrentState,
+        offsets: &Offsets,
+    ) -> Result<Self, Fault> {
+        let state = now.nearest(offsets).await?;
+        let (state, _pin) = state.pin().await?;
+        let outline = SelectionOutline::of(&context.selection);
+        let offsets = offsets.clone();
+        let read = move |state, worker: &_| Self::of_snapshot(state, &offsets, &outline, worker);
+        state.read(&context.progress, read).await
+    }
+
+    fn of_snapshot(
+        mut state: CurrentState,
+        offsets: &Offsets,
+        outline: &SelectionOutline,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
+        let tail = Offsets::from_iter(state.tail().into_iter().map(|(id, at)| (id, at.start)));
+        for (id, range) in &mut state.span.offsets {
+            range.end = offset_of(offsets, *id).max(offset_of(&tail, *id));
+        }
+        let mut journal = EventJournal::new(worker.spool())?;
+        let add = |row: FeatureRow| {
+            let is_near = outline.is_near(&row);
+            let entry = state.adopt(row.entry);
+            let base = JournalEntry::of_state(&entry, is_near);
+            journal.set_base(&entry.feature_id, &base)
+        };
+        let parts = &state.manifest.parts;
+        near_rows(&state.snapshots, parts, Some(&outline.areas), worker, add)?;
+        Ok(Self {
+            reached: tail.clone(),
+            histories: Histories {
+                journal,
+                snapshot: state.manifest.clone(),
+                forgotten: ForgottenDeletions::default(),
+                tail,
+                parts: BTreeSet::new(),
+                is_complete: state.is_complete(),
+            },
+            outline: outline.clone(),
+            state,
+        })
+    }
+
+    /// Learns which deletions the snapshots since its own have dropped.
+    pub(super) async fn list_snapshots(&mut self, now: &CurrentState) -> Result<(), Fault> {
+        self.histories.forgotten.add(&self.state.manifest);
+        self.histories.forgotten.refresh(now).await
+    }
+
+    /// Returns whether the log still has the records that lead to these offsets.
+    pub(super) fn leads_to(&self, now: &CurrentState, ends: &Offsets) -> bool {
+        let starts = now.span.starts();
+        let mut ranges = self.ranges_to(ends).into_iter();
+        ranges.all(|(id, range)| range.start >= offset_of(&starts, id))
+    }
+
+    /// Adds the records of the tail before these offsets.
+    pub(super) fn catch_up(&mut self, ends: &Offsets, worker: &Worker) -> Result<(), Fault> {
+        let ranges = self.ranges_to(ends);
+        self.add_records(&ranges, worker)?;
+        self.reached
+            .extend(ranges.into_iter().map(|(id, range)| (id, range.end)));
+        Ok(())
+    }
+
+    pub(super) fn add_records(
+        &mut self,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        worker: &Worker,
+    ) -> Result<(), Fault> {
+        worker.begin("records read");
+        let areas = Arc::clone(&self.outline.areas);
+        let keeps = move |envelope: &_| reaches(envelope, Some(&areas));
+        let add = |row: FeatureRow| {
+            let mut entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
+            entry.is_fresh = row.entry.is_fresh(self.histories.snapshot.latest());
+            self.histories.journal.add(&row.entry.feature_id, &entry)
+        };
+        let is_whole = self.state.rows_in(ranges, keeps, worker, add)?;
+        self.histories.is_complete &= is_whole;
+        Ok(())
+    }
+
+    fn ranges_to(&self, ends: &Offsets) -> BTreeMap<i32, Range<i64>> {
+        let ranges = ends
+            .iter()
+            .map(|(id, end)| (*id, offset_of(&self.reached, *id)..*end));
+        ranges.filter(|(_, range)| !range.is_empty()).collect()
+    }
+}

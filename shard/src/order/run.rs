@@ -1,0 +1,143 @@
+//! What the polling thread, the engine and the takeovers of one run share.
+
+use std::sync::{Arc, atomic::AtomicBool};
+
+use futures_util::future::try_join_all;
+use geoclaim_common::{Fault, FaultKind};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{
+    Offsets,
+    checkpoint::StoredName,
+    checkpoint_store::{CheckpointStore, GroupPast},
+    outline::name_of,
+    partition::OwnedPartition,
+    state::{Halt, OrderState},
+};
+use crate::{CopyGap, copy::CopyContext};
+
+/// The ordering rule for one run of an engine, which has one selection.
+#[derive(Debug)]
+pub(crate) struct OrderedRun {
+    pub(super) context: CopyContext,
+    pub(super) checkpoints: Arc<CheckpointStore>,
+    pub(super) past: GroupPast,
+    /// Name of the selection.
+    pub(super) selection: StoredName,
+    /// Whether the topic keeps a state. Otherwise the run knows only the records that are left.
+    pub(super) has_state: bool,
+    pub(super) state: Mutex<OrderState>,
+    /// Signals a new partition, or a record that waits for more of the state.
+    pub(super) work: Arc<Notify>,
+    /// Whether this work is under way, or is being retried.
+    pub(crate) is_working: AtomicBool,
+    /// Signals that this work has failed for good, or that the run is fenced or must restart.
+    pub(super) failed: Notify,
+    /// Held while the sink applies a batch.
+    pub(super) applying: tokio::sync::Mutex<()>,
+    /// Held while checkpoints are written, so that the latest one stays.
+    pub(super) saving: tokio::sync::Mutex<()>,
+}
+
+impl OrderedRun {
+    pub(crate) fn new(
+        context: CopyContext,
+        checkpoints: Arc<CheckpointStore>,
+        past: GroupPast,
+        has_state: bool,
+    ) -> Arc<Self> {
+        let work = Arc::default();
+        let state = OrderState::new(Arc::clone(&work), Arc::clone(&checkpoints.has_warned));
+        Arc::new(Self {
+            selection: StoredName::Known(name_of(context.selection.shape())),
+            context,
+            checkpoints,
+            past,
+            has_state,
+            state: Mutex::new(state),
+            work,
+            is_working: AtomicBool::new(false),
+            failed: Notify::new(),
+            applying: Default::default(),
+            saving: Default::default(),
+        })
+    }
+
+    /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
+    pub(crate) fn gap(&self) -> Option<CopyGap> {
+        let state = self.state.lock();
+        if state.has_overwritten() {
+            Some(CopyGap::LateCalls)
+        } else if self.has_state {
+            state.gap()
+        } else {
+            None
+        }
+    }
+
+    /// Forgets the gaps of partitions that other members have now.
+    pub(crate) fn forget_released(&self) {
+        self.state.lock().handed_over();
+    }
+
+    /// Returns whether a takeover has yet to tell if the sink is right.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.state.lock().is_busy()
+    }
+
+    /// Returns whether [`Self::gap`] is known: it rests on the state of the topic, or on a late call.
+    pub(crate) fn has_taken_over(&self) -> bool {
+        let state = self.state.lock();
+        state.lookups().baseline().is_some() || state.has_overwritten()
+    }
+
+    /// Returns the offsets before which this member has finished its partitions.
+    pub(crate) fn reached(&self) -> Offsets {
+        self.state.lock().reached()
+    }
+
+    /// Returns why the run must end, if it must.
+    pub(crate) fn halt(&self) -> Option<Halt> {
+        self.state.lock().halt()
+    }
+
+    /// Returns whether some member has brought a partition to the selection of this run.
+    pub(crate) async fn has_selection(&self, partition: i32) -> Result<bool, Fault> {
+        let Some(checkpoint) = self.checkpoints.read(partition).await? else {
+            return Ok(true);
+        };
+        let awaits_resync = self.state.lock().topic().awaits_resync(&checkpoint);
+        let is_resyncing = checkpoint.is_moving() || awaits_resync;
+        Ok(checkpoint.selection.current == self.selection && !is_resyncing)
+    }
+
+    /// Stores the checkpoints of those of some partitions that this member still has.
+    ///
+    /// If another member has acquired one, only the group can tell which of the two has the
+    /// partition. So the run commits nothing more and stops, and the job joins the group again.
+    pub(super) async fn save(&self, partitions: &[i32]) -> Result<(), Fault> {
+        let _saving = self.saving.lock().await;
+        let saved = try_join_all(partitions.iter().map(|id| self.write_checkpoint(*id))).await;
+        if let Err(fault) = &saved
+            && fault.kind == FaultKind::Fenced
+        {
+            tracing::warn!(target: "geoclaim::stream::order::run", "{}; joining the group again", fault.one_line());
+            self.state.lock().halted(Halt::Fenced);
+            self.failed.notify_one();
+        }
+        saved.map(drop)
+    }
+
+    async fn write_checkpoint(&self, id: i32) -> Result<(), Fault> {
+        let checkpoint = {
+            let state = self.state.lock();
+            state.owned(id).map(OwnedPartition::checkpoint).cloned()
+        };
+        if let Some(checkpoint) = checkpoint {
+            let permission = self.checkpoints.write(id, &checkpoint).await?;
+            self.state.lock().saved(id, &checkpoint, permission.err());
+        }
+        Ok(())
+    }
+}

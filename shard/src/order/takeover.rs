@@ -1,0 +1,273 @@
+//! The work beside the engine: takes assigned partitions over, and reads the parts of the index that records need.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use geoclaim_common::{
+    Fault, FaultKind,
+    fault::{RetrySettings, pause},
+    telemetry,
+};
+
+use super::{
+    Offsets,
+    baseline::Baseline,
+    offset_of,
+    partition::{MemberPartition, PlannedPartition},
+    resync::HandlerResync,
+    run::OrderedRun,
+    state::{Halt, OrderState},
+    topic_check::starts_of,
+};
+use crate::{base::worker::Worker, state::CurrentState, takeover_plan::TakeoverPlan};
+
+/// Time in which the source reports all partitions of one assignment.
+const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
+
+/// Size of the journal from which it begins anew with a later snapshot, in bytes.
+const JOURNAL_BYTES: u64 = 1 << 30;
+
+/// What each feature of the snapshot adds to that size. The next journal can need its whole index again.
+const JOURNAL_BYTES_PER_FEATURE: u64 = 256;
+
+/// The snapshots with a missing or damaged part, by their numbers.
+type DamagedSnapshots = BTreeMap<u64, Fault>;
+
+impl OrderedRun {
+    /// Works beside an engine until that has ended. The engine must stop at a [failure](Self::failure).
+    /// `stopped` completes when the whole job is stopped.
+    pub(crate) async fn accompany<T>(
+        self: &Arc<Self>,
+        engine: impl Future<Output = Result<T, Fault>>,
+        stopped: impl Future<Output = ()>,
+    ) -> Result<T, Fault> {
+        let stopping = async {
+            stopped.await;
+            self.state.lock().stopped();
+            pending::<Infallible>().await
+        };
+        let mut running = std::pin::pin!(async {
+            let ended = tokio::select! {
+                ended = engine => ended,
+                never = stopping => match never {},
+            };
+            self.close().await;
+            ended
+        });
+        let fault = tokio::select! {
+            ended = &mut running => return ended,
+            fault = self.serve() => fault,
+            never = Box::pin(self.keep_up()) => match never {},
+        };
+        self.failed.notify_one();
+        running.await.and(Err(fault))
+    }
+
+    /// Completes when no further record can be judged.
+    pub(crate) async fn failure(&self) {
+        self.failed.notified().await;
+    }
+
+    /// Does the work that records wait for. Returns only with a fault that no retry removes.
+    async fn serve(self: &Arc<Self>) -> Fault {
+        let mut failures = 0;
+        let mut damaged = BTreeMap::new();
+        loop {
+            if failures == 0 {
+                self.is_working.store(false, Ordering::Relaxed);
+                self.work.notified().await;
+                self.is_working.store(true, Ordering::Relaxed);
+            }
+            // A takeover also lists the snapshots. Without a new partition, it then only catches up
+            // with the records that the other members have read.
+            let lacks_histories = self.state.lock().lacks_histories();
+            let done = if lacks_histories || self.is_busy() {
+                Box::pin(self.take_over(&mut damaged)).await
+            } else {
+                self.read_wanted_parts(&mut damaged).await
+            };
+            match done {
+                Ok(()) => failures = 0,
+                Err(fault) if self.halt() == Some(Halt::EngineFailed) => return fault,
+                Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
+                    failures += 1;
+                    telemetry::retried("read the state of the topic", &fault, failures);
+                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                }
+                Err(fault) => return fault,
+            }
+        }
+    }
+
+    /// Learns of the current snapshot, and begins anew with it if the journal has become large.
+    pub(crate) fn observe(&self, now: &CurrentState) {
+        let mut state = self.state.lock();
+        // A skipped record can be judged months later, when a sweep has deleted this manifest.
+        if self.has_state {
+            state.snapshot_seen(now);
+        }
+        let Some(baseline) = state.lookups().baseline() else {
+            return;
+        };
+
+        let mut reached = state.reached().into_iter();
+        let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
+        let has_later = is_passed && baseline.state.list.numbers.last() < now.list.numbers.last();
+        // A plain topic has no snapshots, but deletes its records.
+        let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
+        let middle = sum(&baseline.histories.tail).midpoint(sum(&baseline.reached));
+        let has_expired = !self.has_state && sum(&now.span.starts()) > middle;
+
+        let most_bytes = JOURNAL_BYTES + JOURNAL_BYTES_PER_FEATURE * now.manifest.features();
+        if (has_later || has_expired) && baseline.histories.journal.bytes() > most_bytes {
+            state.histories_outdated();
+        }
+    }
+
+    /// Adds parts of the index to the histories. If one is gone or damaged, records the number of its snapshot in
+    /// `damaged`, and drops the histories.
+    async fn read_wanted_parts(
+        self: &Arc<Self>,
+        damaged: &mut DamagedSnapshots,
+    ) -> Result<(), Fault> {
+        let Some((wanted, source)) = self.state.lock().lookups().wanted() else {
+            return Ok(());
+        };
+        let number = source.manifest.number;
+        let run = Arc::clone(self);
+        let read = move |worker: &Worker| {
+            for (part, entries) in wanted.iter().zip(source.index_parts(&wanted, worker)) {
+                let entries = entries?;
+                run.state.lock().part_read(*part, &entries)?;
+            }
+            Ok(())
+        };
+        match Worker::run(&self.context.progress, read).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => {
+                damaged.insert(number, fault);
+                self.state.lock().histories_outdated();
+                Ok(())
+            }
+            read => read,
+        }
+    }
+
+    /// Brings the histories and the sink to the offsets at which the new partitions start.
+    async fn take_over(self: &Arc<Self>, damaged: &mut DamagedSnapshots) -> Result<(), Fault> {
+        tokio::time::sleep(ASSIGNMENT_TIME).await;
+        // A new name in such a checkpoint would look like a successor.
+        self.save_releases().await?;
+        let (earlier, taken) = self.state.lock().takeover_began();
+        let context = &self.context;
+        let (group, mut now) = self.check_topic().await?;
+        now.list.numbers.retain(|it| !damaged.contains_key(it));
+        self.acquire(&taken, &group, &now).await?;
+
+        let (starts, ends) = history_range(&self.state.lock(), starts_of(&group), &now);
+        let lacking = to_resync(&self.state.lock());
+
+        let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
+        // Earlier histories are still right for the partitions that this member had before.
+        let (mut baseline, affected) = match earlier {
+            Some(earlier) => (earlier, taken.clone()),
+            None => {
+                let all = starts.keys().copied().collect();
+                (Baseline::read(context, &now, &starts).await?, all)
+            }
+        };
+        if let Some(fault) = damaged.get(&baseline.state.manifest.number) {
+            return Err(fault.clone());
+        }
+        if self.has_state {
+            baseline.list_snapshots(&now).await?;
+        }
+        let covered = self
+            .state
+            .lock()
+            .baseline_read(affected, &baseline, &now, &ends);
+
+        // From here on, the last owners are fenced. The sink has had nothing of this one yet.
+        self.save(&taken).await?;
+        self.check_moves()?;
+        let catch_up = move |worker: &Worker| {
+            baseline.add_records(&covered, worker)?;
+            baseline.catch_up(&ends, worker).map(|()| baseline)
+        };
+        let baseline = Worker::run(&context.progress, catch_up).await?;
+        if !lacking.is_empty() {
+            let resync = HandlerResync::open(self, now, lacking).await?;
+            match resync.run(&baseline.state).await {
+                Err(fault) if fault.kind == FaultKind::Corrupt => {
+                    damaged.insert(baseline.state.manifest.number, fault);
+                    self.work.notify_one();
+                    return Ok(());
+                }
+                resynced => resynced?,
+            }
+        }
+        self.state.lock().takeover_ended(baseline);
+        Ok(())
+    }
+
+    /// Refuses a move that the store does not record, because no later run could undo it.
+    fn check_moves(&self) -> Result<(), Fault> {
+        let state = self.state.lock();
+        let refusal = state
+            .all_owned()
+            .find_map(|(_, owned)| owned.refused_move());
+        match refusal {
+            Some(refusal) => Err(Fault::configuration(format!(
+                "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
+                refusal.one_line()
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the offsets for which the histories are read, and those that they must reach. `starts`
+/// are the offsets of the group.
+fn history_range(
+    state: &OrderState,
+    mut starts: Offsets,
+    now: &CurrentState,
+) -> (Offsets, Offsets) {
+    for (id, partition) in state.partitions() {
+        starts.insert(*id, partition.done());
+    }
+    let mut ends = starts.clone();
+    for (id, end) in &mut ends {
+        *end = state.passed(*id).unwrap_or(*end);
+    }
+    // Any of the mixed records can belong to a feature of this member.
+    for (id, mixed) in &state.topic().mixed_before {
+        ends.insert(*id, offset_of(&ends, *id).max(*mixed));
+    }
+
+    for (id, next) in starts.iter_mut().chain(&mut ends) {
+        let log = now.span.offsets.get(id).cloned().unwrap_or_default();
+        *next = log.start.max(log.end.min(*next));
+    }
+    (starts, ends)
+}
+
+/// Returns the partitions whose takeover has something to pass on from the state.
+pub(super) fn to_resync(state: &OrderState) -> BTreeMap<i32, PlannedPartition> {
+    let mut lacking = BTreeMap::new();
+    for (id, partition) in state.partitions() {
+        if let MemberPartition::Acquired(owned) = partition
+            && owned.planned().plan != TakeoverPlan::Continue
+        {
+            lacking.insert(*id, owned.planned().clone());
+        }
+    }
+    lacking
+}
+
+#[cfg(all(test, feature = "kafka", feature = "gpkg"))]
+mod tests;

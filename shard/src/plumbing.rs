@@ -1,0 +1,56 @@
+//! What the crate `geoclaim` needs for its publishers and datasets. It can change in any version.
+
+pub use crate::{
+    base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
+    notice::{
+        gap::{COMPLETING, REFILLING},
+        list::{NoticeHandler, NoticeList, log},
+    },
+};
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub use crate::{
+    base::{
+        boxed::{BoxedJob, Shutdown, forward_shutdown},
+        number::{number_of, shortened},
+        selection::{Selection, handle::WantedSelection},
+        stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
+        worker::{OrderedWork, Worker},
+    },
+    connection::directory_of,
+    datasets::{POINTER_FILE, ReleaseAhead, ReleaseReader, is_dataset},
+    feature::new::id_of,
+    parts::{
+        difference::{Delta, difference},
+        digests::values_of,
+        downloads::VerifiedPart,
+        entry::{FeatureRow, StateEntry, content_of},
+        fetched::FetchedFiles,
+        manifest::{Manifest, PartFile},
+        near::{
+            begin_reading, is_near, is_part_near, near_parts, near_rows, row_reaches, rows_by_box,
+        },
+        part::{ColumnReader, ColumnWriter, PartRow},
+        place::{PLACED_CLASSES, class_of, enlarged, key_of_box},
+        snapshots::{
+            MANIFEST_BYTES, MISSING_FILE, PART_BYTES, SnapshotList, Snapshots, damaged, missing,
+        },
+        sorted::{RowCursor, RowSorter, SortedRows, failed, first_of},
+        transfers::{LARGE_TRANSFERS, TRANSFERS, UploadQueue, transfers_for},
+        uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
+    },
+    state::{
+        extent::StateExtent,
+        group_gaps::GroupGaps,
+        known::{Encounter, FeatureTally, KnownFeatures},
+        reader::StateReader,
+        region::Region,
+        sender::{RowSender, apply_rows},
+        topic::{CurrentState, SnapshotRule, span},
+    },
+    topics::log::LogSpan,
+};
+#[cfg(feature = "kafka")]
+pub use crate::{
+    state::route::{RouteRecord, TopicRoute, check_unrouted, deleted_topic},
+    topics::transactions::wait_for_transactions,
+};

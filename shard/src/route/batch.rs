@@ -1,0 +1,363 @@
+//! Routes the records that have arrived, and commits them.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
+
+use geoclaim_common::{
+    Envelope, Fault, Timestamp,
+    envelope::Content,
+    fault::{RetrySettings, pause},
+    order::Ruling,
+    stream::{IncomingRecord, LogPosition, OutgoingRecord, PartitionProgress, StoredRecord},
+    telemetry,
+};
+use geoclaim_consumer::{Outcome, dead_letter::Origin};
+
+use super::{
+    features::{Destinations, FeatureRoutes},
+    router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
+};
+use crate::{
+    parts::RecordedChange,
+    state::ForgottenDeletions,
+    topics::{
+        blocking,
+        partitioning::{partition_of_key, unexpected_partition},
+    },
+};
+
+/// A record of the source, and what has become of it.
+struct RoutedRecord {
+    record: IncomingRecord,
+    /// The offset that its transaction commits.
+    next: i64,
+    /// The error makes it a dead letter.
+    outcome: Result<Outcome, Fault>,
+    copies: Vec<RegionalRecord>,
+}
+
+impl RoutedRecord {
+    fn is_revoked(&self) -> bool {
+        self.record.ticket.assignment().is_revoked()
+    }
+}
+
+impl RouterRun {
+    /// Routes the records whose partitions have their routes, and returns the others. Returns when
+    /// all of the former are committed, or have another owner.
+    pub(super) async fn route(
+        self: &Arc<Self>,
+        records: Vec<IncomingRecord>,
+    ) -> Result<Vec<IncomingRecord>, Fault> {
+        let _routing = self.routing.lock().await;
+        let run = Arc::clone(self);
+        let (routed, waiting) = blocking(move || run.judge_all(records)).await?;
+        if !self.router.has_seen_stray.load(Ordering::Relaxed)
+            && let Some(warning) = self.stray_warning(&routed)
+            && self.has_more_partitions().await == Ok(false)
+        {
+            self.router.has_seen_stray.store(true, Ordering::Relaxed);
+            self.router.source.warn(format!(
+                "{warning}; do that too if the topic has ever been given more partitions"
+            ));
+        }
+        let mut transaction = Vec::new();
+        let mut bytes = 0;
+        for routed in routed {
+            if let Err(fault) = &routed.outcome {
+                self.set_aside(&routed.record, fault).await?;
+            }
+            bytes += routed.copies.iter().map(|it| it.1.bytes()).sum::<usize>();
+            transaction.push(routed);
+            if bytes >= TRANSACTION_BYTES {
+                self.commit(std::mem::take(&mut transaction)).await?;
+                bytes = 0;
+            }
+        }
+        self.commit(transaction).await?;
+        Ok(waiting)
+    }
+
+    /// Returns a warning if a record is not in the partition of its feature.
+    fn stray_warning(&self, routed: &[RoutedRecord]) -> Option<String> {
+        // A resync stands for the records from before partitions were added, so they count as duplicates.
+        let mut new = routed
+            .iter()
+            .filter(|it| !matches!(it.outcome, Ok(Outcome::Duplicate) | Err(_)));
+        new.find_map(|RoutedRecord { record, .. }| {
+            let key = record.key.as_ref()?;
+            let position = LogPosition {
+                partition: record.ticket.partition(),
+                offset: record.ticket.offset(),
+                timestamp: record.timestamp,
+            };
+            (position.partition != partition_of_key(key, self.first.span.offsets.len()))
+                .then(|| unexpected_partition(&String::from_utf8_lossy(key), position))
+        })
+    }
+
+    /// Returns what becomes of the records that can be routed, and the records that must wait. Blocks.
+    fn judge_all(
+        &self,
+        records: Vec<IncomingRecord>,
+    ) -> Result<(Vec<RoutedRecord>, Vec<IncomingRecord>), Fault> {
+        // The source reports a partition before its first record, and a gap before the record after it.
+        let mut partitions = self.share.all();
+        let mut all = Vec::new();
+        let mut waiting = Vec::new();
+        for record in records {
+            let offset = record.ticket.offset();
+            let assignment = record.ticket.assignment();
+            let partition = match partitions.get(&record.ticket.partition()) {
+                Some(partition) if !assignment.is_revoked() => partition,
+                _ => continue,
+            };
+            let Some(routes) = partition.routes.clone() else {
+                if assignment.is_ending() {
+                    // The source waits for this record. No later one may be routed without it.
+                    assignment.revoke();
+                } else {
+                    waiting.push(record);
+                }
+                continue;
+            };
+
+            let mut routed = RoutedRecord {
+                next: partition.next.max(offset + 1),
+                outcome: Ok(Outcome::Duplicate),
+                copies: Vec::new(),
+                record,
+            };
+            // A resync stands for earlier records.
+            if offset >= partition.next {
+                let change = self.decode(&routed.record);
+                if let Some(Ok(change)) = &change
+                    && self.note_partition(&change.envelope.feature_id, change.position.partition)
+                {
+                    self.share.drop_routes();
+                    partitions = self.share.all();
+                    waiting.push(routed.record);
+                    continue;
+                }
+                match change {
+                    Some(Ok(change)) => self.route_one(&mut routes.lock(), change, &mut routed)?,
+                    Some(Err(fault)) => routed.outcome = Err(fault),
+                    None => {}
+                }
+            }
+            all.push(routed);
+        }
+        Ok((all, waiting))
+    }
+
+    /// Applies the ordering rule to a change of the source. Blocks.
+    pub(super) fn judge(
+        &self,
+        features: &mut FeatureRoutes,
+        change: &RecordedChange,
+    ) -> Result<Result<Destinations, Ruling>, Fault> {
+        let areas = self.regions.touched_by(&change.envelope);
+        features.judge(&change.envelope, change.position, &areas, |it| {
+            self.refresh(it)
+        })
+    }
+
+    /// Lists the snapshots of the source again. Blocks.
+    pub(super) fn refresh(&self, forgotten: &mut ForgottenDeletions) -> Result<(), Fault> {
+        let state = self.router.source_state(Some(&self.first));
+        let read = async { forgotten.refresh(&state.await?).await };
+        tokio::runtime::Handle::current().block_on(read)
+    }
+
+    /// Returns the change of a record, unless it has none.
+    fn decode(&self, record: &IncomingRecord) -> Option<Result<RecordedChange, Fault>> {
+        let topic = self.router.source.connection.topic_name();
+        let decoded = RecordedChange::of(topic, &stored(record))?;
+        match &record.defect {
+            Some(defect) => Some(Err(defect.fault.clone())),
+            None => Some(decoded),
+        }
+    }
+
+    fn route_one(
+        &self,
+        features: &mut FeatureRoutes,
+        change: RecordedChange,
+        routed: &mut RoutedRecord,
+    ) -> Result<(), Fault> {
+        routed.outcome = Ok(match self.judge(features, &change)? {
+            Err(Ruling::Loses) => Outcome::Stale,
+            Err(_) => Outcome::Duplicate,
+            Ok(destinations) => {
+                routed.copies = copies_of(&stored(&routed.record), change.envelope, &destinations);
+                if !destinations.areas.is_empty() {
+                    Outcome::Applied
+                } else if destinations.left.is_empty() {
+                    Outcome::Discarded
+                } else {
+                    Outcome::Left
+                }
+            }
+        });
+        Ok(())
+    }
+
+    async fn set_aside(&self, record: &IncomingRecord, fault: &Fault) -> Result<(), Fault> {
+        let offset = record.ticket.offset();
+        let defect = record.defect.as_ref();
+        let origin = Origin {
+            topic: self.router.source.connection.topic_name().into(),
+            partition: record.ticket.partition(),
+            offset,
+            first_offset: defect.map_or(offset, |it| it.first_offset),
+            timestamp_ms: record.timestamp.map(Timestamp::as_millis),
+        };
+        telemetry::dead_lettered(fault, &origin.topic, origin.partition, offset);
+        let letter = OutgoingRecord {
+            key: record.key.clone(),
+            value: record.value.clone(),
+            headers: record.headers.clone(),
+        };
+        let missing = defect.and_then(|it| it.value);
+        let letters = &self.router.dead_letters;
+        let failed = fault.clone().into();
+        let mut failures = 0;
+        loop {
+            match letters
+                .set_aside(letter.clone(), missing, &origin, &failed)
+                .await
+            {
+                Err(fault) if self.router.outlives(&fault, failures) => {
+                    failures += 1;
+                    telemetry::retried("write a dead letter", &fault, failures);
+                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                }
+                written => return written,
+            }
+        }
+    }
+
+    async fn commit(self: &Arc<Self>, records: Vec<RoutedRecord>) -> Result<(), Fault> {
+        let run = Arc::clone(self);
+        // The tickets end on that thread, so a job that stops meanwhile does not take their offsets back.
+        blocking(move || run.commit_patiently(records)).await
+    }
+
+    /// Repeats a transaction until it is committed, or the run has ended. Leaves out the partitions
+    /// that this member loses. Blocks.
+    fn commit_patiently(&self, mut records: Vec<RoutedRecord>) -> Result<(), Fault> {
+        let mut failures = 0;
+        loop {
+            records.retain(|it| !it.is_revoked());
+            let progress = progress_of(&records);
+            // The tickets end unfinished, so the next run reads these records again.
+            let is_given_up = failures > 0 && self.has_ended.load(Ordering::Acquire);
+            if progress.is_empty() || is_given_up {
+                return Ok(());
+            }
+            let copies = records.iter().flat_map(|it| &it.copies);
+            let committed = match failures {
+                0 => Ok(false),
+                _ => self.is_committed(&progress),
+            };
+            let written = match committed {
+                Ok(false) => self.write(copies, &progress),
+                known => known.map(drop),
+            };
+            let Err(fault) = written else {
+                self.share.advance_to(&progress);
+                break;
+            };
+            failures += 1;
+            if !self.router.outlives(&fault, failures) {
+                return Err(fault);
+            }
+            telemetry::retried("commit a transaction", &fault, failures);
+            std::thread::sleep(pause(failures, &RetrySettings::default()));
+        }
+        let counters = &self.router.counters;
+        for routed in records {
+            counters.received.fetch_add(1, Ordering::Relaxed);
+            counters.count(routed.outcome.unwrap_or(Outcome::DeadLettered));
+            routed.record.ticket.finish();
+        }
+        Ok(())
+    }
+
+    /// Returns whether a transaction that has failed was committed after all. Blocks.
+    fn is_committed(&self, progress: &[PartitionProgress]) -> Result<bool, Fault> {
+        // A new producer ends the transaction of the last one.
+        self.router.writer.ensure_connected()?;
+        let committed = self.router.commits.offsets()?;
+        let is_reached = |wanted: &PartitionProgress| {
+            let offset = committed.get(&wanted.partition);
+            offset.is_some_and(|offset| offset.next >= wanted.next)
+        };
+        Ok(progress.iter().all(is_reached))
+    }
+}
+
+fn stored(record: &IncomingRecord) -> StoredRecord {
+    StoredRecord {
+        partition: record.ticket.partition(),
+        offset: record.ticket.offset(),
+        timestamp: record.timestamp,
+        key: record.key.clone(),
+        value: record.value.clone(),
+        headers: record.headers.clone(),
+    }
+}
+
+fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
+    let last = BTreeMap::from_iter(records.iter().map(|it| (it.record.ticket.partition(), it)));
+    let progress = |(partition, last): (i32, &RoutedRecord)| PartitionProgress {
+        partition,
+        next: last.next,
+        assignment: Arc::clone(last.record.ticket.assignment()),
+    };
+    last.into_iter().map(progress).collect()
+}
+
+/// Returns what the regional topics get for a change that wins.
+pub(super) fn copies_of(
+    record: &StoredRecord,
+    mut envelope: Envelope,
+    destinations: &Destinations,
+) -> Vec<RegionalRecord> {
+    if destinations.needs_no_version {
+        envelope.version = None;
+    }
+    if destinations.needs_new_id {
+        let suffix = format!("route-{}-{}", record.partition, record.offset);
+        envelope.event_id = derived_id(&envelope.event_id, &suffix);
+    }
+    let id = &envelope.feature_id;
+    let copy = || {
+        if destinations.needs_no_version || destinations.needs_new_id {
+            return record_of(&envelope);
+        }
+        OutgoingRecord {
+            key: Some(id.clone().into()),
+            // The event id of a tombstone comes from its position, which is another in the regional topic.
+            value: (record.value.clone()).or_else(|| Some(envelope.encode().into())),
+            headers: record.headers.clone(),
+        }
+    };
+    let removal = || match envelope.content {
+        Content::Deleted => copy(),
+        _ => record_of(&Envelope {
+            version: envelope.version,
+            occurred_at: envelope.occurred_at,
+            ..Envelope::deleted(id, &envelope.event_id)
+        }),
+    };
+    let reopen_id = || derived_id(&envelope.event_id, "reopen");
+    let reopening = || record_of(&Envelope::deleted(id, reopen_id()));
+    let mut copies = Vec::new();
+    copies.extend(destinations.left.iter().map(|it| (*it, removal())));
+    copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));
+    copies.extend(destinations.areas.iter().map(|it| (*it, copy())));
+    copies
+}

@@ -1,0 +1,410 @@
+//! The areas of a router with their topics.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU16,
+    sync::Arc,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Digest, Envelope, Fault, FaultKind, Setting,
+    envelope::Content,
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts, extent_without_settings},
+    retention::{add_topic, listed_name, output_status, without_colon},
+    store::{Store, found},
+};
+use geoclaim_consumer::areas::{Area, AreaSet};
+use object_store::{ObjectStoreExt as _, path::Path};
+use parking_lot::Mutex;
+
+use super::{areas::RoutedAreas, names::topics_of};
+use crate::{
+    Connection, Notice,
+    base::rings::rings_of,
+    notice::NoticeList,
+    state::{CurrentState, route::RouteRecord},
+    stored_json::StoredJson,
+    topics::{LogSpan, TopicRetention, WantedTopic, blocking, unfit_settings},
+};
+
+/// Number of topics that are opened at the same time. Each mostly waits for answers.
+const TOPICS_AT_ONCE: usize = 16;
+
+/// Additional record size of a new topic, for the longer ids of a resync.
+const ADDED_BYTES: usize = 4 << 10;
+
+/// Least record size of a regional topic. A batch of small records can be nearly this large.
+const LEAST_BYTES: usize = 1 << 20;
+
+/// Number of areas up to which a new topic gets the partitions of the source. Each partition costs
+/// a request and a marker in each transaction.
+const FEW_AREAS: usize = 10;
+
+/// Number of an area, and of its topic.
+pub(super) type RegionNumber = u16;
+
+/// The states of some regional topics.
+pub(super) type RegionStates = BTreeMap<RegionNumber, CurrentState>;
+
+/// The topic that a router reads, and the names under which it does that.
+#[derive(Clone, Debug)]
+pub(crate) struct RouteSource {
+    pub(crate) connection: Connection,
+    pub(crate) kafka: KafkaSettings,
+    pub(crate) facts: TopicFacts,
+    pub(crate) store: Store,
+    /// Name of the regional topics, with the placeholder.
+    pub(crate) pattern: String,
+    pub(crate) group: String,
+    /// Number of partitions of a new regional topic, if the caller has chosen it.
+    pub(crate) partitions: Option<NonZeroU16>,
+    pub(crate) notices: NoticeList,
+}
+
+/// A topic that exists, and that the router may fill.
+struct CheckedTopic {
+    name: String,
+    is_created: bool,
+    is_empty: bool,
+    state: CurrentState,
+    earlier: Option<RouteRecord>,
+}
+
+#[derive(Debug)]
+pub(super) struct RegionalTopic {
+    pub(super) name: String,
+    /// Changes with the area, and whenever the topic can have lost records.
+    pub(super) mark: String,
+    pub(super) is_empty: bool,
+    /// What it had when it was opened.
+    pub(super) span: LogSpan,
+    /// Has the last snapshot that this member knows of.
+    pub(super) last_state: Mutex<CurrentState>,
+    pub(super) record: RouteRecord,
+}
+
+#[derive(Debug)]
+pub(super) struct RegionalTopics {
+    pub(super) areas: Arc<AreaSet>,
+    /// Whether the topics also get the features within a margin around the areas.
+    pub(super) has_margin: bool,
+    /// In the order of the areas.
+    pub(super) topics: Vec<RegionalTopic>,
+}
+
+impl RegionalTopics {
+    /// Creates the missing topics, and registers all in the store.
+    pub(super) async fn open(source: &RouteSource, routed: &RoutedAreas) -> Result<Self, Fault> {
+        let areas = routed.to_set();
+        let names = topics_of(&source.connection, &source.pattern, &areas)?;
+        let has_many = names.len() > FEW_AREAS;
+        let partitions = match source.partitions {
+            Some(chosen) => chosen.get().into(),
+            None if has_many => 1,
+            None => source.facts.partitions,
+        };
+        // All before the first record is written, so that a refusal changes nothing for the running members.
+        let checking = Vec::from_iter(
+            names
+                .iter()
+                .map(|it| source.check_topic(it.clone(), partitions)),
+        );
+        let checked = for_topics(checking).await?;
+        if has_many && source.partitions.is_none() && checked.iter().any(|it| it.is_created) {
+            source.warn(Setting::RegionalPartitions.after(format!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
+        }
+        let each = checked.into_iter().zip(areas.all().areas());
+        let opening = Vec::from_iter(each.map(|(topic, area)| source.open_topic(topic, area)));
+        let mut topics = for_topics(opening).await?;
+        if routed.has_margin {
+            topics.iter_mut().for_each(|it| it.mark += " with a margin");
+        }
+        source.retire_others(&names).await?;
+        Ok(Self {
+            areas,
+            has_margin: routed.has_margin,
+            topics,
+        })
+    }
+
+    pub(super) fn name(&self, number: RegionNumber) -> &str {
+        &self.topics[usize::from(number)].name
+    }
+
+    pub(super) fn numbers(&self) -> impl Iterator<Item = RegionNumber> + use<> {
+        (0..=RegionNumber::MAX).take(self.topics.len())
+    }
+
+    /// Returns the areas that the feature of an envelope may touch, in rising order.
+    pub(super) fn touched_by(&self, envelope: &Envelope) -> Vec<RegionNumber> {
+        let index = self.areas.all();
+        let places: BTreeSet<usize> = match envelope.cover() {
+            _ if envelope.content == Content::Deleted => return Vec::new(),
+            Ok(None) if envelope.vertex_count == Some(0) => return Vec::new(),
+            // Only the body can tell, and the consumers fetch that.
+            Ok(None) | Err(_) => return self.numbers().collect(),
+            Ok(Some(cover)) if self.has_margin => {
+                let boxes = cover.bbox().planar().chain(cover.bbox().aliases());
+                boxes.flat_map(|it| index.near(with_margin(it))).collect()
+            }
+            Ok(Some(cover)) => index.near_cover(&cover),
+        };
+        places
+            .into_iter()
+            .filter_map(|it| it.try_into().ok())
+            .collect()
+    }
+}
+
+fn with_margin([west, south, east, north]: [f64; 4]) -> [f64; 4] {
+    let margin = AreaSet::TRANSFORM_MARGIN_DEGREES;
+    [west - margin, south - margin, east + margin, north + margin]
+}
+
+fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
+    Fault::configuration(format!("cannot route to topic {topic}: {cause_and_advice}"))
+        .about(Setting::Sink)
+}
+
+/// Awaits some work for each of several topics, and returns the results in the same order.
+pub(super) async fn for_topics<T>(
+    work: Vec<impl Future<Output = Result<T, Fault>>>,
+) -> Result<Vec<T>, Fault> {
+    let results = stream::iter(work).buffered(TOPICS_AT_ONCE);
+    results.try_collect().await
+}
+
+impl RouteSource {
+    pub(super) fn warn(&self, cause: String) {
+        self.notices.give(Notice::Routing { cause });
+    }
+
+    /// Returns the state of a regional topic.
+    async fn state_of(&self, topic: &str) -> Result<CurrentState, Fault> {
+        let connection = self.connection.clone().topic(topic);
+        CurrentState::find(&connection, &self.store).await
+    }
+
+    /// Returns the state of an open topic, whose span can lack the settings.
+    pub(super) async fn state_again(&self, topic: &RegionalTopic) -> Result<CurrentState, Fault> {
+        let mut known = topic.last_state.lock().clone();
+        let list = known.snapshots.list().await;
+        if !list.is_ok_and(|it| it.numbers == known.list.numbers) {
+            let newer = self.state_of(&topic.name).await?;
+            // After a refused listing, no snapshot would ever be due again.
+            if newer.is_kept() {
+                topic.last_state.lock().clone_from(&newer);
+            }
+            return Ok(newer);
+        }
+        known.span = self.span_without_settings(&topic.name).await?;
+        Ok(known)
+    }
+
+    /// Returns the id and the offsets of a topic. Its settings would be most of the answer.
+    pub(super) async fn span_without_settings(&self, topic: &str) -> Result<LogSpan, Fault> {
+        let kafka = self.kafka.clone();
+        let topic = topic.to_owned();
+        blocking(move || extent_without_settings(&kafka, &topic).map(LogSpan::of_extent)).await
+    }
+
+    async fn check_topic(&self, name: String, partitions: usize) -> Result<CheckedTopic, Fault> {
+        let source = self.connection.topic_name();
+        let mut is_created = false;
+        // Before the record, because another member writes that before its first envelope.
+        let mut state = self.state_of(&name).await;
+        if state.is_err() {
+            // Any other cause than a missing topic shows again.
+            is_created = self.ensure_topic(&name, partitions).await?;
+            state = self.state_of(&name).await;
+        }
+        let state = state?;
+        let needed = self.record_bytes();
+        if let Some(bytes) = state.span.max_message_bytes.filter(|it| *it < needed) {
+            let cause = format!(
+                "it takes records of only {bytes} bytes; hint: set its max.message.bytes to {}",
+                needed + ADDED_BYTES
+            );
+            return Err(refusal(&name, &cause));
+        }
+        let is_empty = state.span.ends().values().all(|end| *end == 0);
+        let has_fed = |it: &RouteRecord| {
+            state.span.has_id(&it.topic_id) || (it.source == source && !it.is_retired)
+        };
+        let earlier = match RouteRecord::read(&self.store, &name).await {
+            Err(fault) if fault.kind == FaultKind::Corrupt => None,
+            Ok(found) if !is_empty && !found.as_ref().is_some_and(has_fed) => {
+                let cause = "it has records that no router of this store has written, and would lose their features; hint: delete it, or name other topics";
+                return Err(refusal(&name, cause));
+            }
+            earlier => earlier?,
+        };
+        let is_foreign = |it: &&RouteRecord| it.source != source && state.span.has_id(&it.topic_id);
+        if let Some(other) = earlier.as_ref().filter(is_foreign) {
+            let cause = format!(
+                "it has the features of topic {}; hint: delete it, or name other topics",
+                other.source
+            );
+            return Err(refusal(&name, &cause));
+        }
+        let can_keep_state = if state.is_kept() {
+            state.is_complete() || !state.span.is_trimmed()
+        } else {
+            is_empty && state.span.is_kept_forever
+        };
+        if !can_keep_state || state.span.is_compacted {
+            let kafka = self.kafka.clone();
+            let topic = name.clone();
+            let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
+                Some(cause) if is_empty => cause,
+                Some(cause) => format!("{cause}, and if it has lost records, delete it, so that the router fills it anew"),
+                None => "it keeps no complete state; hint: delete it, so that the router creates and fills it anew".to_owned(),
+            };
+            return Err(refusal(&name, &cause));
+        }
+        if !state.span.is_kept_forever {
+            self.warn(format!("the broker may delete records of topic {name} that no snapshot has; check that its retention.ms and retention.bytes are -1"));
+        }
+        Ok(CheckedTopic {
+            name,
+            is_created,
+            is_empty,
+            state,
+            earlier,
+        })
+    }
+
+    async fn open_topic(&self, topic: CheckedTopic, area: Area) -> Result<RegionalTopic, Fault> {
+        let name = topic.name;
+        let earlier = topic.earlier;
+        let is_empty = topic.is_empty;
+        add_topic(
+            &self.store,
+            &listed_name(&name, self.facts.cluster.as_deref()),
+        )
+        .await?;
+        let mut state = topic.state.begin().await?;
+        // Its snapshots are those of the old topic. Its whole log replaces them, and a resync adds the rest.
+        let is_recreated = !state.is_complete();
+        let record = RouteRecord {
+            source: self.connection.topic_name().to_owned(),
+            pattern: self.pattern.clone(),
+            group: self.group.clone(),
+            area: area.id.to_string(),
+            is_retired: false,
+            topic_id: state.span.id.clone(),
+            polygons: area.polygons.iter().map(rings_of).collect(),
+            earlier_areas: Vec::new(),
+            enlarged_at: BTreeMap::new(),
+        };
+        let digest = area.digest();
+        let still_holds = |it: &RouteRecord| !is_recreated && state.span.has_id(&it.topic_id);
+        let last = earlier.clone().filter(still_holds);
+        let record = blocking(move || Ok(record.after(last, area))).await?;
+        if earlier.as_ref() != Some(&record) {
+            // Another group can have been ahead of this one.
+            if !is_empty && earlier.is_none_or(|it| it.group != self.group) {
+                self.delete_checkpoints().await?;
+            }
+            record.write(&self.store, &name).await?;
+        }
+        if is_recreated {
+            // Only now, because the record tells consumers that the topic still lacks features.
+            let job = self.connection.clone().topic(&name).snapshot().if_due();
+            job.declare_complete().run_in(&self.store, true).await?;
+            state = self.state_of(&name).await?;
+        }
+        Ok(RegionalTopic {
+            last_state: Mutex::new(state.clone()),
+            mark: format!("{digest:016x} {}", state.resync_basis()),
+            name,
+            is_empty,
+            span: state.span,
+            record,
+        })
+    }
+
+    /// Returns the size of the largest record of the source.
+    fn record_bytes(&self) -> usize {
+        let of_input = self
+            .facts
+            .max_message_bytes
+            .unwrap_or(DEFAULT_MESSAGE_BYTES);
+        let readable = of_input.min(self.kafka.receive_bytes());
+        readable.max(LEAST_BYTES)
+    }
+
+    /// Returns whether the topic was missing.
+    async fn ensure_topic(&self, name: &str, partitions: usize) -> Result<bool, Fault> {
+        let source = self.clone();
+        let topic = name.to_owned();
+        blocking(move || {
+            let wanted = WantedTopic {
+                name: &topic,
+                source: Some((source.connection.topic_name(), &source.facts)),
+                record_bytes: Some(source.record_bytes() + ADDED_BYTES),
+                retention: TopicRetention::Forever,
+            };
+            let mut is_created = false;
+            wanted.ensure(&source.kafka, || {
+                is_created = true;
+                source.notices.give(Notice::CreatingTopic {
+                    topic: topic.clone(),
+                    partitions,
+                });
+                Ok(partitions)
+            })?;
+            Ok(is_created)
+        })
+        .await
+    }
+
+    /// Returns the key of the [checkpoint](super::checkpoint) of a partition.
+    pub(super) fn checkpoint_key(&self, partition: i32) -> Path {
+        let topic = self.connection.topic_name();
+        let names = format!("router\n{topic}\n{}\n{partition}", self.group);
+        without_colon(&output_status(Digest::of(names.as_bytes())))
+    }
+
+    /// Returns the key of the [areas](super::areas) of all routers with this sink.
+    pub(super) fn areas_key(&self) -> Path {
+        let names = format!("areas\n{}\n{}", self.connection.topic_name(), self.pattern);
+        without_colon(&output_status(Digest::of(names.as_bytes())))
+    }
+
+    pub(super) fn areas_file(&self) -> StoredJson<RoutedAreas> {
+        StoredJson::new(&self.store, self.areas_key())
+    }
+
+    async fn delete_checkpoints(&self) -> Result<(), Fault> {
+        for partition in (0..).take(self.facts.partitions) {
+            found(self.store.delete(&self.checkpoint_key(partition)).await)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topics that the store lists for this source and sink. They can be of an earlier group.
+    pub(super) async fn records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
+        let is_own = |it: &RouteRecord| {
+            it.source == self.connection.topic_name() && it.pattern == self.pattern
+        };
+        let all = RouteRecord::all(&self.store).await?.into_iter();
+        Ok(all.filter(|it| is_own(&it.1)).collect())
+    }
+
+    /// Marks the topics of areas that the router has had before. They keep their records.
+    async fn retire_others(&self, names: &[String]) -> Result<(), Fault> {
+        for (name, mut record) in self.records().await? {
+            if !record.is_retired && !names.contains(&name) {
+                record.is_retired = true;
+                record.write(&self.store, &name).await?;
+                self.warn(format!(
+                    "topic {name} gets no further changes, because the area {:?} is gone; delete the topic when its consumers have stopped",
+                    record.area
+                ));
+            }
+        }
+        Ok(())
+    }
+}

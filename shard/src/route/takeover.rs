@@ -1,0 +1,272 @@
+//! Takes assigned partitions over: reads which areas have each feature, and resyncs the topics that need it.
+//!
+//! The other partitions of the member are routed meanwhile, with their own table of routes. They wait only
+//! for a resync, and if features can have changes in several partitions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use geoclaim_common::{
+    Fault,
+    kafka::{CommittedOffset, PARTITION_NOTICE_TIME},
+    stream::PositionKeeper,
+};
+
+use super::{
+    checkpoint::RouteCheckpoint,
+    group::next_offsets,
+    regions::{RegionNumber, RegionStates, for_topics},
+    resync::RouterResync,
+    router::RouterRun,
+    share::RoutedPartitions,
+};
+use crate::{
+    base::worker::Worker,
+    state::CurrentState,
+    takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
+    topics::{blocking, wait_for_transactions},
+};
+
+/// Time in which the source reports all partitions of one assignment.
+const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);
+
+/// For each partition whose checkpoint must change, the topics that it must resync.
+type OutdatedTopics = BTreeMap<i32, BTreeSet<RegionNumber>>;
+
+impl RouterRun {
+    /// Makes the partitions of this member ready. Some can need a further takeover afterwards.
+    pub(super) async fn take_over(self: &Arc<Self>) -> Result<(), Fault> {
+        if !self.share.is_busy() {
+            // The last attempt has failed only at this step.
+            return self.update_records(&self.first).await;
+        }
+        tokio::time::sleep(ASSIGNMENT_TIME).await;
+        let router = Arc::clone(&self.router);
+        // That ends a transaction of an earlier attempt.
+        blocking(move || router.writer.ensure_connected()).await?;
+        let mut owned = self.share.all();
+        owned.retain(|_, partition| !partition.is_ready);
+
+        // After the assignment, so that the areas are at least as new as those of the last owner.
+        self.check_areas().await?;
+        let committed = self.router.committed().await?;
+        let mut now = self.unchanged_source().await?;
+        let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
+        if !outdated.is_empty() {
+            self.check_records().await?;
+        }
+        // A snapshot of a repair, or of an earlier release, does not say whether partitions were added.
+        if !now.is_log_enough() && owned.values().any(|partition| partition.skips_log) {
+            // The resync must include all that writers still send to the old partition of a feature.
+            tokio::time::sleep(PARTITION_NOTICE_TIME.saturating_sub(self.started.elapsed())).await;
+        }
+        let resynced: BTreeSet<_> = outdated.values().flatten().copied().collect();
+        // A resync reads what its topics remember.
+        if resynced.len() < self.regions.topics.len() {
+            self.read_pasts(&now).await?;
+        }
+
+        // Only after partitions were added can the last change of one of our features lie in that of another member.
+        // That includes the tail of a snapshot that was written before all writers had noticed them.
+        let needs_all = !resynced.is_empty() || !now.is_log_enough() || self.is_mixed();
+        let mut pause = None;
+        let mut targets = RegionStates::new();
+        if needs_all {
+            pause = Some(self.routing.lock().await);
+            let kept = self.share.all().into_iter();
+            owned.extend(kept.filter(|(_, partition)| partition.is_ready));
+            targets = self.states_of(resynced).await?;
+            // The source must know each feature that has been written to the regional topics.
+            now = self.unchanged_source().await?;
+        }
+
+        let mut offsets = now.span.ends();
+        for (id, partition) in &mut owned {
+            if partition.skips_log {
+                partition.next = offsets.get(id).copied().unwrap_or(0);
+            }
+            offsets.insert(*id, partition.next);
+        }
+        let Some(state) = now.before(&offsets).await? else {
+            return self.pass_over(&owned, &now);
+        };
+        let snapshot = state.manifest.clone();
+        let partitions = (!needs_all).then(|| owned.keys().copied().collect());
+        let routed = next_offsets(&committed);
+        let read = {
+            let run = Arc::clone(self);
+            let state = state.clone();
+            let routed = routed.clone();
+            move |worker: &Worker| run.read_routes(&state, partitions, &routed, worker)
+        };
+        let mut features = Worker::run(&self.router.progress, read).await?;
+        if self.is_mixed() && !needs_all {
+            self.share.drop_routes();
+            return Ok(());
+        }
+
+        self.commit_starts(&owned, &committed).await?;
+        self.save_all(&mut owned, &now, &outdated).await?;
+        if !targets.is_empty() {
+            let resync = RouterResync::new(self, &owned, outdated.clone(), &now);
+            features = resync.run(state, targets, features).await?;
+            let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
+            self.save_all(&mut owned, &now, &none.collect()).await?;
+        }
+        self.pasts.lock().reach(&snapshot, &routed);
+
+        // A job with an end must not get there before the records of its topics say what a resync has done.
+        if !outdated.is_empty() {
+            self.update_records(&now).await?;
+        }
+        self.share.make_ready(&owned, features);
+        drop(pause);
+        if outdated.is_empty() {
+            self.update_records(&now).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the record of each regional topic once, and completes what another member has begun.
+    async fn update_records(&self, now: &CurrentState) -> Result<(), Fault> {
+        let growing = self.check_records().await?;
+        let source = &self.router.source;
+        source
+            .record_enlargements(&self.regions, growing, now)
+            .await
+    }
+
+    /// Reads the checkpoints of the new partitions, and asks for their plans. A partition that
+    /// cannot continue skips the log.
+    async fn plan_takeover(
+        &self,
+        owned: &mut RoutedPartitions,
+        committed: &BTreeMap<i32, CommittedOffset>,
+        now: &CurrentState,
+    ) -> Result<OutdatedTopics, Fault> {
+        let source = &self.router.source;
+        let mut all = OutdatedTopics::new();
+        let mut has_foreign = false;
+        let mut has_missed = false;
+        for (id, partition) in owned.iter_mut() {
+            let offset = committed.get(id);
+            let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
+            has_foreign |= is_foreign;
+            // The group has got another offset since the assignment.
+            let has_moved = offset.is_some_and(|it| it.next != partition.next);
+            let start = offset.map_or(LogPoint::Origin, |it| LogPoint::At(it.next));
+            partition.checkpoint = source.checkpoint(*id).await?;
+            let usable = partition.checkpoint.as_ref().filter(|it| it.is_of(now));
+            let outdated =
+                BTreeSet::from_iter(usable.iter().flat_map(|it| it.outdated(&self.regions)));
+            let facts = AssignmentFacts {
+                committed: partition.next,
+                log: now.span.offsets.get(id).cloned().unwrap_or_default(),
+                // No router commits an offset before its last resync.
+                is_offset_foreign: is_foreign || usable.is_some_and(|it| start < it.from),
+                // That includes a checkpoint for another number of partitions.
+                is_output_unknown: usable.is_none(),
+                missed_from: (partition.has_gap || has_moved).then_some(start),
+                has_other_selection: !outdated.is_empty(),
+                ..AssignmentFacts::default()
+            };
+            let has_routed =
+                !is_foreign && usable.is_some_and(|checkpoint| checkpoint.from != LogPoint::Origin);
+            has_missed |= has_routed && (partition.has_gap || facts.committed < facts.log.start);
+            let can_stay = usable.is_some_and(|it| it.can_stay(&self.regions));
+            let topics = match plan(&facts) {
+                TakeoverPlan::ResyncFrom(_) => {
+                    partition.skips_log = true;
+                    self.regions.numbers().collect()
+                }
+                TakeoverPlan::Continue if can_stay => continue,
+                _ => outdated,
+            };
+            all.insert(*id, topics);
+        }
+        if has_foreign {
+            source.warn(format!(
+                "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
+                source.group
+            ));
+        }
+        if has_missed {
+            source.warn(format!(
+                "the records or the snapshot at the offsets of the group {} are gone, so the router resyncs: the regions get the current features, but not each event; to allow a longer absence, raise --keep-events of the sweep",
+                source.group
+            ));
+        }
+        Ok(all)
+    }
+
+    /// Gives an offset to the partitions that are routed from their first record. A partition that
+    /// lacks one later has lost it, and must not be routed again.
+    async fn commit_starts(
+        self: &Arc<Self>,
+        owned: &RoutedPartitions,
+        committed: &BTreeMap<i32, CommittedOffset>,
+    ) -> Result<(), Fault> {
+        let starting = owned
+            .iter()
+            .filter(|(id, it)| !(it.is_ready || it.skips_log || committed.contains_key(id)));
+        let progress = Vec::from_iter(starting.map(|(id, it)| it.progress(*id)));
+        if progress.is_empty() {
+            return Ok(());
+        }
+        let run = Arc::clone(self);
+        blocking(move || run.write(std::iter::empty(), &progress)).await
+    }
+
+    /// Returns the states of some topics, with all that the last owners of the partitions have written.
+    async fn states_of(&self, numbers: BTreeSet<RegionNumber>) -> Result<RegionStates, Fault> {
+        let source = &self.router.source;
+        let read = |number: RegionNumber| async move {
+            let topic = &self.regions.topics[usize::from(number)];
+            match wait_for_transactions(&source.kafka, &topic.name, &source.notices).await? {
+                Some(fault) => Err(fault),
+                None => Ok((number, source.state_again(topic).await?)),
+            }
+        };
+        let reading = Vec::from_iter(numbers.into_iter().map(read));
+        for_topics(reading).await.map(RegionStates::from_iter)
+    }
+
+    /// Gives a gap to the partitions that are behind the snapshot, if the store has no earlier one.
+    fn pass_over(&self, owned: &RoutedPartitions, now: &CurrentState) -> Result<(), Fault> {
+        let is_behind = |id| {
+            let partition = owned.get(&id);
+            partition.is_some_and(|it| it.next < now.manifest.offset(id))
+        };
+        if !owned.keys().copied().any(is_behind) {
+            return Err(Fault::unavailable(
+                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; hint: try again",
+            ));
+        }
+        self.share.mark_gap(is_behind);
+        Ok(())
+    }
+
+    /// Stores that the partitions vouch for all topics but the outdated ones.
+    async fn save_all(
+        &self,
+        owned: &mut RoutedPartitions,
+        now: &CurrentState,
+        outdated: &OutdatedTopics,
+    ) -> Result<(), Fault> {
+        for (id, partition) in owned.iter_mut().filter(|it| outdated.contains_key(it.0)) {
+            let from = LogPoint::At(partition.next);
+            let new = RouteCheckpoint::new(now, from, &self.regions, &outdated[id]);
+            let known = partition.checkpoint.replace(new.clone());
+            let file = self.router.source.checkpoint_file(*id);
+            if partition.assignment.is_revoked() || !new.replace(known.as_ref(), &file).await? {
+                return Err(Fault::unavailable(format!(
+                    "cannot take partition {id} over: another member has it by now"
+                )));
+            }
+        }
+        Ok(())
+    }
+}

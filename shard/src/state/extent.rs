@@ -1,0 +1,48 @@
+//! Counts the features of a state, and finds the box around them.
+
+use geoclaim_common::Fault;
+use geoclaim_geometry::wkb;
+
+use super::{CurrentState, StateReader};
+use crate::{
+    base::worker::Worker,
+    parts::{BodyDigests, FeatureRow, place::enlarged},
+};
+
+/// Number and place of the features of a state.
+pub struct StateExtent {
+    /// Number of features.
+    pub features: u64,
+    /// It can also contain the places that features have left since the snapshot.
+    pub bbox: Option<[f64; 4]>,
+}
+
+impl StateExtent {
+    /// Reads the tail and, if that has records, the index. Returns `None` if the state is not complete.
+    pub fn of(state: CurrentState, worker: &Worker) -> Result<Option<Self>, Fault> {
+        if !state.is_complete() {
+            return Ok(None);
+        }
+        let parts = state.manifest.parts.iter();
+        let mut bbox = parts.filter_map(|part| part.bbox).reduce(wkb::joined);
+        if state.tail_records() == 0 {
+            let features = state.manifest.features();
+            return Ok(Some(Self { features, bbox }));
+        }
+        let take_box = |row: &mut FeatureRow| {
+            if row.has_envelope() {
+                bbox = enlarged(bbox, row.entry.sort_key, row.bbox).or(bbox);
+            }
+            (row.envelope, row.bbox) = Default::default();
+            Ok(())
+        };
+        let reader =
+            StateReader::open_with(state, BodyDigests::Skipped, |_| true, take_box, worker)?;
+        let mut features = 0;
+        for entry in reader.entries(worker)? {
+            features += u64::from(entry?.content.is_some());
+        }
+        let bbox = bbox.filter(|_| features > 0);
+        Ok(reader.is_complete().then_some(Self { features, bbox }))
+    }
+}

@@ -1,0 +1,355 @@
+//! Features that a publisher knows: those of the state, and those that it has met in its input.
+
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    ops::Range,
+};
+
+use geoclaim_common::{ClaimCheck, Envelope, Fault, Spool, envelope::Content, sort::ScratchFile};
+
+use super::{
+    CurrentState, StateReader,
+    equal::PublishedValues,
+    table::{IdTable, VALUE_BYTES, Value},
+    topic::span,
+};
+use crate::{
+    base::worker::Worker,
+    parts::{
+        BodyDigests, FeatureRow, StateEntry, content_of,
+        sorted::{damaged, failed},
+    },
+};
+
+/// What is known about a feature of the input.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Encounter {
+    /// Content of its last change in the state or, if it is repeated, in the input; `None` if it does not
+    /// exist.
+    pub content: Option<i64>,
+    /// Whether the input has had the feature before.
+    pub is_repeated: bool,
+    /// Whether another publisher has changed the feature since the state was read.
+    pub is_stale: bool,
+    /// Offset of the last change in [`FeatureList::entries`], if the state has one.
+    entry: Option<u64>,
+}
+
+impl Encounter {
+    fn to_value(self) -> Value {
+        let flags = [
+            true,
+            self.content.is_some(),
+            self.is_repeated,
+            self.is_stale,
+            self.entry.is_some(),
+        ];
+        let mut value = [0; VALUE_BYTES];
+        value[0] = (0..).zip(flags).map(|(at, is)| u8::from(is) << at).sum();
+        value[1..9].copy_from_slice(&self.content.unwrap_or(0).to_le_bytes());
+        value[9..].copy_from_slice(&self.entry.unwrap_or(0).to_le_bytes()[..VALUE_BYTES - 9]);
+        value
+    }
+
+    fn of_value([flags, stored @ ..]: Value) -> Self {
+        let mut numbers = [0; 16];
+        numbers[..stored.len()].copy_from_slice(&stored);
+        let (has, (numbers, _)) = (|at: u8| flags >> at & 1 == 1, numbers.as_chunks());
+        Self {
+            content: has(1).then(|| i64::from_le_bytes(numbers[0])),
+            is_repeated: has(2),
+            is_stale: has(3),
+            entry: has(4).then(|| u64::from_le_bytes(numbers[1])),
+        }
+    }
+
+    fn is_missing(&self) -> bool {
+        self.content.is_some() && !self.is_repeated
+    }
+}
+
+/// Number of features, and a checksum of their ids and contents that ignores their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FeatureTally {
+    /// Number of features.
+    pub features: u64,
+    checksum: u64,
+}
+
+impl FeatureTally {
+    /// Adds a feature `times` times, if it has a content.
+    fn add(&mut self, id: &str, content: Option<i64>, times: i64) {
+        let Some(content) = content else { return };
+        let mut hasher = DefaultHasher::new();
+        (id, content).hash(&mut hasher);
+        let sum = hasher.finish().wrapping_mul(times.cast_unsigned());
+        self.features = self.features.wrapping_add_signed(times);
+        self.checksum = self.checksum.wrapping_add(sum);
+    }
+}
+
+/// Known features. Parts of the index are read when they are needed.
+#[derive(Debug)]
+pub struct KnownFeatures {
+    list: FeatureList,
+    /// `None` for a publisher that does not compare.
+    reader: Option<StateReader>,
+    is_loaded: Vec<bool>,
+    /// Number of ranges that are not loaded.
+    unloaded: usize,
+    /// End of the log at the last look.
+    ends: BTreeMap<i32, i64>,
+    /// Tally of the features that the input has had.
+    input: FeatureTally,
+    published: PublishedValues,
+}
+
+#[derive(Debug)]
+struct FeatureList {
+    table: IdTable,
+    /// Last changes, each after its length. Only changed and missing features need theirs.
+    entries: ScratchFile,
+    /// Number of features that exist, and of those that the input has not had.
+    existing: u64,
+    missing: u64,
+}
+
+impl FeatureList {
+    fn new(expected: u64, spool: &Spool) -> Result<Self, Fault> {
+        Ok(Self {
+            table: IdTable::new(expected, spool).map_err(failed)?,
+            entries: ScratchFile::new(spool),
+            existing: 0,
+            missing: 0,
+        })
+    }
+
+    /// Adds a feature, unless it is there already. In both cases, marks it if it `is_stale`.
+    fn add(&mut self, entry: &StateEntry, is_stale: bool) -> Result<(), Fault> {
+        let before = self.table.update(&entry.feature_id, |before| {
+            let mut known = match before {
+                Some(before) => Encounter::of_value(before),
+                None => {
+                    let (start, mut bytes) = (self.entries.end(), Vec::with_capacity(160));
+                    entry.write(&mut bytes);
+                    self.entries.append(&(bytes.len() as u32).to_le_bytes())?;
+                    self.entries.append(&bytes)?;
+                    Encounter {
+                        content: entry.content,
+                        entry: Some(start),
+                        ..Encounter::default()
+                    }
+                }
+            };
+            known.is_stale |= is_stale;
+            Ok(Some(known.to_value()))
+        });
+        let is_added = before.map_err(failed)?.is_none() && entry.content.is_some();
+        self.existing += u64::from(is_added);
+        self.missing += u64::from(is_added);
+        Ok(())
+    }
+}
+
+impl KnownFeatures {
+    /// Creates a list that knows no state.
+    pub fn empty(spool: &Spool) -> Result<Self, Fault> {
+        Ok(Self {
+            list: FeatureList::new(0, spool)?,
+            reader: None,
+            is_loaded: Vec::new(),
+            unloaded: 0,
+            ends: BTreeMap::new(),
+            input: FeatureTally::default(),
+            published: PublishedValues::default(),
+        })
+    }
+
+    /// Reads the tail of a state, and with `is_whole` all of its index.
+    pub fn read(state: CurrentState, is_whole: bool, worker: &Worker) -> Result<Self, Fault> {
+        let ends = state.span.ends();
+        let list = FeatureList::new(
+            u64::from(is_whole) * state.manifest.features(),
+            worker.spool(),
+        )?;
+        let has_claim = |it: &Envelope| matches!(it.content, Content::Claim(_));
+        let reader = StateReader::open(state, BodyDigests::Computed, has_claim, worker)?;
+        let ranges = reader.ranges();
+        let mut known = Self {
+            list,
+            reader: Some(reader),
+            is_loaded: vec![false; ranges],
+            unloaded: ranges,
+            ends,
+            input: FeatureTally::default(),
+            published: PublishedValues::default(),
+        };
+        if is_whole {
+            worker.begin("features read from the state");
+            known.load_ranges(0..ranges, worker)?;
+        }
+        Ok(known)
+    }
+
+    /// Returns the state, if one was read.
+    pub fn reader(&self) -> Option<&StateReader> {
+        self.reader.as_ref()
+    }
+
+    /// Returns whether [`KnownFeatures::load`] must be called for a feature.
+    pub fn lacks(&self, id: &str) -> bool {
+        let reader = self.reader.as_ref().filter(|_| self.unloaded > 0);
+        reader.is_some_and(|reader| !self.is_loaded[reader.range_of(id)])
+    }
+
+    /// Reads the part of the index that would have a feature.
+    pub fn load(&mut self, id: &str, worker: &Worker) -> Result<(), Fault> {
+        let range = self.reader.as_ref().map(|reader| reader.range_of(id));
+        range.map_or(Ok(()), |range| self.load_ranges(range..range + 1, worker))
+    }
+
+    fn load_ranges(&mut self, ranges: Range<usize>, worker: &Worker) -> Result<(), Fault> {
+        let Some(reader) = &self.reader else {
+            return Ok(());
+        };
+        self.is_loaded[ranges.clone()].fill(true);
+        self.unloaded -= ranges.len();
+        // A feature that is there already has a later record.
+        let mut entries = reader.entries_of(ranges, worker)?;
+        entries.try_for_each(|entry| self.list.add(&entry?, false))
+    }
+
+    /// Reads the records that were published since the last look, and marks their features as stale.
+    /// Returns whether the topic still had all of them.
+    pub fn catch_up(&mut self, worker: &Worker) -> Result<bool, Fault> {
+        let Some(StateReader { state, .. }) = &self.reader else {
+            return Ok(true);
+        };
+        let now = worker.wait(span(&state.connection))?;
+        let mut ranges = now.offsets.clone();
+        for (partition, range) in &mut ranges {
+            let start = self.ends.insert(*partition, range.end).unwrap_or(0);
+            if !now.has_id(&state.span.id) || start < range.start || start > range.end {
+                return Ok(false);
+            }
+            range.start = start;
+        }
+        let add = |row: FeatureRow| self.list.add(&row.entry, true);
+        state.read_rows(&ranges, BodyDigests::Computed, |_| false, worker, add)
+    }
+
+    /// Notes that the input leaves a feature with this content. Returns what was known about it.
+    pub fn meet(&mut self, id: &str, content: Option<i64>) -> Result<Encounter, Fault> {
+        let known = |value: Option<Value>| value.map(Encounter::of_value).unwrap_or_default();
+        let before = self.list.table.update(id, |before| {
+            let mut met = known(before);
+            (met.is_repeated, met.content) = (true, content);
+            Ok(Some(met.to_value()))
+        });
+        let before = known(before.map_err(failed)?);
+        self.list.missing -= u64::from(before.is_missing());
+        let replaced = before.content.filter(|_| before.is_repeated);
+        self.input.add(id, replaced, -1);
+        self.input.add(id, content, 1);
+        Ok(before)
+    }
+
+    /// Returns the tallies of the input and of a later state. Both leave out the features for which
+    /// `is_exempt` holds; its second argument is whether the change came after the state was first read.
+    pub fn tallies(
+        &mut self,
+        later: &StateReader,
+        is_exempt: impl Fn(&StateEntry, bool) -> bool,
+        worker: &Worker,
+    ) -> Result<[FeatureTally; 2], Fault> {
+        let (mut input, mut state) = (self.input, FeatureTally::default());
+        for entry in later.entries(worker)? {
+            let entry = entry?;
+            let (id, at) = (&entry.feature_id, entry.position);
+            let end = self.ends.get(&at.partition).copied().unwrap_or(0);
+            if !is_exempt(&entry, at.partition >= 0 && at.offset >= end) {
+                state.add(id, entry.content, 1);
+            } else if let Some(met) = self.list.table.update(id, |_| Ok(None)).map_err(failed)? {
+                let met = Encounter::of_value(met);
+                input.add(id, met.content.filter(|_| met.is_repeated), -1);
+            }
+        }
+        Ok([input, state])
+    }
+
+    /// Returns the last change of a feature in the state.
+    pub fn entry(&self, of: &Encounter) -> Result<Option<StateEntry>, Fault> {
+        let Some(start) = of.entry else {
+            return Ok(None);
+        };
+        let (entries, mut length) = (&self.list.entries, [0; 4]);
+        entries.read(start, &mut length).map_err(failed)?;
+        let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
+        entries.read(start + 4, &mut bytes).map_err(failed)?;
+        StateEntry::read(&mut &*bytes).map(Some).ok_or_else(damaged)
+    }
+
+    /// Returns whether an event with this body has the values of an entry.
+    pub fn is_equal(
+        &mut self,
+        before: &StateEntry,
+        event: (&Envelope, &[u8]),
+        worker: &Worker,
+    ) -> Result<bool, Fault> {
+        let compare = |reader| self.published.are_equal(reader, before, event, worker);
+        self.reader.as_ref().map_or(Ok(false), compare)
+    }
+
+    /// Returns the stored body that the state has of the feature of an event, unless the event
+    /// changes nothing.
+    pub fn stored_body(
+        &mut self,
+        event: &Envelope,
+        worker: &Worker,
+    ) -> Result<Option<ClaimCheck>, Fault> {
+        let id = &event.feature_id;
+        if self.lacks(id) {
+            self.load(id, worker)?;
+        }
+        let known = self.list.table.update(id, |_| Ok(None)).map_err(failed)?;
+        let known = known.map(Encounter::of_value).unwrap_or_default();
+        let is_changed = known.content.is_some() && known.content != content_of(event);
+        match (self.entry(&known)?, &self.reader) {
+            (Some(entry), Some(reader)) if is_changed => {
+                self.published.stored_body(reader, &entry, event, worker)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Adds a feature that exists, unless something is known about it.
+    pub fn assume(&mut self, id: &str) -> Result<(), Fault> {
+        self.list.add(&StateEntry::assumed(id), false)
+    }
+
+    /// Returns how many features the state has that the input has not had, and how many it has.
+    pub fn count_missing(&self) -> (u64, u64) {
+        (self.list.missing, self.list.existing)
+    }
+
+    /// Returns the ids of at least `least` such features, if there are enough, with the `cursor` for
+    /// the next ones. That is 0 at first, and `None` at the end.
+    pub fn missing(
+        &self,
+        mut cursor: usize,
+        least: usize,
+    ) -> Result<(Vec<String>, Option<usize>), Fault> {
+        let mut ids = Vec::new();
+        while ids.len() < least && cursor < IdTable::SHARDS {
+            let values = self.list.table.values(cursor).map_err(failed)?;
+            let known = values.into_iter().map(Encounter::of_value);
+            for missing in known.filter(Encounter::is_missing) {
+                ids.extend(self.entry(&missing)?.map(|entry| entry.feature_id));
+            }
+            cursor += 1;
+        }
+        ids.sort_unstable();
+        Ok((ids, (cursor < IdTable::SHARDS).then_some(cursor)))
+    }
+}

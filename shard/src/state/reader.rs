@@ -1,0 +1,315 @@
+//! Reads the tail of a topic, and folds it onto the index of the snapshot.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
+    sync::Arc,
+};
+
+use geoclaim_common::{Envelope, Fault, Timestamp, stream::StoredRecord};
+
+use super::CurrentState;
+use crate::{
+    base::worker::{OrderedWork, Worker},
+    parts::{
+        BodyDigests, FeatureRow, StateEntry,
+        entry::fold,
+        sorted::{RowCursor, RowSorter, SortedRows, first_of},
+    },
+};
+
+/// Number and size of the records that one thread decodes at once.
+const DECODED: (usize, usize) = (1_024, 1 << 20);
+
+/// State whose tail has been read.
+#[derive(Debug)]
+pub struct StateReader {
+    /// The state that it reads.
+    pub state: CurrentState,
+    /// The changes of the tail, by their feature ids.
+    pub(super) tail: SortedRows,
+    has_read_all: bool,
+    /// No record of the state is later than this time, by the clocks of the publishers.
+    pub(crate) latest: Timestamp,
+}
+
+/// Finds the last changes of single features. Ask in the order of the ids, so that each part of the
+/// index is downloaded once.
+pub(crate) struct EntryLookup<'a> {
+    reader: &'a StateReader,
+    worker: &'a Worker,
+    /// Part of the index that was used last, with its number.
+    part: Option<(usize, Vec<StateEntry>)>,
+    /// Feature that was looked up last, with its changes and the cursor after them.
+    found: Option<(String, Vec<StateEntry>, RowCursor)>,
+}
+
+/// Entry of a feature in the snapshot, and its records in the tail.
+type FeatureChanges = (Option<StateEntry>, Vec<StateEntry>);
+
+impl StateReader {
+    /// Reads the tail. Keeps the envelopes that `keeps` accepts, and of the others only the entry.
+    pub(super) fn open(
+        state: CurrentState,
+        digests: BodyDigests,
+        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
+        Self::open_with(state, digests, keeps, |_| Ok(()), worker)
+    }
+
+    /// Does the same, and lets `visit` take the envelope from each change.
+    pub(super) fn open_with(
+        state: CurrentState,
+        digests: BodyDigests,
+        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
+        mut visit: impl FnMut(&mut FeatureRow) -> Result<(), Fault>,
+        worker: &Worker,
+    ) -> Result<Self, Fault> {
+        worker.begin("records read");
+        worker.count_to(state.tail_records());
+        let mut sorter = RowSorter::new(worker);
+        let mut latest = state.manifest.latest();
+        let has_read_all = state.read_rows(&state.tail(), digests, keeps, worker, |mut row| {
+            let recorded = row.entry.position.timestamp;
+            // The timestamp can come from the clock of the broker.
+            let time = recorded.max(row.entry.generated_at());
+            latest = time.map_or(latest, |at| at.max(latest));
+            visit(&mut row).and_then(|()| sorter.push(&row))
+        })?;
+        Ok(Self {
+            state,
+            tail: sorter.finish()?,
+            has_read_all,
+            latest,
+        })
+    }
+
+    /// Reads the tail without its envelopes and their digests.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn of_entries(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
+        Self::open(state, BodyDigests::Skipped, |_| false, worker)
+    }
+
+    /// Reads the tail without its envelopes, for a job that compares their digests.
+    pub fn of_digests(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
+        Self::open(state, BodyDigests::Computed, |_| false, worker)
+    }
+
+    /// Returns whether the state is complete, and each record of the tail could be read.
+    pub fn is_complete(&self) -> bool {
+        self.has_read_all && self.state.is_complete()
+    }
+
+    /// Returns the number of ranges of ids: one for each part of the index, and at least one.
+    pub(super) fn ranges(&self) -> usize {
+        self.state.manifest.index.len().max(1)
+    }
+
+    /// Returns the range that has an id.
+    pub(super) fn range_of(&self, id: &str) -> usize {
+        self.state.manifest.index_part_of(id)
+    }
+
+    /// Returns each feature of some ranges, in the order of the ids.
+    pub(super) fn changes<'a>(
+        &'a self,
+        ranges: Range<usize>,
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<FeatureChanges, Fault>> + 'a, Fault> {
+        let index = &self.state.manifest.index;
+        let files = index.get(ranges.clone()).unwrap_or_default().to_vec();
+        let mut parts = self
+            .state
+            .snapshots
+            .rows::<StateEntry>(files, worker)
+            .fuse();
+        let first_id = |range: usize| index.get(range)?.first_id.as_deref();
+        let from = first_id(ranges.start).filter(|_| ranges.start > 0);
+        let end = first_id(ranges.end).map(str::as_bytes);
+        let mut tail = self.tail.from(from.unwrap_or_default())?;
+        let mut old = VecDeque::new();
+        let mut next = move || {
+            while old.is_empty()
+                && let Some(part) = parts.next()
+            {
+                old = part?.into();
+            }
+            let new = tail.key().filter(|id| end.is_none_or(|end| *id < end));
+            let first = old.front().map(|old| old.feature_id.as_bytes());
+            let Some(order) = first_of(first, new) else {
+                return Ok(None);
+            };
+            let before = old.pop_front_if(|_| order.is_le());
+            let records = order.is_ge().then(|| tail.take_feature()).transpose()?;
+            let records = records.flatten().map(|(_, records)| records);
+            let before = before.map(|old| self.state.adopt(old));
+            Ok(Some((before, records.unwrap_or_default())))
+        };
+        Ok(std::iter::from_fn(move || next().transpose()))
+    }
+
+    /// Returns the last change of each feature of some ranges, in the order of the ids.
+    pub(super) fn entries_of<'a>(
+        &'a self,
+        ranges: Range<usize>,
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<StateEntry, Fault>> + 'a, Fault> {
+        let last = |change: Result<FeatureChanges, Fault>| {
+            let (before, records) = worker.count().and(change)?;
+            Ok(fold(before.as_ref(), records).or(before))
+        };
+        let changes = self.changes(ranges, worker)?;
+        Ok(changes.map(last).filter_map(Result::transpose))
+    }
+
+    /// Does the same for all features.
+    pub fn entries<'a>(
+        &'a self,
+        worker: &'a Worker,
+    ) -> Result<impl Iterator<Item = Result<StateEntry, Fault>> + 'a, Fault> {
+        self.entries_of(0..self.ranges(), worker)
+    }
+
+    pub(crate) fn lookup<'a>(&'a self, worker: &'a Worker) -> EntryLookup<'a> {
+        EntryLookup {
+            reader: self,
+            worker,
+            part: None,
+            found: None,
+        }
+    }
+}
+
+impl EntryLookup<'_> {
+    /// Returns the entry of a feature in the snapshot.
+    fn in_snapshot(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
+        let (range, state) = (self.reader.range_of(id), &self.reader.state);
+        let entries = match self.part.take().filter(|(cached, _)| *cached == range) {
+            Some((_, entries)) => entries,
+            None => {
+                let file = Vec::from_iter(state.manifest.index.get(range).cloned());
+                let part = state.snapshots.rows(file, self.worker).next();
+                part.transpose()?.unwrap_or_default()
+            }
+        };
+        let (_, entries) = self.part.insert((range, entries));
+        let at = entries.binary_search_by(|entry| entry.feature_id.as_str().cmp(id));
+        Ok(at.ok().map(|at| state.adopt(entries[at].clone())))
+    }
+
+    /// Returns the last change of a feature, wherever it is.
+    pub(crate) fn entry(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
+        let before = self.in_snapshot(id)?;
+        let after = fold(before.as_ref(), self.records_of(id)?.to_vec());
+        Ok(after.or(before))
+    }
+
+    /// Returns the records of a feature in the tail.
+    pub(crate) fn records_of(&mut self, id: &str) -> Result<&[StateEntry], Fault> {
+        let mut cursor = match self.found.take() {
+            Some(found) if found.0 == id => return Ok(&self.found.insert(found).1),
+            Some((last, _, cursor)) if *last < *id => cursor,
+            _ => self.reader.tail.from(id)?,
+        };
+        let records = cursor.take_entries(id)?;
+        Ok(&self.found.insert((id.to_owned(), records, cursor)).1)
+    }
+}
+
+impl CurrentState {
+    /// Passes the changes in some ranges of the log to `visit`, without digests. Returns whether
+    /// all were readable.
+    pub(crate) fn entries_in(
+        &self,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        worker: &Worker,
+        mut visit: impl FnMut(StateEntry) -> Result<(), Fault>,
+    ) -> Result<bool, Fault> {
+        self.rows_in(ranges, |_| false, worker, |row| visit(row.entry))
+    }
+
+    /// Does the same with the envelopes that `keeps` accepts.
+    pub(crate) fn rows_in(
+        &self,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
+        worker: &Worker,
+        visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+    ) -> Result<bool, Fault> {
+        self.read_rows(ranges, BodyDigests::Skipped, keeps, worker, visit)
+    }
+
+    /// Does the same, with or without digests.
+    pub(super) fn read_rows(
+        &self,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        digests: BodyDigests,
+        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
+        worker: &Worker,
+        mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
+    ) -> Result<bool, Fault> {
+        let (place, topic) = (self.connection.place(), self.connection.topic_name());
+        let name = topic.to_owned();
+        let decode = Arc::new(move |record| FeatureRow::of_record(&name, record, digests, &keeps));
+        let mut decoding = OrderedWork::new(worker);
+        let mut pass = |records: Vec<StoredRecord>, is_last: bool| {
+            let decode = Arc::clone(&decode);
+            decoding.push(move || Vec::from_iter(records.into_iter().filter_map(&*decode)));
+            while let Some(rows) = decoding.take(is_last)? {
+                rows.into_iter().try_for_each(&mut visit)?;
+            }
+            Ok(())
+        };
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        let is_whole = place.read_ranges(topic, ranges, &mut |record| {
+            worker.count()?;
+            bytes += record.value.as_ref().map_or(0, |value| value.len());
+            records.push(record);
+            if records.len() < DECODED.0 && bytes < DECODED.1 {
+                return Ok(());
+            }
+            bytes = 0;
+            pass(std::mem::take(&mut records), false)
+        })?;
+        pass(records, true).map(|()| is_whole)
+    }
+
+    /// Passes the id of each feature that exists in the snapshot to `visit`.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn each_id(
+        &self,
+        worker: &Worker,
+        mut visit: impl FnMut(&str),
+    ) -> Result<(), Fault> {
+        for entries in self
+            .snapshots
+            .rows::<StateEntry>(self.manifest.index.clone(), worker)
+        {
+            let existing = entries?.into_iter().filter(|entry| entry.content.is_some());
+            existing.for_each(|entry| visit(&entry.feature_id));
+        }
+        Ok(())
+    }
+
+    /// Returns the entries of some parts of the index, one part after the other.
+    pub(crate) fn index_parts(
+        &self,
+        numbers: &BTreeSet<usize>,
+        worker: &Worker,
+    ) -> impl Iterator<Item = Result<Vec<StateEntry>, Fault>> {
+        let files = numbers
+            .iter()
+            .filter_map(|it| self.manifest.index.get(*it).cloned());
+        let parts = self.snapshots.rows::<StateEntry>(files.collect(), worker);
+        parts.map(|entries| Ok(entries?.into_iter().map(|it| self.adopt(it)).collect()))
+    }
+
+    /// Adjusts an entry of the snapshot. A position in an earlier topic is in no partition of this one.
+    pub(crate) fn adopt(&self, mut entry: StateEntry) -> StateEntry {
+        if !self.is_of_log() {
+            entry.position.partition = -1;
+        }
+        entry
+    }
+}

@@ -1,0 +1,323 @@
+//! What the store says about a regional topic: its source, its router and its area.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use geoclaim_common::{
+    Fault, FaultKind,
+    kafka::{CommitReader, KafkaSettings, group_progress},
+    retention::topics,
+    store::{self, Store},
+};
+use geoclaim_consumer::areas::{Area, AreaSet, first_outside};
+use object_store::{ObjectStoreExt as _, path::Path};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Connection, Notice,
+    base::rings::{PolygonRings, polygon_of},
+    parts::{Snapshots, TRANSFERS, snapshots::SnapshotList},
+    state::CurrentState,
+    topics::{LogSpan, blocking},
+};
+
+/// Maximum size of the file, in bytes.
+const FILE_BYTES: u64 = 256 << 20;
+
+/// Time for which a job asks for the lag of the router, which it only mentions.
+const LAG_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Content of `route.json` beside the snapshots of a regional topic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouteRecord {
+    /// Topic that the router reads.
+    pub source: String,
+    /// Name of its sink, with the placeholder.
+    pub(crate) pattern: String,
+    /// Consumer group of the router.
+    pub group: String,
+    /// Id of the area.
+    pub area: String,
+    /// Whether the router no longer has the area.
+    pub is_retired: bool,
+    /// Id of the regional topic, which changes when that is recreated.
+    pub topic_id: String,
+    /// The rings of each polygon of the area, in WGS 84.
+    pub(crate) polygons: Vec<PolygonRings>,
+    /// The smaller areas that the topic has had, until its resync ends. It has all features only
+    /// where each of them overlaps the area. A new topic has had an empty one.
+    #[serde(default)]
+    pub(crate) earlier_areas: Vec<Vec<PolygonRings>>,
+    /// The end of each partition after the last resync that has enlarged the topic.
+    #[serde(default)]
+    pub(crate) enlarged_at: BTreeMap<i32, i64>,
+}
+
+/// Returns the metadata of the offsets that the routers with a sink commit.
+pub(crate) fn offset_label(pattern: &str) -> String {
+    format!("geoclaim router to {pattern}")
+}
+
+fn key_of(store: &Store, topic: &str) -> Path {
+    Snapshots::of(store, topic, None).route_key()
+}
+
+/// Returns the id of the first area that is not within some polygons.
+fn outside(areas: &[Area], polygons: &[PolygonRings]) -> Option<Arc<str>> {
+    let polygons = polygons.iter().cloned().filter_map(polygon_of);
+    first_outside(areas, &Vec::from_iter(polygons))
+}
+
+impl RouteRecord {
+    /// Takes over what the topic has from its last record, if that still describes it.
+    /// `area` is that of this record. Blocks.
+    pub(crate) fn after(mut self, last: Option<Self>, area: Area) -> Self {
+        let Some(mut last) = last.filter(|it| !it.is_retired) else {
+            self.earlier_areas = vec![Vec::new()];
+            return self;
+        };
+        if !last.earlier_areas.contains(&last.polygons) {
+            last.earlier_areas.push(last.polygons);
+        }
+        let wanted = [area];
+        last.earlier_areas
+            .retain(|it| outside(&wanted, it).is_some());
+        self.earlier_areas = last.earlier_areas;
+        self.enlarged_at = last.enlarged_at;
+        self
+    }
+
+    /// Returns the record of a topic whose resync has ended at some offsets.
+    pub(crate) fn resynced(self, ends: BTreeMap<i32, i64>) -> Self {
+        Self {
+            earlier_areas: Vec::new(),
+            enlarged_at: ends,
+            ..self
+        }
+    }
+
+    /// Returns whether the topic still lacks features of a new or larger area.
+    pub fn is_growing(&self) -> bool {
+        !self.earlier_areas.is_empty()
+    }
+
+    /// Returns whether both have the same router and area, however far the resync is.
+    pub(crate) fn has_same_route(&self, other: &Self) -> bool {
+        let route = |it: &Self| it.clone().resynced(BTreeMap::new());
+        route(self) == route(other)
+    }
+
+    /// Reads the record of a topic; `None` if no router has written one.
+    pub async fn read(store: &Store, topic: &str) -> Result<Option<Self>, Fault> {
+        let key = key_of(store, topic);
+        let text = store::read(store, &key, FILE_BYTES).await?;
+        let record = text.map(|it| serde_json::from_slice(&it)).transpose();
+        record.map_err(|error| {
+            let detail = format!(
+                "cannot read {key}: {error}; hint: restart the router of {topic}, which writes it again, or delete the file"
+            );
+            Fault::new(FaultKind::Corrupt, detail)
+        })
+    }
+
+    /// Returns the regional topics of a store, each with its record.
+    pub async fn all(store: &Store) -> Result<Vec<(String, Self)>, Fault> {
+        let listed = topics(store).await?.into_iter();
+        let names = listed.map(|it| it.split('@').next().unwrap_or_default().to_owned());
+        // A local topic has a colon in its name.
+        let names = Vec::from_iter(names.filter(|it| !it.contains(':')));
+        let read = |name: String| {
+            let store = Store::clone(store);
+            async move {
+                match Self::read(&store, &name).await {
+                    // A sweep then refuses until that topic is named, and its router writes the file again.
+                    Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
+                    record => record.map(|it| Some((name, it?))),
+                }
+            }
+        };
+        let found = stream::iter(names).map(read).buffered(TRANSFERS);
+        found
+            .try_filter_map(|it| std::future::ready(Ok(it)))
+            .try_collect()
+            .await
+    }
+
+    pub(crate) async fn write(&self, store: &Store, topic: &str) -> Result<(), Fault> {
+        let text = serde_json::to_vec(self).unwrap_or_default();
+        store.put(&key_of(store, topic), text.into()).await?;
+        Ok(())
+    }
+
+    /// Deletes the record of a topic, if it has one.
+    pub async fn remove(store: &Store, topic: &str) -> Result<(), Fault> {
+        if let Ok(Some(_)) = Self::read(store, topic).await {
+            store::found(store.delete(&key_of(store, topic)).await)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of records that the router has not read. That is unknown if the broker
+    /// does not tell, if something else has set an offset of its group, or while the topic grows.
+    pub async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
+        if self.is_growing() {
+            return None;
+        }
+        let kafka = kafka.clone();
+        let (source, group) = (self.source.clone(), self.group.clone());
+        let label = offset_label(&self.pattern);
+        let ask = move || {
+            let progress = group_progress(&kafka, &source, &group)?;
+            let offsets = CommitReader::new(&kafka, &source, &group)?.offsets()?;
+            let is_known = offsets.values().all(|offset| offset.label == label);
+            Ok(is_known.then_some(progress.unread + progress.missed))
+        };
+        blocking(ask).await.ok()?
+    }
+}
+
+/// A regional topic with its record.
+#[derive(Debug)]
+pub struct TopicRoute {
+    topic: String,
+    record: RouteRecord,
+}
+
+impl TopicRoute {
+    /// Returns the route of a topic, if a router has filled that. A router writes it before it removes
+    /// features, so it is at least as new as the state.
+    pub async fn of(state: &CurrentState) -> Result<Option<Self>, Fault> {
+        Self::listed(&state.snapshots, &state.list, &state.span.id).await
+    }
+
+    /// Does the same for the topic with an id, without asking a broker.
+    pub async fn listed(
+        snapshots: &Snapshots,
+        list: &SnapshotList,
+        topic_id: &str,
+    ) -> Result<Option<Self>, Fault> {
+        let Some(topic) = snapshots.folder.filename().filter(|_| list.route.is_some()) else {
+            return Ok(None);
+        };
+        let record = RouteRecord::read(&snapshots.store, topic).await?;
+        let topic = topic.to_owned();
+        let route = record.map(|record| Self { topic, record });
+        Ok(route.filter(|it| it.is_of(topic_id)))
+    }
+
+    /// Returns whether it describes the topic with this id, and not an earlier one of the same name.
+    pub(crate) fn is_of(&self, topic_id: &str) -> bool {
+        LogSpan::is_same_id(&self.record.topic_id, topic_id)
+    }
+
+    /// Refuses areas for which the topic lacks features. `action` is the verb of the error.
+    pub async fn check(&self, action: &str, areas: &AreaSet) -> Result<(), Fault> {
+        let (wanted, routed) = (areas.all().areas(), self.record.polygons.clone());
+        let Some(wider) = blocking(move || Ok(outside(&wanted, &routed))).await? else {
+            return Ok(());
+        };
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        Err(Fault::configuration(format!(
+            "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; hint: take that area or a part of it, or {action} topic {source}"
+        )))
+    }
+
+    /// Returns why the topic lacks features of some areas within the routed one, if its resync has
+    /// not ended. `None` stands for the whole routed area.
+    pub async fn growth(&self, areas: Option<&AreaSet>) -> Result<Option<String>, Fault> {
+        if !self.record.is_growing() {
+            return Ok(None);
+        }
+        if let Some(areas) = areas {
+            let wanted = areas.all().areas();
+            let earlier = self.record.earlier_areas.clone();
+            let has_them = move || Ok(earlier.iter().all(|it| outside(&wanted, it).is_none()));
+            if blocking(has_them).await? {
+                return Ok(None);
+            }
+        }
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        Ok(Some(format!(
+            "the router of {source} has not yet sent all features of the new, enlarged or refilled area {area:?} to topic {topic}"
+        )))
+    }
+
+    /// Refuses to read areas whose features the router has yet to send.
+    pub async fn check_resynced(&self, areas: &AreaSet) -> Result<(), Fault> {
+        match self.growth(Some(areas)).await? {
+            Some(cause) => Err(Fault::unavailable(format!(
+                "cannot read the areas: {cause}; hint: check that the router runs, and try again"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a state, with these offsets, of a time at which the topic had a smaller area.
+    pub fn check_offsets(&self, offsets: &BTreeMap<i32, i64>, advice: &str) -> Result<(), Fault> {
+        let mut ends = self.record.enlarged_at.iter();
+        if ends.all(|(partition, end)| offsets.get(partition).unwrap_or(&0) >= end) {
+            return Ok(());
+        }
+        let (topic, area) = (&self.topic, &self.record.area);
+        Err(Fault::unavailable(format!(
+            "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; hint: {advice}"
+        )))
+    }
+
+    /// Returns why the topic gets no further changes, if no router fills it any more.
+    pub fn retirement(&self) -> Option<String> {
+        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        self.record.is_retired.then(|| {
+            format!("topic {topic} gets no further changes, because the router of {source} no longer has the area {area:?}")
+        })
+    }
+
+    /// Returns a notice if the router is behind, and this client can find that out.
+    pub async fn lag_notice(&self, connection: &Connection) -> Option<Notice> {
+        let lag = self.record.lag(connection.place().kafka()?);
+        let records = tokio::time::timeout(LAG_PATIENCE, lag).await.ok()??;
+        let source = self.record.source.clone();
+        (records > 0).then_some(Notice::RouterBehind { source, records })
+    }
+}
+
+/// Refuses to consume areas for which a regional topic lacks features.
+pub(crate) async fn check_areas(state: &CurrentState, areas: &AreaSet) -> Result<(), Fault> {
+    match TopicRoute::of(state).await? {
+        Some(route) => route.check("consume", areas).await,
+        None => Ok(()),
+    }
+}
+
+/// Refuses to publish to a topic that a router feeds. That includes a recreated one, which it will refill.
+pub async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
+    let Some(file) = &state.list.route else {
+        return Ok(());
+    };
+    let topic = state.connection.topic_name();
+    match RouteRecord::read(&state.snapshots.store, topic).await? {
+        Some(record) if !record.is_retired => Err(Fault::configuration(format!(
+            "cannot publish to topic {topic}: a router feeds it, and it would differ from its source; hint: publish to topic {}, or, if that router is gone for good, delete {} in the store",
+            record.source, file.location
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the error for a regional topic that was deleted; `None` for any other topic, or if that is unknown.
+pub async fn deleted_topic(connection: &Connection, store: &Store) -> Option<Fault> {
+    let place = connection.place();
+    let topic = connection.topic_name();
+    if place.is_nowhere() || place.is_local() {
+        return None;
+    }
+    let record = RouteRecord::read(store, topic).await.ok()??;
+    if record.is_retired || place.has_topic(topic).await.ok()? {
+        return None;
+    }
+    let detail = format!(
+        "cannot use topic {topic}: it does not exist, or was deleted; hint: run the router of {}, which creates and fills it within a minute, and then try again",
+        record.source
+    );
+    Some(Fault::new(FaultKind::Missing, detail))
+}

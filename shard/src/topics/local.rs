@@ -1,0 +1,101 @@
+//! Local directory: one file for each topic, and a store.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use geoclaim_common::{Fault, platform, stream::FileTopic};
+
+/// Directory that replaces Kafka and the store.
+#[derive(Clone, Debug)]
+pub struct LocalDirectory(PathBuf);
+
+impl LocalDirectory {
+    /// Names a directory. It need not exist yet.
+    pub fn new(path: impl AsRef<Path>) -> Self {
+        Self(path.as_ref().to_owned())
+    }
+
+    /// Returns the path of the store.
+    pub fn store(&self) -> String {
+        self.0.join("bodies").to_string_lossy().into_owned()
+    }
+
+    /// Returns the names of all topics.
+    #[doc(hidden)]
+    pub fn topics(&self) -> Result<Vec<String>, Fault> {
+        let list = || -> io::Result<Vec<String>> {
+            let mut topics = Vec::new();
+            for entry in fs::read_dir(&self.0)? {
+                let name = entry?.file_name().to_string_lossy().into_owned();
+                let topic = name.strip_suffix(".topic");
+                // Some systems add hidden files with the same ending.
+                topics.extend(topic.filter(|of| self.file(of).is_ok()).map(str::to_owned));
+            }
+            Ok(topics)
+        };
+        list().map_err(|error| self.fault("read", &error))
+    }
+
+    /// Returns whether a URL names the store of this directory.
+    #[doc(hidden)]
+    pub fn owns(&self, store: &str) -> bool {
+        let own = fs::canonicalize(self.store());
+        own.is_ok_and(|own| fs::canonicalize(store).is_ok_and(|store| store == own))
+    }
+
+    /// Opens the file whose lock keeps the cleaning away from publishers. Creates the directory.
+    #[doc(hidden)]
+    pub fn lock_file(&self) -> Result<File, Fault> {
+        fs::create_dir_all(&self.0).map_err(|error| self.fault("create", &error))?;
+        platform::open_lock(&self.0.join("publishers.lock"))
+            .map_err(|error| self.fault("lock", &error))
+    }
+
+    /// Opens the file whose lock keeps the cleaning away from readers of the snapshots of a topic.
+    #[doc(hidden)]
+    pub fn reading_file(&self, topic: &str) -> Result<File, Fault> {
+        let path = self.file(topic)?.with_extension("reading");
+        platform::open_lock(&path).map_err(|error| self.fault("lock", &error))
+    }
+
+    /// Returns the error for a failed action on the directory.
+    #[doc(hidden)]
+    pub fn fault(&self, action: &str, error: &io::Error) -> Fault {
+        Fault::configuration(format!("cannot {action} {}: {error}", self.0.display()))
+    }
+
+    /// Opens a topic, and creates it if it does not exist.
+    pub fn create(&self, topic: &str) -> Result<FileTopic, Fault> {
+        let path = self.file(topic)?;
+        std::fs::create_dir_all(&self.0).map_err(|error| {
+            Fault::configuration(format!("cannot create {}: {error}", self.0.display()))
+        })?;
+        FileTopic::create(path)
+    }
+
+    /// Opens an existing topic.
+    pub fn open(&self, topic: &str) -> Result<FileTopic, Fault> {
+        FileTopic::open(self.file(topic)?)
+    }
+
+    /// Returns the path of the file of a topic.
+    #[doc(hidden)]
+    pub fn file(&self, topic: &str) -> Result<PathBuf, Fault> {
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+        if topic.is_empty() || topic.starts_with('.') || !topic.chars().all(is_allowed) {
+            return Err(Fault::configuration(format!(
+                "cannot use {topic:?} as the name of a topic; hint: use letters, digits, \".\", \"_\" and \"-\""
+            )));
+        }
+        let name = format!("{topic}.topic");
+        if let Some(flaw) = platform::name_flaw(&name) {
+            return Err(Fault::configuration(format!(
+                "cannot use {topic:?} as the name of a topic: {flaw}; hint: choose another one"
+            )));
+        }
+        Ok(self.0.join(name))
+    }
+}

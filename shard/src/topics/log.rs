@@ -1,0 +1,238 @@
+//! A topic as a log: its identity, its offsets, and the records at given offsets.
+
+use std::{collections::BTreeMap, ops::Range};
+
+#[cfg(feature = "kafka")]
+use geoclaim_common::kafka;
+use geoclaim_common::{Digest, Fault, FaultKind, Timestamp, stream::StoredRecord};
+
+use super::{TopicPlace, no_topic};
+
+/// The only partition of a local topic.
+#[cfg(feature = "gpkg")]
+pub(crate) const LOCAL_PARTITION: i32 = 0;
+
+/// What a topic has at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSpan {
+    /// Identity of the topic, which changes when the topic is recreated. On Kafka, it is
+    /// `CLUSTER/TOPIC_ID`, or only `CLUSTER` if the broker has no ids for topics.
+    pub id: String,
+    /// First offset and last stable offset of each partition.
+    pub offsets: BTreeMap<i32, Range<i64>>,
+    /// Whether only geoclaim deletes records. `false` without the right `DescribeConfigs`.
+    pub is_kept_forever: bool,
+    /// Whether the broker compacts the topic. `false` without the right `DescribeConfigs`.
+    pub is_compacted: bool,
+    /// Maximum size of a record batch, in bytes. `None` without the right `DescribeConfigs`.
+    pub(crate) max_message_bytes: Option<usize>,
+}
+
+/// Digest of the record before an offset, for each partition. It tells a log from one that was
+/// restored or truncated, and has grown to the same length again.
+pub(crate) type LastRecords = BTreeMap<i32, i64>;
+
+impl LogSpan {
+    #[cfg(feature = "kafka")]
+    pub(crate) fn of_extent(extent: kafka::TopicExtent) -> Self {
+        Self {
+            id: Self::kafka_id(extent.cluster, extent.topic_id),
+            offsets: extent.offsets,
+            is_kept_forever: extent.is_kept_forever,
+            is_compacted: extent.is_compacted,
+            max_message_bytes: extent.max_message_bytes,
+        }
+    }
+
+    /// Returns the [id](Self::id) of a Kafka topic.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn kafka_id(cluster: Option<String>, topic_id: Option<u128>) -> String {
+        let cluster = cluster.unwrap_or_default();
+        match topic_id {
+            Some(id) => format!("{cluster}/{id:032x}"),
+            None => cluster,
+        }
+    }
+
+    /// Returns whether a stored id is that of this topic. An upgrade of the brokers can give an id to
+    /// a topic that had only that of its cluster.
+    pub fn has_id(&self, id: &str) -> bool {
+        Self::is_same_id(&self.id, id)
+    }
+
+    /// Returns whether two ids can be those of one topic.
+    pub(crate) fn is_same_id(one: &str, other: &str) -> bool {
+        let is_cluster_of =
+            |cluster: &str, full: &str| full.rsplit_once('/').is_some_and(|(of, _)| of == cluster);
+        one == other || is_cluster_of(other, one) || is_cluster_of(one, other)
+    }
+
+    /// Returns whether none of these offsets is beyond the end of its partition.
+    pub fn reaches(&self, offsets: &BTreeMap<i32, i64>) -> bool {
+        let has = |(id, offset): (&i32, &i64)| {
+            let range = self.offsets.get(id);
+            range.is_some_and(|range| *offset <= range.end)
+        };
+        offsets.iter().all(has)
+    }
+
+    /// Returns whether the topic has deleted records.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.offsets.values().any(|range| range.start > 0)
+    }
+
+    /// Returns the first offset of each partition.
+    pub(crate) fn starts(&self) -> BTreeMap<i32, i64> {
+        let ranges = self.offsets.iter();
+        ranges.map(|(id, range)| (*id, range.start)).collect()
+    }
+
+    /// Returns the last stable offset of each partition.
+    pub fn ends(&self) -> BTreeMap<i32, i64> {
+        let ranges = self.offsets.iter();
+        ranges.map(|(id, range)| (*id, range.end)).collect()
+    }
+}
+
+impl TopicPlace {
+    /// Returns what a topic has now. Blocks.
+    #[doc(hidden)]
+    pub fn span(&self, topic: &str) -> Result<LogSpan, Fault> {
+        match self {
+            Self::Nowhere => Err(no_topic()),
+            #[cfg(feature = "kafka")]
+            Self::Kafka(kafka) => kafka::topic_extent(kafka, topic).map(LogSpan::of_extent),
+            #[cfg(feature = "gpkg")]
+            Self::Local(directory) => {
+                let (id, offsets) = directory.open(topic)?.extent()?;
+                Ok(LogSpan {
+                    id,
+                    offsets: [(LOCAL_PARTITION, offsets)].into(),
+                    is_kept_forever: true,
+                    is_compacted: false,
+                    max_message_bytes: None,
+                })
+            }
+        }
+    }
+
+    /// Passes the committed records in these ranges to `visit`, each partition in order. Returns
+    /// `false` if it has skipped an unreadable batch. If the topic lacks offsets of a range, the
+    /// fault is of the kind `Unavailable`. Blocks.
+    pub(crate) fn read_ranges(
+        &self,
+        topic: &str,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
+    ) -> Result<bool, Fault> {
+        match self {
+            Self::Nowhere => Err(no_topic()),
+            #[cfg(feature = "kafka")]
+            Self::Kafka(kafka) => kafka::read_ranges(kafka, topic, ranges, visit),
+            #[cfg(feature = "gpkg")]
+            Self::Local(directory) => {
+                if let Some(range) = ranges.get(&LOCAL_PARTITION).filter(|of| !of.is_empty()) {
+                    directory.open(topic)?.read_range(range.clone(), visit)?;
+                }
+                Ok(true)
+            }
+        }
+    }
+
+    /// Returns the digests of the records before these offsets, where the topic still has them. A local
+    /// topic also knows the last one that it has deleted. Blocks.
+    pub(crate) fn last_records(
+        &self,
+        topic: &str,
+        span: &LogSpan,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<LastRecords, Fault> {
+        let last = |(id, range): (&i32, &Range<i64>)| {
+            let at = offsets.get(id)? - 1;
+            range.contains(&at).then_some((*id, at..at + 1))
+        };
+        let ranges: BTreeMap<_, _> = span.offsets.iter().filter_map(last).collect();
+        // The marker of a transaction has an offset, but is no record.
+        let mut found: LastRecords = ranges.keys().map(|id| (*id, 0)).collect();
+        // Short enough for any reader of JSON.
+        let shortened = |digest: Digest| {
+            let [a, b, c, d, e, f, ..] = *digest.as_bytes();
+            i64::from_le_bytes([a, b, c, d, e, f, 0, 0])
+        };
+        #[cfg(feature = "gpkg")]
+        #[allow(
+            irrefutable_let_patterns,
+            reason = "without Kafka, each topic is local"
+        )]
+        if let Self::Local(directory) = self
+            && let Some(next) = offsets
+                .get(&LOCAL_PARTITION)
+                .filter(|it| **it > 0 && ranges.is_empty())
+        {
+            let deleted = directory.open(topic)?.deleted_digest(next - 1)?;
+            found.extend(deleted.map(|digest| (LOCAL_PARTITION, shortened(digest))));
+        }
+        let read = self.read_ranges(topic, &ranges, &mut |record| {
+            let bytes = record.value.or(record.key).unwrap_or_default();
+            found.insert(record.partition, shortened(Digest::of(&bytes)));
+            Ok(())
+        });
+        match read {
+            Err(fault) if fault.kind == FaultKind::Unavailable => match self.span(topic)? {
+                now if now.starts() != span.starts() => self.last_records(topic, &now, offsets),
+                _ => Err(fault),
+            },
+            read => read.map(|_| found),
+        }
+    }
+
+    /// Returns whether the topic reaches these offsets, and has no other records before them than the
+    /// `expected` ones. Blocks.
+    pub(crate) fn continues(
+        &self,
+        topic: &str,
+        span: &LogSpan,
+        offsets: &BTreeMap<i32, i64>,
+        expected: &LastRecords,
+    ) -> Result<bool, Fault> {
+        if !span.reaches(offsets) || expected.is_empty() {
+            return Ok(span.reaches(offsets));
+        }
+        let found = self.last_records(topic, span, offsets)?;
+        let is_expected = |(id, digest)| expected.get(id).is_none_or(|known| known == digest);
+        Ok(found.iter().all(is_expected))
+    }
+
+    /// Sets the offsets of a group that has no members. Blocks.
+    pub(crate) fn commit(
+        &self,
+        topic: &str,
+        group: &str,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<(), Fault> {
+        match self {
+            Self::Nowhere => Err(no_topic()),
+            #[cfg(feature = "kafka")]
+            Self::Kafka(kafka) => kafka::commit_offsets(kafka, topic, group, offsets),
+            #[cfg(feature = "gpkg")]
+            Self::Local(directory) => match offsets.get(&LOCAL_PARTITION) {
+                Some(next) => directory.open(topic)?.group(group).commit(*next),
+                None => Ok(()),
+            },
+        }
+    }
+
+    /// Returns the time of the oldest record; `None` if no record has one. Blocks.
+    pub(crate) fn earliest(&self, topic: &str) -> Result<Option<Timestamp>, Fault> {
+        match self {
+            Self::Nowhere => Err(no_topic()),
+            #[cfg(feature = "kafka")]
+            Self::Kafka(kafka) => {
+                let partitions = kafka::bounds(kafka, topic)?.into_values();
+                Ok(partitions.filter_map(|bounds| bounds.earliest).min())
+            }
+            #[cfg(feature = "gpkg")]
+            Self::Local(directory) => directory.open(topic)?.earliest(),
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Keeps the notes about an input from becoming warnings in each run of a scheduled job.
+
+use geoclaim_producer::read::{InputNote, NoteKind};
+use geoclaim_shard::plumbing::NoticeList;
+
+use crate::Notice;
+
+/// What an input has in common with the one before it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct InputSameness {
+    /// It has the same columns and the same CRS.
+    pub(crate) schema: bool,
+    /// No feature has been added or changed.
+    pub(crate) features: bool,
+    /// Each feature without a geometry had none before.
+    pub(crate) missing_geometries: bool,
+}
+
+impl InputSameness {
+    /// Returns whether the run that has brought this data has given such a note already.
+    fn repeats(self, kind: NoteKind) -> bool {
+        match kind {
+            NoteKind::NoGeometry => self.missing_geometries,
+            NoteKind::BinaryColumn
+            | NoteKind::MissingValueMarks
+            | NoteKind::NumbersAsText
+            | NoteKind::RenamedColumn
+            | NoteKind::RetypedField
+            | NoteKind::SubtypeDomain
+            | NoteKind::UndefinedCode
+            | NoteKind::UndefinedSystem => self.schema,
+            NoteKind::BeyondPole
+            | NoteKind::Curves
+            | NoteKind::CutCharacter
+            | NoteKind::LikeDegrees
+            | NoteKind::ListOfProperties
+            | NoteKind::MendedGeometry
+            | NoteKind::MixedTypes
+            | NoteKind::PrefixedIds
+            | NoteKind::RowNumbers
+            | NoteKind::SharedFolder => self.features && self.schema,
+            // Nothing that is stored shows whether the same data was lost before.
+            _ => false,
+        }
+    }
+
+    /// Gives a notice for each note that has news, and only logs the others. Reports have all.
+    pub(crate) fn give_notes(
+        self,
+        notes: impl IntoIterator<Item = InputNote>,
+        notices: &NoticeList,
+    ) {
+        for note in notes {
+            if self.repeats(note.kind) {
+                let text = note.to_string();
+                tracing::info!(target: "geoclaim::notice::repeated", note = geoclaim_common::Setting::split(&text).0, "as before");
+            } else {
+                notices.give(Notice::Input(note));
+            }
+        }
+    }
+}

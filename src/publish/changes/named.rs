@@ -1,0 +1,99 @@
+//! Compares an event that its source has named with the state.
+//!
+//! The id decides, and not the values. A new id is sent even with unchanged values: otherwise the state
+//! would not know it, and a later retry would replace a newer change.
+//!
+//! A whole dataset can bring a deleted row back under an id that copies know. Such an event is sent as
+//! `ID@back-D`, where `D` stands for the deletion. The next run derives the same id, so it stays a retry.
+
+use bytes::Bytes;
+use geoclaim_common::{
+    Digest, Envelope, Fault,
+    limits::EVENT_ID_BYTES,
+    order::{Arrival, Ruling, event_hash},
+};
+use geoclaim_shard::plumbing::{Encounter, StateEntry};
+
+use super::{ChangeGate, GateState};
+
+/// Text between the id of a returning event and the digest of the deletion.
+const BACK: &str = "@back-";
+
+impl ChangeGate {
+    /// Counts a named event with this `content`, and returns whether it must be sent.
+    pub(super) async fn needs_named(
+        &self,
+        inner: &mut GateState,
+        envelope: &mut Envelope,
+        stored: Option<&Bytes>,
+        met: Encounter,
+        content: Option<i64>,
+    ) -> Result<bool, Fault> {
+        if self.mode.is_whole
+            && let Some(before) = inner.known()?.entry(&met)?
+            && let Some(event_id) = returning_id(&envelope.event_id, &before)
+        {
+            envelope.event_id = event_id;
+        }
+        let id = &envelope.feature_id;
+        if met.is_repeated {
+            // The job has changed the history that it has read, so the consumers decide.
+            if self.mode.is_whole {
+                inner.contested.insert(id.clone());
+            }
+            return Ok(true);
+        }
+        let arrival = Arrival::new(&envelope.event_id, envelope.version);
+        let before = inner.known()?.entry(&met)?.filter(|_| !met.is_stale);
+        let ruling = before
+            .as_ref()
+            .map_or(Ruling::Wins, |it| it.history().judge(arrival));
+        let Some(before) = before.filter(|_| ruling != Ruling::Wins) else {
+            let mut counts = self.counts.lock();
+            counts.changed += u64::from(met.content.is_some());
+            counts.added += u64::from(met.content.is_none());
+            return Ok(true);
+        };
+        // The feature stays as the state has it.
+        inner.known()?.meet(id, met.content)?;
+        let is_same = met.content == content
+            || (met.content.is_some() && inner.is_equal(&before, envelope, stored).await?);
+        if ruling == Ruling::Loses && !is_same {
+            self.counts.lock().hidden += 1;
+            inner.first_hidden.get_or_insert_with(|| id.clone());
+            return Ok(false);
+        }
+        self.counts.lock().unchanged += 1;
+        // The retry of an earlier event is usual, unless the input claims to be the current dataset.
+        if !is_same && (ruling == Ruling::IsLast || self.mode.is_whole) {
+            inner.reused_ids.get_or_insert_with(|| (0, id.clone())).0 += 1;
+        }
+        Ok(!inner.is_sure || (is_same && self.mode.resends))
+    }
+}
+
+/// Returns the id for a known event of a feature that is deleted, or has had no new event since its return.
+fn returning_id(event_id: &str, before: &StateEntry) -> Option<String> {
+    let digest = |id: &str| Digest::of(id.as_bytes()).to_string();
+    let earlier = before.history().earlier;
+    let place_of = |id: &str| {
+        let hash = event_hash(id);
+        earlier.chunks(hash.len()).position(|it| it == hash)
+    };
+    let place = place_of(event_id)?;
+    let deletion = if before.content.is_none() {
+        digest(&before.event_id)
+    } else {
+        let (returned, deletion) = before.event_id.rsplit_once(BACK)?;
+        // An event before the one that has returned stays a duplicate.
+        if Some(place) < place_of(returned) {
+            return None;
+        }
+        deletion.to_owned()
+    };
+    let suffix = format!("{BACK}{deletion:.12}");
+    if event_id.len() + suffix.len() > EVENT_ID_BYTES {
+        return Some(digest(event_id) + &suffix);
+    }
+    Some(format!("{event_id}{suffix}"))
+}

@@ -1,0 +1,227 @@
+//! Deletions: features that the caller names, and features that the input no longer has.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use geoclaim_common::{
+    Clock as _, Envelope, Fault, Setting,
+    clock::SystemClock,
+    envelope::EnvelopeForm,
+    store::Store,
+    stream::{EnvelopeWriter as _, OutgoingRecord},
+};
+use geoclaim_producer::{
+    EventMetadata, PublishReport,
+    history::{read_feature_list, write_feature_list},
+    identity::EventIds,
+};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{CurrentState, NoticeList},
+};
+
+use super::{
+    changes::ChangeGate,
+    late_deletions::remove_late,
+    plain::{self, SentFeatures},
+};
+use crate::{Notice, StateProgress, base::delete_limit::DeleteLimit};
+
+/// Approximate number of deletions that are in memory at the same time.
+const BATCH: usize = 20_000;
+
+/// Maximum time for the last deliveries.
+const DELIVERY: Duration = Duration::from_secs(120);
+
+/// Deletions of a job.
+#[derive(Debug)]
+pub(super) struct Deletions {
+    pub(super) connection: Connection,
+    pub(super) store: Store,
+    pub(super) writer: Arc<SentFeatures>,
+    pub(super) form: EnvelopeForm,
+    /// Ids that the caller has named.
+    pub(super) named: Vec<(String, EventMetadata)>,
+    /// `None` if the job treats the topic as plain.
+    pub(super) state: Option<CurrentState>,
+    pub(super) progress: StateProgress,
+    pub(super) is_dry_run: bool,
+    pub(super) limit: Option<DeleteLimit>,
+    pub(super) notices: NoticeList,
+}
+
+impl Deletions {
+    /// Publishes the deletions after the run with this report. Calls `count` with the number of those
+    /// that are acknowledged. `gate` is that of the run, and `missing_pages` why its input is only a part.
+    pub(super) async fn publish(
+        &self,
+        report: &PublishReport,
+        missing_pages: Option<String>,
+        gate: Option<&ChangeGate>,
+        count: impl Fn(u64),
+    ) -> Result<(), Fault> {
+        let sent = self.writer.take_ids();
+        let whole = gate.filter(|gate| gate.mode.is_whole);
+        let deletions = self.named_deletions().await;
+        let named = Vec::from_iter(deletions.iter().map(|it| it.feature_id.clone()));
+        if !self.is_dry_run {
+            plain::forget(&self.store, &named).await?;
+        }
+        // First, so that the features are not also missing.
+        self.send(deletions.into_iter(), &count).await?;
+        let named = BTreeSet::from_iter(named);
+        if let Some(gate) = whole {
+            check_whole(report, missing_pages, self.limit)?;
+            return self.delete_missing(gate, named, count).await;
+        }
+        let Some(sent) = sent else {
+            if let Some(cause) = missing_pages {
+                self.notices.give(Notice::MissingPages { cause });
+            }
+            return Ok(());
+        };
+        check_whole(report, missing_pages, self.limit)?;
+        let check = |missing, existing| self.check_limit(missing, existing);
+        let delete = |ids| self.delete(ids, count);
+        let (connection, store) = (&self.connection, &self.store);
+        plain::delete_missing(connection, store, &sent, &named, check, delete).await
+    }
+
+    /// Returns the envelopes of the deletions that the caller has named.
+    async fn named_deletions(&self) -> Vec<Envelope> {
+        let mut event_ids = EventIds::default();
+        let named = self.named.iter().cloned();
+        let mut deletions = Vec::from_iter(
+            named.map(|(id, metadata)| metadata.apply_to(deletion(id, &mut event_ids))),
+        );
+        let may_be_late = |it: &Envelope| it.version.is_some() || !event_ids.has_made(&it.event_id);
+        if let Some(state) = &self.state
+            && deletions.iter().any(may_be_late)
+        {
+            remove_late(&mut deletions, state, &self.progress, &self.notices).await;
+        }
+        deletions
+    }
+
+    /// Deletes the features of the state that the input has not had.
+    async fn delete_missing(
+        &self,
+        gate: &ChangeGate,
+        named: BTreeSet<String>,
+        count: impl Fn(u64),
+    ) -> Result<(), Fault> {
+        // From before the topic kept a state. The list is emptied below.
+        let listed = read_feature_list(&self.store, self.connection.topic_name()).await?;
+        let has_list = !listed.is_empty();
+        let counted = gate.with_known(move |known, _| {
+            listed.iter().try_for_each(|id| known.assume(id))?;
+            named
+                .iter()
+                .try_for_each(|id| known.meet(id, None).map(drop))?;
+            Ok(known.count_missing())
+        });
+        let (missing, existing) = counted.await?;
+        self.check_limit(missing, existing)?;
+        let mut next = (missing > 0).then_some(0);
+        while let Some(cursor) = next {
+            let ids;
+            let find = gate.with_known(move |known, _| known.missing(cursor, BATCH));
+            (ids, next) = find.await?;
+            self.delete(ids, &count).await?;
+        }
+        if has_list && !self.is_dry_run {
+            let topic = self.connection.topic_name();
+            write_feature_list(&self.store, topic, &Default::default()).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that `deleted` of `existing` features may be deleted.
+    fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
+        let published = match self.is_dry_run {
+            true => "",
+            false => "the input itself is published; ",
+        };
+        match self.limit {
+            Some(limit) if !limit.allows(deleted, existing) => Err(Fault::malformed(format!(
+                "cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; {published}hint: check that it is whole, or raise the limit"
+            ))
+            .about(Setting::MaxDelete)),
+            None if deleted * 2 > existing && !self.is_dry_run => {
+                self.notices.give(Notice::LargeDeletion { deleted, existing });
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Publishes the deletion of features.
+    async fn delete(&self, ids: Vec<String>, count: impl Fn(u64)) -> Result<(), Fault> {
+        let mut event_ids = EventIds::default();
+        let deletions = ids.into_iter().map(move |id| deletion(id, &mut event_ids));
+        self.send(deletions, count).await
+    }
+
+    /// Sends the envelopes of deletions, and waits for their deliveries.
+    async fn send(
+        &self,
+        deletions: impl ExactSizeIterator<Item = Envelope>,
+        count: impl Fn(u64),
+    ) -> Result<(), Fault> {
+        let total = deletions.len();
+        if total == 0 || self.is_dry_run {
+            count(total as u64);
+            return Ok(());
+        }
+        let writer = &self.writer;
+        let mut pending_writes = Vec::with_capacity(total);
+        for envelope in deletions {
+            let record = OutgoingRecord {
+                key: Some(envelope.feature_id.clone().into()),
+                value: Some(envelope.encode_as(self.form).into()),
+                headers: Vec::new(),
+            };
+            pending_writes.push(writer.send(record).await);
+        }
+        for pending in pending_writes {
+            pending.acknowledged().await?;
+        }
+        writer.flush(DELIVERY).await?;
+        count(total as u64);
+        Ok(())
+    }
+}
+
+/// Returns the envelope that deletes a feature now.
+fn deletion(id: String, event_ids: &mut EventIds) -> Envelope {
+    Envelope {
+        occurred_at: Some(SystemClock.now()),
+        ..Envelope::deleted(id, event_ids.take())
+    }
+}
+
+/// Checks that a run has published a whole dataset, so that all other features are missing.
+fn check_whole(
+    report: &PublishReport,
+    missing_pages: Option<String>,
+    limit: Option<DeleteLimit>,
+) -> Result<(), Fault> {
+    let cannot = |why: &str| Fault::malformed(format!("cannot delete missing features: {why}"));
+    if report.interrupted {
+        return Err(cannot("the run was stopped; hint: publish again"));
+    }
+    if report.is_incomplete() {
+        return Err(cannot(
+            "not all features were published; hint: correct the errors, then publish again",
+        ));
+    }
+    if let Some(cause) = missing_pages {
+        return Err(cannot(&format!(
+            "{cause}; hint: name all pages in one command"
+        )));
+    }
+    if report.read == 0 && limit.is_none() {
+        let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
+        return Err(cannot(why).about(Setting::MaxDelete).about(Setting::Delete));
+    }
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! A live feed: events that a program sends one by one, each with a receipt.
+
+use geoclaim_common::{Budget, Fault, FaultKind};
+use geoclaim_producer::publish::feed::{FeedContent, FeedEvent};
+use geoclaim_shard::{Connection, plumbing::id_of};
+use serde::Serialize;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{JobInput, PublishJob};
+use crate::{EventMetadata, NewFeature};
+
+/// Number of events that can wait for the publisher.
+const QUEUED_EVENTS: usize = 1_024;
+
+/// Size of these events together, in bytes. A larger event waits alone.
+const QUEUED_BYTES: u64 = 8 << 20;
+
+/// Sends the events of a live feed to its job. Made by [`Connection::feed`].
+///
+/// Clones send to the same job, which ends when all of them are dropped. Events are published in the order
+/// in which they are accepted, unless the job has another [order](PublishJob::order).
+#[derive(Clone, Debug)]
+pub struct FeedSender {
+    events: mpsc::Sender<FeedEvent>,
+    room: Budget,
+}
+
+/// Tells when an event of a feed is durable. Dropping it does not cancel the event.
+#[derive(Debug)]
+pub struct FeedReceipt(oneshot::Receiver<Result<(), Fault>>);
+
+impl PublishJob {
+    pub(crate) fn of_feed(connection: &Connection) -> (Self, FeedSender) {
+        let (events, queue) = mpsc::channel(QUEUED_EVENTS);
+        let room = Budget::new(QUEUED_BYTES);
+        let job = Self::new(connection, JobInput::Feed(queue));
+        (job, FeedSender { events, room })
+    }
+}
+
+impl FeedSender {
+    /// Adds a feature, or replaces the one with its id. Waits while the job has no room for it, and returns
+    /// before it is durable. If the future is dropped while it waits, nothing is sent.
+    ///
+    /// # Errors
+    /// [`FaultKind::Fenced`] if the job has ended or was stopped. If that happens during the call, the event
+    /// may still be published.
+    pub async fn send(&self, feature: NewFeature) -> Result<FeedReceipt, Fault> {
+        self.send_with(feature, EventMetadata::new()).await
+    }
+
+    /// Does the same as [`send`](Self::send), with the source's own event id, version or time. A retry
+    /// with the same event id changes nothing, also from another process.
+    ///
+    /// The metadata takes precedence over the properties that the job names.
+    ///
+    /// # Errors
+    /// The error of [`send`](Self::send), and [`FaultKind::Malformed`] for invalid metadata.
+    pub async fn send_with(
+        &self,
+        feature: NewFeature,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
+        self.queue(FeedContent::Body(feature.0.into_body()), metadata)
+            .await
+    }
+
+    /// Deletes a feature, after the events that were sent before. The id is a text or a number.
+    ///
+    /// # Errors
+    /// The error of [`send`](Self::send), and [`FaultKind::Malformed`] for an invalid id.
+    pub async fn delete(&self, id: impl Serialize) -> Result<FeedReceipt, Fault> {
+        self.delete_with(id, EventMetadata::new()).await
+    }
+
+    /// Does the same as [`delete`](Self::delete), with the source's own event id, version or time. A
+    /// version must be above that of the feature, or the deletion has no effect.
+    ///
+    /// # Errors
+    /// The errors of [`delete`](Self::delete), and [`FaultKind::Malformed`] for invalid metadata.
+    pub async fn delete_with(
+        &self,
+        id: impl Serialize,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
+        let (id, _) = id_of(id)?;
+        self.queue(FeedContent::Deletion(id), metadata).await
+    }
+
+    /// Completes when the job accepts no more events.
+    pub async fn closed(&self) {
+        self.events.closed().await;
+    }
+
+    async fn queue(
+        &self,
+        content: FeedContent,
+        metadata: EventMetadata,
+    ) -> Result<FeedReceipt, Fault> {
+        metadata.validate()?;
+        let room = tokio::select! {
+            room = self.room.take(content.length()) => room,
+            () = self.closed() => return Err(ended("send")),
+        };
+        let (answer, receipt) = oneshot::channel();
+        let sent = self.events.send(FeedEvent {
+            content,
+            metadata,
+            room,
+            answer,
+        });
+        sent.await.map_err(|_| ended("send"))?;
+        // An event that enters the queue just as the job drops it would never get an answer.
+        match self.events.is_closed() {
+            true => Err(ended("confirm")),
+            false => Ok(FeedReceipt(receipt)),
+        }
+    }
+}
+
+impl FeedReceipt {
+    /// Waits until the store has the body, and the topic has acknowledged the envelope.
+    ///
+    /// With [`EventOrder::Feature`](crate::EventOrder::Feature), also waits until each earlier event is
+    /// durable or has failed. So no receipt is ahead of an unsent event, although consumers can be.
+    ///
+    /// # Errors
+    /// [`FaultKind::Malformed`] if the feature is invalid. After any other error, the event may or may not
+    /// be published; send the current state of its feature again. After [`FaultKind::Fenced`], that needs a
+    /// new job.
+    pub async fn durable(self) -> Result<(), Fault> {
+        self.0.await.unwrap_or_else(|_| Err(ended("confirm")))
+    }
+}
+
+fn ended(action: &str) -> Fault {
+    let detail = format!(
+        "cannot {action} the event: the job of the feed has ended, and its result says why; hint: start a new feed"
+    );
+    Fault::new(FaultKind::Fenced, detail)
+}

@@ -1,0 +1,302 @@
+//! Jobs that publish and delete features.
+
+mod bases;
+mod changes;
+mod deletions;
+mod feed;
+mod late_deletions;
+mod open;
+mod plain;
+mod run;
+#[cfg(feature = "kafka")]
+mod source_topic;
+mod upkeep;
+
+use std::{fmt, sync::Arc};
+
+use geoclaim_common::Fault;
+use geoclaim_producer::{
+    EventMetadata, EventOrder, EventProperties, IdRule, Problem, PublishSettings, Source,
+    publish::feed::FeedEvent,
+};
+use geoclaim_shard::Connection;
+use parking_lot::Mutex;
+
+use crate::{DeleteLimit, JobFuture, base::ProblemHandler};
+pub use changes::ChangeCounts;
+pub use feed::{FeedReceipt, FeedSender};
+pub use run::{OpenPublish, PublishStatus, Published};
+#[cfg(feature = "kafka")]
+pub use source_topic::SourceTopic;
+
+/// Compression of stored bodies. A consumer that clips can fetch only a part of a compressed body.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compression {
+    /// Zstandard in stores that are reached over a network, and none in a directory.
+    #[default]
+    Auto,
+    /// No compression.
+    None,
+    /// Zstandard with this level, from 1 to 19.
+    Zstd(i32),
+}
+
+/// Input of a job.
+enum JobInput {
+    Sources(SourceList),
+    Feed(tokio::sync::mpsc::Receiver<FeedEvent>),
+    /// The job only deletes.
+    Nothing,
+    #[cfg(feature = "kafka")]
+    Topic(SourceTopic),
+}
+
+/// Sources of a job. The mutex makes the job `Sync`, which its futures need to be `Send`.
+struct SourceList(Mutex<Box<dyn Iterator<Item = Source> + Send>>);
+
+impl SourceList {
+    fn new(sources: impl Iterator<Item = Source> + Send + 'static) -> Self {
+        Self(Mutex::new(Box::new(sources)))
+    }
+}
+
+impl Iterator for SourceList {
+    type Item = Source;
+
+    fn next(&mut self) -> Option<Source> {
+        self.0.get_mut().next()
+    }
+}
+
+/// Job that publishes or deletes features. Await it, or [open](Self::open) it to watch and stop it.
+///
+/// Made by [`Connection::publish`], [`Connection::feed`] and [`Connection::delete`].
+#[must_use = "a job does nothing until it is awaited"]
+pub struct PublishJob {
+    connection: Connection,
+    input: JobInput,
+    settings: PublishSettings,
+    order: EventOrder,
+    run: Option<String>,
+    id_rule: Option<IdRule>,
+    version_property: Option<String>,
+    event_properties: EventProperties,
+    compression: Option<Compression>,
+    new_partitions: Option<usize>,
+    deleted: Vec<(String, EventMetadata)>,
+    deletes_missing: bool,
+    accepts_row_security: bool,
+    delete_limit: Option<DeleteLimit>,
+    makes_patches: bool,
+    resends: bool,
+    is_dry_run: bool,
+    on_problem: Option<ProblemHandler>,
+}
+
+impl PublishJob {
+    pub(crate) fn of_sources<S>(connection: &Connection, sources: S) -> Self
+    where
+        S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
+    {
+        Self::new(
+            connection,
+            JobInput::Sources(SourceList::new(sources.into_iter())),
+        )
+    }
+
+    pub(crate) fn without_input(connection: &Connection) -> Self {
+        Self::new(connection, JobInput::Nothing)
+    }
+}
+
+impl PublishJob {
+    fn new(connection: &Connection, input: JobInput) -> Self {
+        Self {
+            connection: connection.for_job(),
+            input,
+            settings: PublishSettings::default(),
+            order: EventOrder::default(),
+            run: None,
+            id_rule: None,
+            version_property: None,
+            event_properties: EventProperties::default(),
+            compression: None,
+            new_partitions: None,
+            deleted: Vec::new(),
+            deletes_missing: false,
+            accepts_row_security: false,
+            delete_limit: None,
+            makes_patches: false,
+            resends: false,
+            is_dry_run: false,
+            on_problem: None,
+        }
+    }
+
+    /// Names the run, which declares that a dataset is published again. Only its changes are then
+    /// sent, as always with a local directory or [`delete_missing`](Self::delete_missing). In a plain
+    /// topic, everything is sent, and consumers skip what is unchanged under the same name. Default: a
+    /// new name with Kafka, and always the same name with a local directory.
+    pub fn run_name(mut self, name: impl Into<String>) -> Self {
+        self.run = Some(name.into());
+        self
+    }
+
+    /// Is [`run_name`](Self::run_name) under the name of the option `--run`. It does not run the job.
+    pub fn run(self, name: impl Into<String>) -> Self {
+        self.run_name(name)
+    }
+
+    /// Takes the id of each feature from a property. Default: its member `id`.
+    pub fn id_property(self, name: impl Into<String>) -> Self {
+        self.id_rule(IdRule::Property(name.into()))
+    }
+
+    /// Takes the id of each feature from these properties together, as [`IdRule::Properties`] describes.
+    pub fn id_columns(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.id_rule(IdRule::of_columns(names))
+    }
+
+    /// Sets the source of a feature's id. Default: its member `id`.
+    pub fn id_rule(mut self, id_rule: IdRule) -> Self {
+        self.id_rule = Some(id_rule);
+        self
+    }
+
+    /// Takes the id of each event from a property, a string or a number. An event that comes again with
+    /// the same id for the same feature changes nothing. Default: the job makes the ids.
+    pub fn event_id_property(mut self, name: impl Into<String>) -> Self {
+        self.event_properties.id = Some(name.into());
+        self
+    }
+
+    /// Takes the version of each feature from a property that grows with each change: an integer, or a
+    /// time in RFC 3339 that is at most a day ahead. Default: no versions.
+    pub fn version_property(mut self, name: impl Into<String>) -> Self {
+        self.version_property = Some(name.into());
+        self
+    }
+
+    /// Takes the time of each event from a property: RFC 3339 with an offset, or seconds or
+    /// milliseconds since 1970. Default: the time of publishing.
+    pub fn time_property(mut self, name: impl Into<String>) -> Self {
+        self.event_properties.time = Some(name.into());
+        self
+    }
+
+    /// Creates the Kafka topic with this number of partitions if it does not exist. A local topic
+    /// is always created. A new topic keeps a state, unless the bucket has a lifecycle rule.
+    pub fn create_topic(mut self, partitions: usize) -> Self {
+        self.new_partitions = Some(partitions);
+        self
+    }
+
+    /// Deletes the features with these ids, after the sources are published.
+    pub fn delete(self, ids: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.delete_with(ids, EventMetadata::new())
+    }
+
+    /// Does the same, and gives each deletion this event id, version or time. If the version is not above
+    /// that of a feature, the feature stays, and the job gives a notice.
+    pub fn delete_with(
+        mut self,
+        ids: impl IntoIterator<Item = impl Into<String>>,
+        metadata: EventMetadata,
+    ) -> Self {
+        let ids = ids.into_iter().map(Into::into);
+        self.deleted.extend(ids.zip(std::iter::repeat(metadata)));
+        self
+    }
+
+    /// Deletes all features of the topic that the sources do not have. If a feature is not published,
+    /// the job deletes none of them and ends with an error. So it does if the sources are empty, unless
+    /// it has a [limit](Self::max_delete). Such jobs of one topic wait for each other.
+    pub fn delete_missing(mut self) -> Self {
+        self.deletes_missing = true;
+        self
+    }
+
+    /// Lets [`delete_missing`](Self::delete_missing) delete the rows that row-level security hides from the
+    /// role. By default, such a table is refused.
+    pub fn accept_row_security(mut self) -> Self {
+        self.accepts_row_security = true;
+        self
+    }
+
+    /// Refuses to delete more [missing](Self::delete_missing) features than this. The job then
+    /// publishes its sources, deletes none of them, and ends with an error. Default: no limit, and a
+    /// notice if more than half of the features are deleted.
+    pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
+        self.delete_limit = Some(limit);
+        self
+    }
+
+    /// Also sends the features that the state of the topic has unchanged.
+    pub fn resend(mut self) -> Self {
+        self.resends = true;
+        self
+    }
+
+    /// Only compares the sources with the state of the topic. Sends, stores and creates nothing.
+    pub fn dry_run(mut self) -> Self {
+        self.is_dry_run = true;
+        self
+    }
+
+    /// Sets the order in which events are sent. With [`EventOrder::Feature`], a small event does not wait for
+    /// the upload of another feature; a job that reads a topic refuses that. Default: [`EventOrder::Input`].
+    pub fn order(mut self, order: EventOrder) -> Self {
+        self.order = order;
+        self
+    }
+
+    /// Sets the compression of stored bodies. Default: [`Compression::Auto`].
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.compression = Some(compression);
+        self
+    }
+
+    /// Also stores a patch from the last stored body of a feature to its new one, if that is below a
+    /// quarter of the new stored size. A consumer with the earlier body in its cache then fetches only
+    /// the patch. The job reads the topic and the earlier bodies for this, but a failure to make a patch
+    /// fails no event. Default: no patches.
+    pub fn patches(mut self) -> Self {
+        self.makes_patches = true;
+        self
+    }
+
+    /// Sets limits, timing and how features are read. The other methods take precedence over the
+    /// fields `run`, `id_rule`, `version_property` and `zstd_level`. Default: [`PublishSettings::default`].
+    pub fn settings(mut self, settings: PublishSettings) -> Self {
+        self.settings = settings;
+        self
+    }
+
+    /// Sets a function that is called for each feature that is not published.
+    ///
+    /// The job publishes all other features in any case. Without this function, it then ends with an
+    /// error that names the first problem.
+    pub fn on_problem(mut self, on_problem: impl Fn(&Problem) + Send + Sync + 'static) -> Self {
+        self.on_problem = Some(Arc::new(on_problem));
+        self
+    }
+}
+
+impl IntoFuture for PublishJob {
+    type Output = Result<Published, Fault>;
+    type IntoFuture = JobFuture<Published>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async { self.open().await?.run_until(std::future::pending()).await })
+    }
+}
+
+impl fmt::Debug for PublishJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PublishJob")
+            .field("connection", &self.connection)
+            .field("run", &self.run)
+            .finish_non_exhaustive()
+    }
+}

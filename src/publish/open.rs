@@ -1,0 +1,299 @@
+//! Checks a publish job, and opens its topic and its store.
+
+use std::sync::Arc;
+
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    encoding::LEVEL,
+    envelope::check_id,
+    limits,
+    retention::{add_topic, listed_name},
+    store::{self, Store},
+    stream::{EnvelopeWriter, MemoryTopic},
+};
+use geoclaim_producer::{
+    PublishSettings, Publisher, RunHistory,
+    identity::{is_named, new_run},
+};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, is_dataset, span};
+
+use super::{
+    Compression, JobInput, OpenPublish, PublishJob, SourceList,
+    bases::StateBases,
+    changes::{ChangeGate, GateMode},
+    deletions::Deletions,
+    plain::{self, SentFeatures},
+    run::{PublishParts, PublishWork},
+};
+use crate::{CopyGap, JobFuture, Notice, StateProgress};
+
+/// Where a job writes.
+struct PublishTarget {
+    writer: Arc<dyn EnvelopeWriter>,
+    store: Store,
+    /// `None` for a dry run whose topic does not exist yet.
+    state: Option<CurrentState>,
+    /// Whether the job goes by the state. Otherwise it treats the topic as plain.
+    uses_state: bool,
+}
+
+impl PublishJob {
+    /// Checks the settings, and opens the topic and the store. Publishes nothing yet.
+    ///
+    /// # Errors
+    /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if a setting is wrong, and
+    /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker or the store does not
+    /// answer.
+    pub async fn open(self) -> Result<OpenPublish, Fault> {
+        self.boxed_open().await
+    }
+
+    #[inline(never)]
+    fn boxed_open(self) -> JobFuture<OpenPublish> {
+        Box::pin(async move {
+            self.check()?;
+            let mut settings = self.resolved_settings()?;
+            settings.validate(None)?;
+            let connection = &self.connection;
+            let is_local = connection.place().is_local();
+            let notices = NoticeList::new(connection.notice_handler());
+            if !is_local && !connection.store_url().contains("://") {
+                let directory = connection.store_url().to_owned();
+                notices.give(Notice::LocalStore { directory });
+            }
+            let has_sources = matches!(self.input, JobInput::Sources(_));
+            let mut run = self.named_run();
+            let is_again = has_sources && (run.is_some() || is_local || self.deletes_missing);
+            let PublishTarget {
+                writer,
+                store,
+                state,
+                uses_state,
+            } = match self.is_dry_run {
+                true => self.dry_target().await?,
+                false => self.target(&settings, is_again, &notices).await?,
+            };
+            if let Some(state) = state.as_ref().filter(|_| is_local && run.is_none()) {
+                run = Some(format!("local-{}", state.span.id));
+            }
+            let mode = GateMode {
+                compares: is_again || self.is_dry_run,
+                is_whole: self.deletes_missing,
+                keeps_ids: self.event_properties.id.is_some(),
+                resends: self.resends,
+                is_dry_run: self.is_dry_run,
+            };
+            if mode.is_whole && mode.keeps_ids && !uses_state {
+                tracing::warn!(
+                    target: "geoclaim::stream::publish::open",
+                    "the topic keeps no state, so copies ignore a deleted row that returns with its old event id; publish without event ids, or give the topic a state"
+                );
+            }
+            let progress = StateProgress::default().in_spool(&settings.spool);
+            let gate = (uses_state && has_sources)
+                .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
+            let makes_patches =
+                self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
+            let patched = state.clone().filter(|_| makes_patches);
+            let (bases, finder) = patched
+                .map(|state| StateBases::new(state, &settings.spool))
+                .unzip();
+            let work = match self.input {
+                JobInput::Sources(sources)
+                    if self.deletes_missing && !self.accepts_row_security =>
+                {
+                    PublishWork::Sources(super::SourceList::new(
+                        sources.map(crate::Source::with_all_rows),
+                    ))
+                }
+                JobInput::Sources(sources) => PublishWork::Sources(sources),
+                JobInput::Feed(events) => PublishWork::Feed(events),
+                JobInput::Nothing => PublishWork::Sources(SourceList::new(std::iter::empty())),
+                #[cfg(feature = "kafka")]
+                JobInput::Topic(source) => {
+                    let opened = source.open(connection, writer.topic().max_record_bytes);
+                    PublishWork::Topic(Box::new(opened.await?))
+                }
+            };
+            let history = match &run {
+                Some(run) if has_sources && !uses_state => {
+                    plain::history(connection, &store, run).await?
+                }
+                _ => RunHistory::new(&settings.run),
+            };
+            settings.run = run.unwrap_or(settings.run);
+            let mut named = self.deleted;
+            named.sort_by(|a, b| a.0.cmp(&b.0));
+            named.dedup();
+            let deletions = Deletions {
+                connection: connection.clone(),
+                store: Arc::clone(&store),
+                writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
+                form: settings.form,
+                named,
+                state: state.clone().filter(|_| uses_state),
+                progress: progress.clone(),
+                is_dry_run: self.is_dry_run,
+                limit: self.delete_limit,
+                notices,
+            };
+            let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
+                .settings(settings)
+                .order(self.order)
+                .event_properties(self.event_properties)
+                .history(history)
+                .without_registration();
+            let publisher = match &gate {
+                Some(gate) => publisher.gate(Arc::clone(gate) as _),
+                None => publisher,
+            };
+            let publisher = match bases {
+                Some(bases) => publisher.patches_from(Arc::new(bases)),
+                None => publisher,
+            };
+            let parts = PublishParts {
+                finder,
+                deletions,
+                gate,
+                state: state.filter(|_| uses_state),
+                takes_turn: self.deletes_missing && !self.is_dry_run,
+                progress,
+            };
+            OpenPublish::new(publisher, work, parts, self.on_problem)
+        })
+    }
+
+    /// Opens the topic and the store. Lets a topic that the job may have created keep a state.
+    /// `is_again` says that the job would compare with a state.
+    async fn target(
+        &self,
+        settings: &PublishSettings,
+        is_again: bool,
+        notices: &NoticeList,
+    ) -> Result<PublishTarget, Fault> {
+        let connection = &self.connection;
+        let (place, topic) = (connection.place(), connection.topic_name());
+        let may_keep = !CurrentState::has_lifecycle(connection).await;
+        let writer = place.writer_of_new(topic, self.new_partitions, may_keep);
+        let writer = writer.await?;
+        let properties = writer.topic();
+        settings.validate(properties.max_record_bytes)?;
+        let store = connection.writable_store().await?;
+        if is_dataset(&store, topic).await? {
+            let detail = format!(
+                "cannot publish to {topic}: it is a dataset, which only push changes; hint: push the whole table, or choose another topic"
+            );
+            return Err(Fault::configuration(detail).about(Setting::Topic));
+        }
+        // Before the history, which marks the run as started.
+        if let Some(name) = &properties.name {
+            add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
+        }
+        let mut state = CurrentState::find(connection, &store).await?;
+        #[cfg(feature = "kafka")]
+        geoclaim_shard::plumbing::check_unrouted(&state).await?;
+        if may_keep && (place.is_local() || self.new_partitions.is_some()) {
+            state = state.begin().await?;
+        }
+        if may_keep && self.deletes_missing && state.is_lost() {
+            let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
+            return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
+        }
+        if may_keep && is_again && !state.is_kept() && !state.span.is_compacted {
+            notices.give(Notice::PlainTopic);
+        }
+        Ok(PublishTarget {
+            uses_state: may_keep && state.is_kept(),
+            state: Some(state),
+            writer,
+            store,
+        })
+    }
+
+    /// Finds the state for a dry run. The records of a plain topic stand in for it.
+    async fn dry_target(&self) -> Result<PublishTarget, Fault> {
+        let connection = &self.connection;
+        let creates = connection.place().is_local() || self.new_partitions.is_some();
+        let (store, state) = match creates
+            && !connection
+                .place()
+                .has_topic(connection.topic_name())
+                .await?
+        {
+            true => (store::open("memory://")?, None),
+            false => {
+                // First, so that the error names a missing topic, and not its missing store.
+                span(connection).await?;
+                let store = connection.readable_store().await?;
+                let state = CurrentState::find(connection, &store).await?;
+                #[cfg(feature = "kafka")]
+                geoclaim_shard::plumbing::check_unrouted(&state).await?;
+                (store, Some(state))
+            }
+        };
+        Ok(PublishTarget {
+            writer: Arc::new(MemoryTopic::new()),
+            store,
+            state,
+            uses_state: true,
+        })
+    }
+
+    /// Checks that the settings fit together, before any request.
+    fn check(&self) -> Result<(), Fault> {
+        self.connection.place().validate()?;
+        for (id, metadata) in &self.deleted {
+            metadata
+                .validate()
+                .map_err(|fault| Fault::configuration(fault.detail))?;
+            check_id(
+                "the id of a feature to delete",
+                id,
+                limits::FEATURE_ID_BYTES,
+            )
+            .map_err(|fault| fault.about(Setting::Delete))?;
+        }
+        match &self.input {
+            JobInput::Feed(_) if self.deletes_missing => Err(Fault::configuration(
+                "cannot delete missing features in a feed: it is never the whole dataset; hint: delete each feature through the sender",
+            )
+            .about(Setting::DeleteMissing)),
+            JobInput::Feed(_) if self.is_dry_run => Err(Fault::configuration(
+                "cannot make a dry run of a feed: no event would become durable; hint: publish the features as a source",
+            )),
+            JobInput::Nothing if self.deletes_missing => Err(Fault::configuration(
+                "cannot delete missing features without input: they are those that the input does not have; hint: name the input",
+            )
+            .about(Setting::DeleteMissing)),
+            #[cfg(feature = "kafka")]
+            JobInput::Topic(source) => source.check(self),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the name that the caller has given to the run, in the job or in its settings.
+    fn named_run(&self) -> Option<String> {
+        let of_settings = || is_named(&self.settings.run).then(|| self.settings.run.clone());
+        self.run.clone().or_else(of_settings)
+    }
+
+    /// Returns the settings with those of the methods and of the connection.
+    fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
+        let mut settings = self.settings.clone();
+        // Two jobs with a copy of the same settings are two runs.
+        settings.run = self.named_run().unwrap_or_else(new_run);
+        settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
+        settings.version_property = self.version_property.clone().or(settings.version_property);
+        let of_settings = settings.zstd_level.map(Compression::Zstd);
+        settings.zstd_level = match self.compression.or(of_settings).unwrap_or_default() {
+            Compression::Auto => self.connection.has_remote_store()?.then_some(LEVEL),
+            Compression::None => None,
+            Compression::Zstd(level) => Some(level),
+        };
+        #[cfg(feature = "kafka")]
+        if let Some(kafka) = self.connection.place().kafka() {
+            settings.delivery_timeout = Some(kafka.delivery_timeout()?);
+        }
+        Ok(settings)
+    }
+}

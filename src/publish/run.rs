@@ -1,0 +1,415 @@
+//! Run of a publish job, its progress and its result.
+
+use std::{
+    fmt,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use futures_util::{FutureExt as _, future::Shared};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
+use geoclaim_producer::{
+    PatchReport, Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
+    publish::{
+        PatchCounters,
+        feed::{FeedEvent, FeedInput},
+    },
+    read::{InputNote, InputNotes},
+};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Shutdown, forward_shutdown};
+use serde::Serialize;
+use tokio::task::JoinSet;
+
+use super::{
+    ChangeCounts, SourceList, bases::BaseFinder, changes::ChangeGate, deletions::Deletions,
+};
+use crate::{
+    JobFuture, Notice, StateProgress,
+    base::{ProblemHandler, input_sameness::InputSameness, turn::Turn},
+    maintenance::Upkeep,
+};
+
+/// Opened input of a job.
+pub(super) enum PublishWork {
+    Sources(SourceList),
+    Feed(tokio::sync::mpsc::Receiver<FeedEvent>),
+    #[cfg(feature = "kafka")]
+    Topic(Box<super::source_topic::OpenSourceTopic>),
+}
+
+/// What a job needs besides its publisher and its input.
+pub(super) struct PublishParts {
+    pub(super) deletions: Deletions,
+    pub(super) gate: Option<Arc<ChangeGate>>,
+    /// `None` if the job makes no patches.
+    pub(super) finder: Option<BaseFinder>,
+    /// `None` if the job treats the topic as plain.
+    pub(super) state: Option<CurrentState>,
+    /// Whether other publishers of the whole dataset must wait for this one.
+    pub(super) takes_turn: bool,
+    pub(super) progress: StateProgress,
+}
+
+/// Result of a publish job.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Published {
+    /// Numbers of features and bytes.
+    #[serde(flatten)]
+    pub report: PublishReport,
+    /// How the input differs from the state; `None` for a feed, and for a plain topic.
+    #[serde(flatten)]
+    pub changes: Option<ChangeCounts>,
+    /// Numbers of the [patches](super::PublishJob::patches); `None` if the job makes none.
+    #[serde(flatten)]
+    pub patches: Option<PatchReport>,
+    /// Number of deletions that were published, or that a dry run would publish.
+    pub deleted: u64,
+    /// What was changed or left out while the input was read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub input_notes: Vec<InputNote>,
+    /// Notices of the job, in order.
+    #[serde(skip)]
+    pub notices: Vec<Notice>,
+}
+
+impl Published {
+    /// Returns whether the whole input was published.
+    pub fn is_complete(&self) -> bool {
+        !self.report.is_incomplete()
+    }
+}
+
+/// Progress of a publish job. It stays readable after the job has ended, also with an error.
+#[derive(Clone)]
+pub struct PublishStatus(Arc<PublishState>);
+
+struct PublishState {
+    run: String,
+    started: Stopwatch,
+    counters: Arc<PublishCounters>,
+    patches: Option<PatchCounters>,
+    input_notes: InputNotes,
+    /// Report of the publisher, once it has read its input.
+    report: OnceLock<PublishReport>,
+    deleted: Arc<AtomicU64>,
+    gate: Option<Arc<ChangeGate>>,
+    progress: StateProgress,
+    notices: NoticeList,
+}
+
+impl PublishStatus {
+    /// Returns what the job has done so far.
+    pub fn now(&self) -> Published {
+        let state = &*self.0;
+        let seconds = state.started.elapsed().as_secs_f64();
+        let counted = || state.counters.report(&state.run, seconds);
+        let report = state.report.get().cloned().unwrap_or_else(counted);
+        Published {
+            report: PublishReport { seconds, ..report },
+            changes: state.gate.as_ref().and_then(|gate| gate.counts()),
+            patches: state.patches.as_ref().map(PatchCounters::report),
+            deleted: state.deleted.load(Ordering::Relaxed),
+            input_notes: state.input_notes.all(),
+            notices: state.notices.all(),
+        }
+    }
+
+    /// Returns the progress of reading the state before the input, and of the snapshot after it.
+    pub fn state(&self) -> &StateProgress {
+        &self.0.progress
+    }
+
+    /// Returns whether the publisher has ended without an error. Only deletions can still fail.
+    pub fn has_read_input(&self) -> bool {
+        self.0.report.get().is_some()
+    }
+}
+
+/// Publish job whose topic and store are open. Made by [`PublishJob::open`](super::PublishJob::open).
+#[must_use = "a job does nothing until `run_until` is called"]
+pub struct OpenPublish {
+    publisher: Publisher,
+    work: PublishWork,
+    parts: PublishParts,
+    status: PublishStatus,
+    /// First problem, if the caller has no function for problems.
+    unhandled: Arc<OnceLock<Problem>>,
+}
+
+impl OpenPublish {
+    pub(super) fn new(
+        publisher: PublisherBuilder,
+        work: PublishWork,
+        parts: PublishParts,
+        on_problem: Option<ProblemHandler>,
+    ) -> Result<Self, Fault> {
+        let unhandled = Arc::new(OnceLock::new());
+        let first = Arc::clone(&unhandled);
+        let publisher = publisher
+            .on_problem(move |problem| match &on_problem {
+                Some(on_problem) => on_problem(problem),
+                None => {
+                    // A feed may never end, so its problems cannot wait for the result.
+                    tracing::warn!(target: "geoclaim::stream::publish::run", "{}", Fault::malformed(problem.to_string()).one_line());
+                    first.get_or_init(|| problem.clone());
+                }
+            })
+            .build()?;
+        let status = PublishStatus(Arc::new(PublishState {
+            run: publisher.settings().run.clone(),
+            started: Stopwatch::start(),
+            counters: publisher.counters(),
+            patches: publisher.patch_counters(),
+            input_notes: publisher.notes(),
+            report: OnceLock::new(),
+            deleted: Arc::default(),
+            gate: parts.gate.clone(),
+            progress: parts.progress.clone(),
+            notices: parts.deletions.notices.clone(),
+        }));
+        Ok(Self {
+            publisher,
+            work,
+            parts,
+            status,
+            unhandled,
+        })
+    }
+
+    /// Returns a handle for the progress, which other tasks can read.
+    pub fn status(&self) -> PublishStatus {
+        self.status.clone()
+    }
+
+    /// Publishes the input, then the deletions, then a snapshot if one is due. When `shutdown` completes, reads no more input and
+    /// finishes the events in flight.
+    ///
+    /// # Errors
+    /// - The errors of [`Publisher::run_until`].
+    /// - An error with the first [`Problem`], unless the job has
+    ///   [`on_problem`](super::PublishJob::on_problem).
+    /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty,
+    ///   not all of it was published, or they exceed the limit.
+    /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
+    pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
+        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    #[inline(never)]
+    fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Published> {
+        Box::pin(async move {
+            let shutdown = shutdown.shared();
+            let deletions = &self.parts.deletions;
+            let turn = match self.parts.takes_turn {
+                true => tokio::select! {
+                    biased;
+                    turn = Turn::take(&deletions.connection, &deletions.store, &deletions.notices) => turn?,
+                    () = shutdown.clone() => return Ok(self.status.interrupted()),
+                },
+                false => Turn::Free,
+            };
+            // Without optimisation, each level above would copy the large future onto its stack.
+            turn.during(Box::pin(self.run(shutdown))).await
+        })
+    }
+
+    async fn run(mut self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
+        let mut finding = JoinSet::new();
+        if let Some(finder) = self.parts.finder.take() {
+            finding.spawn(finder.run());
+        }
+        let (parts, status) = (&self.parts, &*self.status.0);
+        let is_complete = tokio::select! {
+            biased;
+            opened = parts.open_gate() => opened?,
+            () = shutdown.clone() => return Ok(self.status.interrupted()),
+        };
+        tracing::info!(
+            target: "geoclaim::stream::publish::run",
+            topic = parts.deletions.connection.topic_name(),
+            run = status.run,
+            "reading the input"
+        );
+        let upkeep = parts.upkeep();
+        let publishing = async {
+            #[cfg(feature = "gpkg")]
+            let _bodies = match parts.deletions.is_dry_run {
+                true => None,
+                false => {
+                    crate::maintenance::PublisherLock::share(&parts.deletions.connection).await?
+                }
+            };
+            match self.work {
+                PublishWork::Sources(all) => self.publisher.run_until(all, shutdown.clone()).await,
+                PublishWork::Feed(events) => {
+                    let feed = FeedInput {
+                        events,
+                        deleted: Arc::clone(&status.deleted),
+                        has_histories: parts.state.is_none(),
+                    };
+                    self.publisher.run_feed(feed, shutdown.clone()).await
+                }
+                #[cfg(feature = "kafka")]
+                PublishWork::Topic(topic) => {
+                    let notices = &parts.deletions.notices;
+                    topic
+                        .publish(self.publisher, notices, shutdown.clone())
+                        .await
+                }
+            }
+        };
+        let regular = async {
+            match upkeep.as_ref().filter(|_| !parts.takes_turn) {
+                Some(upkeep) => upkeep.keep_regularly().await,
+                None => std::future::pending().await,
+            }
+        };
+        let report = tokio::select! {
+            report = publishing => report,
+            never = regular => match never {},
+        };
+        drop(finding);
+        let counts = parts.gate.as_ref().and_then(|gate| gate.counts());
+        let is_same = report.as_ref().is_ok_and(|it| it.rejected == 0)
+            && counts.is_some_and(|it| it.unchanged > 0 && it.added + it.changed + it.hidden == 0);
+        let same = InputSameness {
+            schema: is_same,
+            features: is_same,
+            missing_geometries: is_same,
+        };
+        same.give_notes(status.input_notes.all(), &status.notices);
+        let report = report?;
+        tracing::info!(
+            target: "geoclaim::stream::publish::run",
+            features = report.read,
+            bytes = report.bytes_read,
+            unchanged = counts.map(|it| it.unchanged),
+            rejected = report.rejected,
+            "read the input"
+        );
+        tracing::info!(
+            target: "geoclaim::stream::publish::run",
+            events = report.published,
+            bodies_stored = report.bodies_written,
+            bytes_stored = report.bytes_stored,
+            "published the events"
+        );
+        let report = status.report.get_or_init(|| report);
+        let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
+        let gate = parts.gate.as_deref();
+        if let Some(gate) = gate {
+            gate.report_hidden().await;
+        }
+        let count = |deleted| {
+            status.deleted.fetch_add(deleted, Ordering::Relaxed);
+        };
+        let deleted = parts
+            .deletions
+            .publish(report, missing_pages, gate, count)
+            .await;
+        let deletions = status.deleted.load(Ordering::Relaxed);
+        if deletions > 0 {
+            tracing::info!(target: "geoclaim::stream::publish::run", events = deletions, "published the deletions");
+        }
+        let upkeep = upkeep.filter(|_| deleted.is_ok() && !report.interrupted);
+        let whole = gate.filter(|_| parts.takes_turn);
+        if let Some(gate) = gate.filter(|_| whole.is_none()) {
+            gate.close().await;
+        }
+        // Otherwise the job has just found the state equal to its input.
+        let has_sent = report.published + status.deleted.load(Ordering::Relaxed) > 0;
+        let ended = match (upkeep, whole) {
+            (Some(upkeep), Some(gate)) if has_sent || !is_complete => tokio::select! {
+                ended = Box::pin(upkeep.confirm(gate, gate.mode.resends || !is_complete)) => ended,
+                () = shutdown => return Ok(self.status.interrupted()),
+            },
+            (Some(upkeep), _) => {
+                if !is_complete {
+                    status.notices.give(Notice::IncompleteState);
+                }
+                tokio::select! {
+                    () = upkeep.keep() => Ok(()),
+                    () = shutdown => Ok(()),
+                }
+            }
+            (None, _) => Ok(()),
+        };
+        if let Some(gate) = whole {
+            gate.close().await;
+        }
+        ended?;
+        match (self.unhandled.get(), deleted) {
+            (_, Err(fault)) if fault.kind != FaultKind::Malformed => Err(fault),
+            (Some(problem), _) => Err(not_published(report, problem)),
+            (None, deleted) => deleted.map(|()| self.status.now()),
+        }
+    }
+}
+
+impl PublishParts {
+    /// Lets the gate read the state. Returns `false` if it compares with an incomplete one.
+    async fn open_gate(&self) -> Result<bool, Fault> {
+        let Some(gate) = &self.gate else {
+            return Ok(true);
+        };
+        let state = match self.state.as_ref().filter(|_| gate.mode.compares) {
+            // The job may have waited since it was opened.
+            Some(state) => Some(state.again().await?),
+            None => None,
+        };
+        gate.open(state).await
+    }
+
+    fn upkeep(&self) -> Option<Upkeep> {
+        let keeps = self.state.is_some() && !self.deletions.is_dry_run;
+        keeps.then(|| Upkeep {
+            connection: self.deletions.connection.clone(),
+            store: Arc::clone(&self.deletions.store),
+            progress: self.progress.clone(),
+            notices: self.deletions.notices.clone(),
+        })
+    }
+}
+
+impl PublishStatus {
+    /// Returns the result of a job that a shutdown has stopped while it used the state.
+    fn interrupted(&self) -> Published {
+        let mut published = self.now();
+        published.report.interrupted = true;
+        published
+    }
+}
+
+impl fmt::Debug for PublishStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PublishStatus").field(&self.now()).finish()
+    }
+}
+
+/// Returns the error for a run with problems that the caller has not seen.
+fn not_published(report: &PublishReport, first: &Problem) -> Fault {
+    let kind = match first.kind {
+        ProblemKind::Failed => FaultKind::Unavailable,
+        ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
+    };
+    // A source that cannot be opened has no place.
+    if first.place == Default::default() {
+        let detail = format!("cannot publish {}: {}", first.source, first.problem);
+        return Fault::new(kind, detail);
+    }
+    let count = report.rejected + report.failed;
+    let read = report.read;
+    let detail = format!("cannot publish {count} of {read} features: {first}");
+    Fault::new(kind, detail)
+}
+
+impl fmt::Debug for OpenPublish {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenPublish")
+            .field("status", &self.status)
+            .finish_non_exhaustive()
+    }
+}

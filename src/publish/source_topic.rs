@@ -1,0 +1,188 @@
+//! A Kafka topic of another system as the input of a publisher.
+
+use geoclaim_common::{
+    Fault, Setting,
+    kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
+};
+use geoclaim_producer::{
+    EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,
+};
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, wait_for_transactions},
+};
+
+use super::{JobInput, PublishJob};
+use crate::topics::blocking;
+
+/// What a local directory cannot do.
+const ACTION: &str = "publish the features of a topic";
+
+/// Topic with features to publish: GeoJSON, CloudEvents, Debezium change events, WIS2 notifications,
+/// or claim checks of other libraries. It is in the cluster of the connection.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct SourceTopic {
+    name: String,
+    group: Option<String>,
+    transactional_id: Option<String>,
+    until_end: bool,
+    allowed_urls: Vec<String>,
+    id_prefix: String,
+}
+
+/// Source topic, and the writer that commits its offsets.
+pub(super) struct OpenSourceTopic {
+    input: FeatureTopic,
+    output: TransactionalWriter,
+    id_prefix: String,
+    /// Whether the topic is read until its end.
+    until_end: bool,
+}
+
+impl OpenSourceTopic {
+    /// Publishes the records. A job that ends with the topic first waits for open transactions, and
+    /// fails at its end if they have stayed open.
+    pub(super) async fn publish(
+        self,
+        publisher: Publisher,
+        notices: &NoticeList,
+        shutdown: impl Future<Output = ()> + Clone,
+    ) -> Result<PublishReport, Fault> {
+        let topic = &self.input.topic;
+        let open = tokio::select! {
+            open = wait_for_transactions(topic.kafka(), topic.name(), notices), if self.until_end => open?,
+            () = shutdown.clone(), if self.until_end => None,
+            else => None,
+        };
+        let publisher = publisher.with_id_prefix(&self.id_prefix);
+        let report = publisher
+            .run_topic(self.input, self.output, shutdown)
+            .await?;
+        open.map_or(Ok(report), Err)
+    }
+}
+
+impl PublishJob {
+    pub(crate) fn of_topic(connection: &Connection, source: SourceTopic) -> Self {
+        Self::new(connection, JobInput::Topic(source))
+    }
+}
+
+impl SourceTopic {
+    /// Names the topic.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            group: None,
+            transactional_id: None,
+            until_end: false,
+            allowed_urls: Vec::new(),
+            id_prefix: String::new(),
+        }
+    }
+
+    /// Sets the consumer group that reads the topic. Default: `geoclaim-publish.TARGET`, with the
+    /// topic of the connection.
+    pub fn group(mut self, group: impl Into<String>) -> Self {
+        self.group = Some(group.into());
+        self
+    }
+
+    /// Sets the transactional id. Each publisher of a group needs its own, and must keep it after a
+    /// restart. Default: `GROUP:SOURCE`.
+    pub fn transactional_id(mut self, id: impl Into<String>) -> Self {
+        self.transactional_id = Some(id.into());
+        self
+    }
+
+    /// Stops at the end of the topic. By default, the publisher waits for more records.
+    pub fn until_end(mut self) -> Self {
+        self.until_end = true;
+        self
+    }
+
+    /// Sets the folders from which features may be fetched, such as `s3://bucket/`. Default: none.
+    pub fn allowed_urls(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.allowed_urls = urls.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets a text that is put before the id of each feature, so that several tables can share a
+    /// topic. `{table}` in it stands for the table of a Debezium change event. Default: none.
+    pub fn id_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.id_prefix = prefix.into();
+        self
+    }
+
+    /// Checks that the settings of a job fit a source topic.
+    pub(super) fn check(&self, job: &PublishJob) -> Result<(), Fault> {
+        job.connection.place().kafka_to(ACTION)?;
+        let cannot = |why: &str, setting| {
+            let detail = format!("cannot publish from topic {}{why}", self.name);
+            Err(Fault::configuration(detail).about(setting))
+        };
+        if self.name == job.connection.topic_name() {
+            return cannot(" to itself; hint: choose another target", Setting::Topic);
+        }
+        if *job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) == IdRule::Index {
+            let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
+            return cannot(why, Setting::IdRule);
+        }
+        if let IdRule::Properties(_) = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) {
+            let why = " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property";
+            return cannot(why, Setting::IdRule);
+        }
+        if job.order != EventOrder::Input {
+            let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input";
+            return cannot(why, Setting::Topic);
+        }
+        if job.is_dry_run {
+            let why = " as a dry run: a topic is a feed, which is not compared with the state; hint: publish files instead";
+            return cannot(why, Setting::Topic);
+        }
+        if job.deletes_missing {
+            let why = " and delete missing features: a topic is not a whole dataset; hint: publish files instead";
+            return cannot(why, Setting::DeleteMissing);
+        }
+        Ok(())
+    }
+
+    /// Opens the writer. `record_bytes` is the largest record that the target accepts.
+    pub(super) async fn open(
+        self,
+        connection: &Connection,
+        record_bytes: Option<usize>,
+    ) -> Result<OpenSourceTopic, Fault> {
+        let kafka = connection.place().kafka_to(ACTION)?.clone();
+        let target = connection.topic_name().to_owned();
+        // A source topic can feed several topics, each with its own group.
+        let group = self
+            .group
+            .unwrap_or_else(|| format!("geoclaim-publish.{target}"));
+        let id = self
+            .transactional_id
+            .unwrap_or_else(|| format!("{group}:{}", self.name));
+        let mut topic = KafkaTopic::new(kafka.clone(), &self.name).group(group);
+        if self.until_end {
+            topic = topic.until_end();
+        }
+        let membership = topic.input();
+        let output = blocking(move || {
+            readable_partitions(&kafka, &membership.topic)?;
+            let bytes = record_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES);
+            TransactionalWriter::open(&kafka, &target, bytes, &id, membership)
+        })
+        .await?;
+        let input = FeatureTopic {
+            topic,
+            allowed_urls: self.allowed_urls,
+        };
+        Ok(OpenSourceTopic {
+            input,
+            output,
+            id_prefix: self.id_prefix,
+            until_end: self.until_end,
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! The snapshots that a feed and the job of a whole dataset write.
+
+use std::{convert::Infallible, time::Duration};
+
+use geoclaim_common::{Fault, FaultKind};
+use geoclaim_shard::plumbing::{CurrentState, SnapshotRule};
+
+use super::changes::ChangeGate;
+use crate::maintenance::Upkeep;
+
+/// Time between two looks of a running feed at the last snapshot.
+const FEED_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Further pause after a snapshot has failed, because each attempt reads the whole tail.
+const FAILURE_PAUSE: Duration = Duration::from_secs(600);
+
+impl Upkeep {
+    /// Writes the snapshots that become due beside a feed.
+    pub(super) async fn keep_regularly(&self) -> Infallible {
+        let mut known: Option<CurrentState> = None;
+        loop {
+            tokio::time::sleep(FEED_INTERVAL).await;
+            // A known manifest is not read again, so a look costs the store one listing.
+            let found = match known.take() {
+                Some(state) => state.again().await,
+                None => CurrentState::find(&self.connection, &self.store).await,
+            };
+
+            if let Ok(state) = found
+                && !state.is_due(SnapshotRule::Feed)
+            {
+                known = Some(state);
+                self.clean().await;
+            } else if !self.keep_by(SnapshotRule::Feed).await {
+                tokio::time::sleep(FAILURE_PAUSE).await;
+            }
+        }
+    }
+
+    /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
+    pub(super) async fn confirm(&self, gate: &ChangeGate, has_sent_all: bool) -> Result<(), Fault> {
+        match has_sent_all {
+            true => self.complete().await?,
+            false => self.keep().await,
+        }
+        let state = CurrentState::find(&self.connection, &self.store).await?;
+        let confirmed = gate.confirm(state).await;
+        if matches!(&confirmed, Err(fault) if fault.kind == FaultKind::Mismatch) {
+            // Times order the records of a tail across partitions, but each record after a snapshot wins.
+            let job = self.connection.snapshot().within(&self.progress);
+            let _ = job.run_in(&self.store, false).await;
+        }
+        confirmed
+    }
+}
