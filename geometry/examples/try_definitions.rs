@@ -1,4 +1,4 @@
-//! Transforms positions with `proj4rs`, for `tests/epsg/table.py`.
+//! Transforms positions with `proj4rs`, for `tests/cases/epsg/table.py`.
 //!
 //! Each line of the input has a definition or an EPSG code, a tab, and pairs of ordinates. Each line
 //! of the output has their longitudes and latitudes, or nothing if the definition cannot be used.

@@ -73,7 +73,7 @@ def assert_returns(dataset: geoclaim.Connection, **options: str) -> None:
 
 @pytest.mark.parametrize("source", ["parquet", "gpkg"])
 def test_a_seeded_typed_table_returns(dataset: geoclaim.Connection, source: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(Path(__file__).parents[2] / "tests/support")
+    monkeypatch.syspath_prepend(Path(__file__).parents[2] / "tests/cases/support")
     from typed_table import TypedTable
 
     table = TypedTable(0, source)

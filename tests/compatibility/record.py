@@ -34,7 +34,7 @@ def topics(*names: str) -> None:
     import confluent_kafka as kafka
     from confluent_kafka.admin import AdminClient
 
-    sys.path.append(str(Path(__file__).parents[1] / "support"))
+    sys.path.append(str(Path(__file__).parents[1] / "cases/support"))
     from group_offsets import metadata_of
 
     address = os.environ["GEOCLAIM_BROKERS"]

@@ -1,5 +1,5 @@
 //! Counts the CPU instructions of scanning a body and of discarding an envelope with valgrind, and
-//! compares them with `tests/instructions.json`. Unlike times, the counts do not depend on the load
+//! compares them with `tests/instructions/counts.json`. Unlike times, the counts do not depend on the load
 //! of the machine.
 //!
 //! A count may exceed its record by at most 5 %. A commit that needs more must update the record
@@ -59,11 +59,11 @@ fn of_two(work: &[&str], folder: &Path) -> u64 {
 
 fn hold_to_record(name: &str, counted: u64) {
     let record: Value = serde_json::from_str(
-        &std::fs::read_to_string(workspace().join("tests/instructions.json")).unwrap(),
+        &std::fs::read_to_string(workspace().join("tests/instructions/counts.json")).unwrap(),
     )
     .unwrap();
     let recorded = record[name].as_u64().unwrap_or_else(|| {
-        panic!("tests/instructions.json has no record of {name}; counted {counted}")
+        panic!("tests/instructions/counts.json has no record of {name}; counted {counted}")
     });
     println!("{name}: {counted} instructions, {recorded} recorded");
     // A count near zero means that the work was left out.

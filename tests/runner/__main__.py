@@ -44,7 +44,7 @@ def run_group(subject: str, files: list[Path], marks: str, share: str, arguments
     """Runs a group, and prints its output at once. Returns whether no case has failed."""
     with tempfile.TemporaryDirectory(prefix="geoclaim-cases-") as name:
         folder, python = Path(name), Path(sys.executable)
-        modules, variables = [str(ROOT / "tests")], {}
+        modules, variables = [str(ROOT / "tests"), str(ROOT / "tests/cases")], {}
         if subject == "python":
             if not (cache_folder() / "venv/bin/maturin").exists():
                 note_unavailable("maturin: it is not installed, so the wheel is not tested; run tests/setup")
@@ -63,7 +63,7 @@ def run_group(subject: str, files: list[Path], marks: str, share: str, arguments
         if Filters(arguments).shows_output:
             options.append("--capture=no")
         if subject == "datasets":
-            modules.append(str(ROOT / "tests/support"))
+            modules.append(str(ROOT / "tests/cases/support"))
             options += ["-p", "support.fixtures"]
         variables["PYTHONPATH"] = os.pathsep.join(modules)
         ended = run([python, "-m", "pytest", *options, *files], variables, folder)

@@ -7,11 +7,11 @@ ROOT = Path(__file__).resolve().parents[2]
 
 # Each folder of cases, by the subject with which their names begin.
 FOLDERS = {
-    "datasets": ROOT / "tests/datasets",
-    "docs": ROOT / "tests/docs",
-    "streams": ROOT / "tests/streams",
-    "windows": ROOT / "tests/windows",
-    "input": ROOT / "tests/input",
+    "datasets": ROOT / "tests/cases/datasets",
+    "docs": ROOT / "tests/cases/docs",
+    "streams": ROOT / "tests/cases/streams",
+    "windows": ROOT / "tests/cases/windows",
+    "input": ROOT / "tests/cases/input",
     "python": ROOT / "python/tests",
 }
 

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// Options of Cargo that select the packages and features with which `tests/run` has built these tests.
 const PACKAGES: &str = match cfg!(feature = "servers") {
     true => "--workspace",
-    false => include_str!("../quick-options"),
+    false => include_str!("../runner/quick-options"),
 };
 
 /// Returns the path of the program `geoclaim`.

@@ -1,4 +1,4 @@
-//! Table of the EPSG codes that were compared with PROJ. `tests/epsg/table.py` writes it.
+//! Table of the EPSG codes that were compared with PROJ. `tests/cases/epsg/table.py` writes it.
 
 use std::sync::LazyLock;
 

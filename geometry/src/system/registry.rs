@@ -1,4 +1,4 @@
-//! The systems of the EPSG Dataset. `tests/epsg/registry.py` writes their table.
+//! The systems of the EPSG Dataset. `tests/cases/epsg/registry.py` writes their table.
 
 use std::{
     collections::BTreeMap,

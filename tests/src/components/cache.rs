@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use super::Unavailable;
 
 /// The Maven file that fetches the broker. Only this file states the broker's version.
-const POM: &str = include_str!("../../kafka/pom.xml");
+const POM: &str = include_str!("../../runner/kafka/pom.xml");
 
 /// Returns the cache folder, which may not exist.
 ///

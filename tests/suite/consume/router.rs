@@ -1,4 +1,4 @@
-//! A router between a topic and two regions. Its other tests are in `tests/streams`.
+//! A router between a topic and two regions. Its other tests are in `tests/cases/streams`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Datasets. Most tests of `push` and `pull` are the cases of pytest in `tests/datasets`.
+//! Datasets. Most tests of `push` and `pull` are the cases of pytest in `tests/cases/datasets`.
 
 mod map;
 mod postgis;

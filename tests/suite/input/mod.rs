@@ -114,7 +114,7 @@ fn script(site: &Site, name: &str, args: &[&str]) -> Option<String> {
     let mut python = Command::new(require("python", cache::python())?);
     binary::without_test_variables(&mut python);
     python
-        .arg(workspace().join("tests").join(name))
+        .arg(workspace().join("tests/cases").join(name))
         .arg(binary::path());
     let output = python
         .args(args)

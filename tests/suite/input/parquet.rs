@@ -1,4 +1,4 @@
-//! Parquet files of pyarrow, geopandas and DuckDB. `tests/input/files.py` writes them.
+//! Parquet files of pyarrow, geopandas and DuckDB. `tests/cases/input/files.py` writes them.
 
 use super::*;
 

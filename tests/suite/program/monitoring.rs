@@ -115,7 +115,7 @@ fn the_list_of_faults_names_tests_that_exist() {
         let files = paths
             .iter()
             .flat_map(|path| [format!("{path}.rs"), format!("{path}/mod.rs")])
-            .chain([format!("tests/{module}.py")]);
+            .chain([format!("tests/cases/{module}.py")]);
         // A row names one test, or ends with `::` for all tests of a module.
         let is_there = files
             .filter(|path| workspace().join(path).exists())

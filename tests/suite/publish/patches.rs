@@ -1,4 +1,4 @@
-//! Patches in the library. `tests/streams/test_published_patches.py` has those of the program.
+//! Patches in the library. `tests/cases/streams/test_published_patches.py` has those of the program.
 
 use std::{sync::Arc, time::Duration};
 

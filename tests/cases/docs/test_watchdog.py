@@ -5,7 +5,7 @@ from pathlib import Path
 
 from program import PATIENCE
 
-WATCHDOG = Path(__file__).parents[1] / "runner/watchdog"
+WATCHDOG = Path(__file__).parents[2] / "runner/watchdog"
 
 HARNESS = """\
 test slow has been running for over 60 seconds

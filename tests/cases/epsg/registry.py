@@ -19,7 +19,7 @@ from pyproj.exceptions import CRSError, ProjError
 
 from reference import Numbers, metres
 
-FOLDER = Path(__file__).parents[2] / "geometry/src/system"
+FOLDER = Path(__file__).parents[3] / "geometry/src/system"
 
 # Code of the datum of WGS 84.
 WGS_84 = 6326
@@ -148,7 +148,7 @@ def twin(code: int, replacement: int | None) -> int | None:
 def write_twins() -> None:
     twins = {code: twin(code, replacement) for code, replacement in DATABASE.execute(ESRI_CODES).fetchall()}
     lines = [
-        f"# Written by tests/epsg/registry.py from PROJ {pyproj.proj_version_str}.",
+        f"# Written by tests/cases/epsg/registry.py from PROJ {pyproj.proj_version_str}.",
         "# A code of ESRI, and the EPSG code of the same system.",
         *(f"{code}\t{epsg}" for code, epsg in twins.items() if epsg and epsg < 2**16),
     ]
@@ -165,7 +165,7 @@ def main() -> None:
     (FOLDER / "registry.tsv.zst").write_bytes(zstandard.ZstdCompressor(compression_params=parameters).compress(text.encode()))
     registry = pyproj.database.get_database_metadata("EPSG.VERSION")
     lines = [
-        f"# Written by tests/epsg/registry.py from PROJ {pyproj.proj_version_str} and the EPSG Dataset {registry} of IOGP.",
+        f"# Written by tests/cases/epsg/registry.py from PROJ {pyproj.proj_version_str} and the EPSG Dataset {registry} of IOGP.",
         "# Codes of two datums, and the parameters of the shift from the first to the second, as +towgs84 takes them.",
         *(
             f"{source}\t{target}\t{','.join(f'{it:.10g}' for it in numbers)}"

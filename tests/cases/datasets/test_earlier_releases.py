@@ -10,7 +10,7 @@ import shapely
 from copies import GeoPackage
 from program import changes
 
-FIXTURES = Path(__file__).parent.parent / "compatibility"
+FIXTURES = Path(__file__).parents[2] / "compatibility"
 
 
 def unpack(release):

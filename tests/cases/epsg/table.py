@@ -18,7 +18,7 @@ from pyproj.transformer import TransformerGroup
 
 from reference import LIMIT, Numbers, Sample, codes, horizontal, metres, sample, to_wgs84
 
-TABLE = Path(__file__).parents[2] / "geometry/src/reproject/epsg.tsv"
+TABLE = Path(__file__).parents[3] / "geometry/src/reproject/epsg.tsv"
 
 # Distance that a definition may have, in metres. The rest of the limit is for places between the compared ones.
 GOOD = 0.95 * LIMIT
@@ -159,7 +159,7 @@ def main() -> None:
     evaluator = Evaluator(sys.argv[1])
     registry = pyproj.database.get_database_metadata("EPSG.VERSION")
     head = [
-        f"# Written by tests/epsg/table.py from PROJ {pyproj.proj_version_str} and the EPSG Dataset {registry} of IOGP.",
+        f"# Written by tests/cases/epsg/table.py from PROJ {pyproj.proj_version_str} and the EPSG Dataset {registry} of IOGP.",
         "# Code, largest distance from PROJ in metres, whether [0, 0] is in the area of use, name, own definition.",
         "# The definitions are fitted to PROJ, and are not those of the EPSG Dataset.",
     ]

@@ -9,7 +9,7 @@ import pytest
 
 from places import TOPIC
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/reference/reports.md").read_text("utf-8")
+PAGE = (Path(__file__).resolve().parents[3] / "docs/reference/reports.md").read_text("utf-8")
 
 
 def failure(program, *args, code=1):

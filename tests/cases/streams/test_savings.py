@@ -7,7 +7,7 @@ import pytest
 from coasts import Coasts, coast, edited
 from places import Bucket
 
-SAMPLE = Path(__file__).parents[2] / "cli/sample/features.geojson"
+SAMPLE = Path(__file__).parents[3] / "cli/sample/features.geojson"
 WEST = "--aoi=0,0,4,4"
 CORNER = "--aoi=3.8,1.9,4,2.1"
 

@@ -37,7 +37,7 @@ SYSTEMS = {
     31287: (14.5, 47.4),
     31370: (4.6, 50.7),
 }
-TABLE = Path(__file__).parents[2] / "geometry/src/reproject/epsg.tsv"
+TABLE = Path(__file__).parents[3] / "geometry/src/reproject/epsg.tsv"
 
 
 def write_features(name, features, **members):

@@ -15,7 +15,7 @@ def link_module(folder):
     """Makes the module of its sources and of the library beside the program, which is much quicker than a wheel."""
     library = Path(PROGRAM).with_name("libgeoclaim_python.so")
     assert library.exists(), f"{library} is not built"
-    sources = Path(os.environ.get("GEOCLAIM_TEST_PYTHON_SOURCES") or SUPPORT.parents[1] / "python/geoclaim")
+    sources = Path(os.environ.get("GEOCLAIM_TEST_PYTHON_SOURCES") or SUPPORT.parents[2] / "python/geoclaim")
     (folder / "geoclaim").mkdir(parents=True)
     (folder / "geoclaim/_native.so").symlink_to(library)
     for source in sources.glob("*.py"):

@@ -15,7 +15,7 @@ import shapely
 from copies import GeoPackage, PostGis
 from program import tool
 
-FIXTURES = Path(__file__).parent.parent / "compatibility"
+FIXTURES = Path(__file__).parents[2] / "compatibility"
 PINNED = FIXTURES / "e1a5237"
 # The release had this limit, with which the lakes are stored bodies.
 LIMIT = "--inline-limit=4KiB"

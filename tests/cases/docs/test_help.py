@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 # Only words that have no proper use here. "Address", "share" and "member" alone have one: an IP address, a network share.
 UNUSUAL = {

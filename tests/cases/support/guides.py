@@ -6,7 +6,7 @@ from pathlib import Path
 
 from program import PATIENCE, PROGRAM
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 SCHEDULE = "guides/schedule.md"
 
 
