@@ -139,12 +139,14 @@ class Service:
         subprocess.run([self.programs / "producer", self.input], check=True, timeout=1200)
         self.source.update((it.id, it) for it in features)
 
+    def command_of(self, shard: Shard) -> list[str]:
+        return [str(self.programs / "shard"), shard.name, ",".join(map(str, shard.area))]
+
     def consume(self, shard: Shard) -> ShardRun:
         """Runs a shard to the end of the topic, and compares its table with the source."""
         self.proxy.requests = []
         variables = os.environ | {"AWS_ENDPOINT": f"http://127.0.0.1:{self.proxy.server_port}"}
-        command = [str(self.programs / "shard"), shard.name, ",".join(map(str, shard.area))]
-        lines = subprocess.check_output(command, env=variables, text=True, timeout=600).splitlines()
+        lines = subprocess.check_output(self.command_of(shard), env=variables, text=True, timeout=600).splitlines()
         for line in lines:
             shard.apply(line)
         expected = {it.id: len(it.geometry.wkb) for it in self.source.values() if shard.meets(it)}
@@ -195,15 +197,32 @@ def check_moves(service: Service, shards: list[Shard]) -> None:
         print(f"{shard.name}: {len(run.lines)} changes after the moves; has {' '.join(sorted(shard.table))}")
 
 
+def check_kill(service: Service) -> None:
+    """A new shard is killed after its first call, and its successor completes the table."""
+    shard = Shard("killed", (-30, 35, 60, 72))
+    with subprocess.Popen(service.command_of(shard), stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        first = process.stdout.readline()
+        process.kill()
+        for line in [first, *process.stdout]:
+            shard.apply(line)
+
+    before = len(shard.table)
+    service.consume(shard)
+    print(f"{shard.name}: {before} features at the kill, and {len(shard.table)} after the next run")
+    assert 0 < before < len(shard.table), "the kill has come too late"
+
+
 def main(programs: Path, file: Path, work: Path) -> None:
     countries = read_countries(file)
     assert len({it.id for it in countries}) == 250
     service = Service(programs, work)
     shards = [Shard(name, area) for name, area in AREAS.items()]
     check_first_load(service, shards, countries)
+    check_kill(service)
     check_discards(service, shards, countries)
     check_moves(service, shards)
-    print("all three shards equal the source")
+    print("all shards equal the source")
 
 
 if __name__ == "__main__":

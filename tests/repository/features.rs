@@ -1,4 +1,4 @@
-//! All commands of `tests/run` share one build of the dependencies.
+//! What Cargo builds for the tests, and for a service that embeds a shard.
 
 use std::{collections::BTreeSet, process::Command};
 
@@ -35,5 +35,35 @@ fn the_program_and_the_unit_tests_get_the_features_of_the_whole_workspace() {
             rebuilt.is_empty(),
             "{selection} gives other features to {rebuilt:?}; add the new dependency to {remedy}"
         );
+    }
+}
+
+#[test]
+fn a_shard_builds_no_sqlite_arrow_producer_or_reader() {
+    let heavy = [
+        "arrow",
+        "geoclaim ",
+        "geoclaim-copies",
+        "geoclaim-producer",
+        "geoclaim-sources",
+        "geoclaim-table",
+    ];
+    for (features, has_sqlite) in [
+        ("--features=aws,kafka", false),
+        (
+            "--features=azure,gcp,msk,objects,opentelemetry,postgis",
+            false,
+        ),
+        ("--all-features", true),
+    ] {
+        let mut tree = packages(&format!(
+            "--package=geoclaim-shard --edges=no-dev {features}"
+        ));
+        let has = |name| tree.iter().any(|package| package.starts_with(name));
+        assert!(has("rdkafka "), "{tree:?}");
+        assert_eq!(has("libsqlite3-sys "), has_sqlite, "{features}");
+
+        tree.retain(|package| heavy.iter().any(|name| package.starts_with(name)));
+        assert!(tree.is_empty(), "{features} brings {tree:?}");
     }
 }

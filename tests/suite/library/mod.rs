@@ -1,5 +1,5 @@
 //! Guarantees of the library, as an embedder meets them. These tests name no crate of the workspace
-//! but `geoclaim`.
+//! but `geoclaim` and `geoclaim-shard`.
 
 mod consume;
 mod feature_order;
@@ -14,6 +14,7 @@ mod recovery;
 mod selection;
 #[cfg(feature = "servers")]
 mod service;
+mod shard;
 mod tables;
 mod typed;
 
