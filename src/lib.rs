@@ -1,5 +1,9 @@
 //! A claim-check pipeline for large map features on Kafka, with regional consumers.
 //!
+//! This crate is the whole library. It has the jobs that publish, which run the engine in
+//! `geoclaim-producer`, and those of datasets. It re-exports the consumer from `geoclaim-shard`, which is
+//! enough for a service that only consumes.
+//!
 //! The producer stores a large feature's GeoJSON, its *body*, in an object store under its SHA-256.
 //! Only then does it publish a small [`Envelope`] with that digest and the bounding box. A small
 //! feature travels inside its envelope. Each consumer looks the box up in an R-tree of its areas, and

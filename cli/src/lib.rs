@@ -1,5 +1,8 @@
 //! Command line of geoclaim.
 //!
+//! It parses options and prints. The jobs are in the crate `geoclaim`, the maps in `geoclaim-map`, and the
+//! load test in `geoclaim-load`.
+//!
 //! Results go to standard output, everything else to standard error. The exit status is one of:
 //!
 //! - 0: all work is done.

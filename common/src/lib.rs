@@ -1,5 +1,8 @@
 //! Library for publishers and consumers: envelopes, bodies, object stores and event streams.
 //!
+//! It lies on `geoclaim-geometry`. The two engines above it, `geoclaim-producer` and
+//! `geoclaim-consumer`, do not know each other, and agree only through this crate.
+//!
 //! - A [`Body`] is the bytes of one GeoJSON object. Its [`Digest`] is their SHA-256.
 //! - A [`ClaimCheck`] is the digest and the length of a body. The digest determines the key
 //!   of the body in the store.

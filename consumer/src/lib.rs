@@ -1,5 +1,9 @@
 //! Consumes envelopes: records that each describe one change of a feature.
 //!
+//! This is only the engine: it knows no state of a topic, so it cannot notice that a sink lacks features.
+//! A service embeds `geoclaim-shard`, whose jobs run it. The formats that it shares with publishers are in
+//! `geoclaim-common`.
+//!
 //! The consumer filters envelopes by areas of interest, and fetches the GeoJSON bodies of large
 //! features. It writes the changes to a sink, such as a database.
 //!

@@ -1,5 +1,7 @@
 //! GeoJSON geometry without I/O: a scanner, bounding boxes, covers and reprojection.
 //!
+//! This is the lowest crate of geoclaim. `geoclaim-common` puts what it measures into envelopes.
+//!
 //! One pass over the bytes of a GeoJSON object measures its [`extent`]: the bounding box and the
 //! number of vertices. On request, the extent includes the cells of a [`cover`], a region that
 //! contains the geometry. The scanner builds no document tree, so memory does not grow with the

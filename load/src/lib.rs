@@ -2,6 +2,8 @@
 //! and measures the time until the sink has recorded each event. At the end, it can check that the
 //! sink has the right features.
 //!
+//! The command `load` of `geoclaim-cli` runs it, with the engine of `geoclaim-producer`.
+//!
 //! ```text
 //! synthetic ──▶ Publisher ──▶ RecordingWriter ──▶ topic ──▶ consumers ──▶ sink
 //!                                   │                                    │

@@ -1,5 +1,7 @@
 //! Maps of features and areas of interest, in a browser.
 //!
+//! The commands `demo`, `diff` and `watch` of `geoclaim-cli` use it. The library `geoclaim` does not.
+//!
 //! - [`MapReport`] is one HTML file with the result of a run.
 //! - [`diff`] writes one HTML file with the changes between two releases.
 //! - [`live`] serves a page that shows the envelopes of a topic as they arrive.

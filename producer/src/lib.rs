@@ -1,6 +1,10 @@
 //! Publishes GeoJSON: stores large features in an object store, and sends a small envelope for each
 //! change. Deletes stored GeoJSON that no envelope refers to any more.
 //!
+//! This is only the engine: it knows no state of a topic, and creates no topics. Use it through the jobs
+//! `publish` and `feed` of the crate `geoclaim`. Its input comes from `geoclaim-sources`, and the formats
+//! that it shares with consumers are in `geoclaim-common`.
+//!
 //! - An envelope is sent only after its GeoJSON is complete in the store.
 //! - Memory does not grow with the input. Features above the memory limit are kept in temporary
 //!   files.

@@ -1,5 +1,7 @@
 //! Native part of the Python module `geoclaim`. The package in `python/geoclaim` is its only caller.
 //!
+//! It calls the jobs of the crate `geoclaim`, and contains the program of `geoclaim-cli`.
+//!
 //! Each call of the library is a [job](job::PythonJob) on a thread of its own. Python waits for it in short
 //! steps, and between them handles signals, passes on the log, and shows the progress.
 

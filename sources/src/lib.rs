@@ -1,5 +1,7 @@
 //! Reads map features from files, databases and web addresses.
 //!
+//! It lies between `geoclaim-table`, which has the rows, and `geoclaim-producer`.
+//!
 //! A [`Source`](source::Source) names the input. For a stream, it gives the text of GeoJSON features;
 //! for a dataset, it gives batches of typed rows. The crate `geoclaim-producer` re-exports these
 //! modules, and publishes what they read.
