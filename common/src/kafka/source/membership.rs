@@ -60,6 +60,10 @@ impl Membership {
 
     /// Lets the source fence its records in flight, and read its partitions from their start. Call
     /// it when the topic was recreated.
+    #[deprecated(
+        since = "0.1.3",
+        note = "a recreated topic needs a new client: end the source, and open another"
+    )]
     pub fn start_over(&self) {
         self.0.must_start_over.store(true, Ordering::Release);
     }
