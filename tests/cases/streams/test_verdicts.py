@@ -120,6 +120,13 @@ def test_the_error_for_a_missing_layer_names_the_others(program, copy):
     assert "it has: west" in said and "--layer" in said
 
 
+def test_without_a_copy_the_given_areas_decide_and_unreadable_ones_are_no_failure(program):
+    publish(program, zone("kept"), zone("far", OUTSIDE), zone("road", kind="road"))
+    assert_kinds(program, {"kept": "in_topic", "far": "outside_areas", "road": "filtered_out"}, *SELECTION)
+    (program.folder / "geoclaim.toml").write_text('aoi = "elsewhere.geojson"')
+    assert "elsewhere.geojson" in verdict(program, "kept")["message"]
+
+
 @pytest.mark.postgis
 def test_each_consumer_of_a_table_has_its_own_verdict(program):
     sink = f"--sink={PostGis(has_extension=True)}"

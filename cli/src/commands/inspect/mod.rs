@@ -119,7 +119,7 @@ pub(crate) async fn run(args: InspectArgs) -> Result<ExitCode, Failure> {
         }
     }
     if let Some(id) = &args.feature {
-        let verdict = verdict::find(&args, id).await?;
+        let verdict = verdict::find(&args, id).await;
         if !args.report.is_json() {
             output::line(&output::printable(&format!(
                 "verdict for {id}: {}",

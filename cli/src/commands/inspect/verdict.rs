@@ -12,7 +12,7 @@ use crate::{
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct VerdictArgs {
-    /// Areas of the consumer of --sink. With them and its --where, the verdict says whether the
+    /// Areas of the consumer. With them and its --where, the verdict says whether the
     /// areas or the filter leave a feature out
     #[arg(
         long,
@@ -32,7 +32,14 @@ pub(super) struct VerdictArgs {
 
 /// Finds the verdict. Missing evidence is no failure, because the envelopes need neither a store
 /// nor the right to read other topics.
-pub(super) async fn find(args: &InspectArgs, id: &str) -> Result<FeatureVerdict, Failure> {
+pub(super) async fn find(args: &InspectArgs, id: &str) -> FeatureVerdict {
+    let unknown = |failure: Failure| FeatureVerdict::unknown(&failure.message);
+    let mut verdict = ask(args, id).await.unwrap_or_else(unknown);
+    verdict.message = unmarked(&verdict.message);
+    verdict
+}
+
+async fn ask(args: &InspectArgs, id: &str) -> Result<FeatureVerdict, Failure> {
     let own = &args.verdict;
     let areas = own.aoi.as_deref().map(|aoi| own.filters.areas(aoi));
     let question = FeatureQuestion {
@@ -44,12 +51,6 @@ pub(super) async fn find(args: &InspectArgs, id: &str) -> Result<FeatureVerdict,
         filter: own.filters.of_stream()?,
     };
 
-    let answer = async {
-        let connection = own.dead_letters.apply(args.connection.connect()?);
-        Ok(connection.verdict(question).await?)
-    };
-    let unknown = |failure: Failure| FeatureVerdict::unknown(&failure.message);
-    let mut verdict = answer.await.unwrap_or_else(unknown);
-    verdict.message = unmarked(&verdict.message);
-    Ok(verdict)
+    let connection = own.dead_letters.apply(args.connection.connect()?);
+    Ok(connection.verdict(question).await?)
 }

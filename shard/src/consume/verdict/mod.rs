@@ -61,8 +61,9 @@ impl FeatureQuestion {
     pub fn answer(self, connection: Connection) -> JobFuture<FeatureVerdict> {
         Box::pin(async move {
             let Some(sink) = &self.sink else {
+                let areas = self.given_areas(&connection).await?;
                 let (own, routed) =
-                    TopicFeature::with_source(&connection, &self.feature_id, None).await?;
+                    TopicFeature::with_source(&connection, &self.feature_id, areas).await?;
                 let found = routed.map_or(own, |routed| routed.source);
                 let message = format!(
                     "in topic {}; hint: to ask about a copy, give --sink",
@@ -84,6 +85,16 @@ impl FeatureQuestion {
         })
     }
 
+    /// Returns the areas of the question, with its filter in the form for the topic.
+    async fn given_areas(&self, connection: &Connection) -> Result<Option<Arc<AreaSet>>, Fault> {
+        let guard = FilterGuard::new(connection, &connection.readable_store().await?);
+        let filter = guard.adopt(self.filter.clone()).await?;
+        Ok(self
+            .areas
+            .as_ref()
+            .map(|areas| Arc::new(areas.matching(filter.as_ref()))))
+    }
+
     async fn judge(
         &self,
         sink: &SinkUrl,
@@ -91,12 +102,8 @@ impl FeatureQuestion {
         asked: Connection,
     ) -> Result<FeatureVerdict, Fault> {
         let id = &self.feature_id;
-        let store = asked.readable_store().await?;
         let topic = copy.connection.topic_name();
-        let guard = FilterGuard::new(&copy.connection, &store);
-        let filter = guard.adopt(self.filter.clone()).await?;
-        let given = self.areas.as_ref();
-        let given = given.map(|areas| Arc::new(areas.matching(filter.as_ref())));
+        let given = self.given_areas(&copy.connection).await?;
         let areas = given.filter(|areas| copy.has_areas(areas));
 
         let (own, routed) = TopicFeature::with_source(&copy.connection, id, areas.clone()).await?;
