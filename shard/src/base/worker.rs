@@ -41,10 +41,20 @@ struct StepCounters {
     /// Count at the end of the step; 0 if it is unknown.
     total: AtomicU64,
     input_bytes: AtomicU64,
+    is_retrying: AtomicBool,
     bytes_read: AtomicU64,
 }
 
 impl StateProgress {
+    /// Notes whether the last attempt to read the state has failed.
+    pub(crate) fn set_retrying(&self, is_retrying: bool) {
+        self.0.is_retrying.store(is_retrying, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_retrying(&self) -> bool {
+        self.0.is_retrying.load(Ordering::Relaxed)
+    }
+
     /// Returns the number of bytes of snapshots that were downloaded.
     pub fn bytes_read(&self) -> u64 {
         self.0.bytes_read.load(Ordering::Relaxed)

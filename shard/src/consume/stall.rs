@@ -50,7 +50,7 @@ impl<'a> StallDisplay<'a> {
                 .warned
                 .is_none_or(|last| last.elapsed() >= WARNING_INTERVAL)
         {
-            tracing::warn!(target: "geoclaim::stream::consume::stall", group = self.status.group, "stuck for {seconds} s: {cause}");
+            tracing::warn!(group = self.status.group, "stuck for {seconds} s: {cause}");
             self.warned = Some(Stopwatch::start());
         }
     }
@@ -76,10 +76,10 @@ async fn follow_work(status: &ConsumeStatus, silence: &Mutex<Stopwatch>) -> Infa
     let mut last_mark = None;
     loop {
         let (event, wait) = status.counters.first_wait();
-        // A comparison can go on beside an event that is stuck.
-        let steps = wait
-            .is_none()
-            .then(|| (status.progress.step(), status.progress.bytes_read()));
+        // A comparison can go on beside an event that is stuck, and a retry repeats its steps.
+        let progress = &status.progress;
+        let steps = (wait.is_none() && !progress.is_retrying())
+            .then(|| (progress.step(), progress.bytes_read()));
         let mark = Some((event, steps));
         if mark != last_mark {
             last_mark = mark;

@@ -162,9 +162,12 @@ impl CopyContext {
         checked.judged = depth.position().cloned().unwrap_or(state.span.ends());
         if jumps {
             turn.forget(&self.identity(&state)).await?;
-            self.counters.count_saved(region.far_bytes);
         }
+        let far_bytes = region.far_bytes;
         let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
+        if jumps {
+            self.counters.count_saved(far_bytes);
+        }
         if let Some(bookkeeping) = copy.replica()?.bookkeeping() {
             // At this time, the snapshot has forgotten the same features.
             let written = Timestamp::from_millis(state.manifest.written_ms);

@@ -113,15 +113,16 @@ impl HandlerResync {
                 is_new && partition.done == log.end
             })
         });
-        if stands_for_all {
-            run.context.counters.count_saved(regions[0].far_bytes);
-        }
+        let far_bytes = regions[0].far_bytes;
         // An incomplete state can lack features, so the next takeover tries again.
         let is_final = regions[0].reader.is_complete() || !run.has_state;
         let produce = move |rows: &mut _, worker: &_| Ok(self.send(&regions, rows, worker));
         let applied = apply_rows(run.engine(), purpose, progress, produce).await;
         let (sent, _) = applied.inspect_err(|_| run.state.lock().halted(Halt::EngineFailed))?;
         sent?;
+        if stands_for_all {
+            run.context.counters.count_saved(far_bytes);
+        }
         if is_final {
             for id in &ids {
                 run.state.lock().resynced(*id);

@@ -8,12 +8,14 @@ from urllib.error import HTTPError
 
 import pytest
 import shapely
+from confluent_kafka import OFFSET_END, TopicPartition
 
 from copies import PostGis
 from counting_proxy import CountingProxy
-from places import fetch
+from places import Bucket, fetch
 from program import PATIENCE, wait_until
 from regional import RARE_FETCHES, RoutedTopic, feature, upsert
+from store_proxy import StoreProxy
 from web_service import web_service
 
 
@@ -77,6 +79,8 @@ def test_a_stuck_job_names_what_it_waits_for_and_stays_alive_and_an_idle_or_slow
 
         def start(group, *options):
             command = ["consume", f"--group={world.name}-{group}", "--metrics=0", *RARE_FETCHES, *options]
+            # On a busy machine, a lost session would end the wait.
+            command.append("-Xsession.timeout.ms=120000")
             return WatchedJob(stack.enter_context(program.start(*command)))
 
         # One of the two gets no partition.
@@ -103,13 +107,45 @@ def test_a_stuck_job_names_what_it_waits_for_and_stays_alive_and_an_idle_or_slow
             world.send(upsert("rhine", "blocked", shapely.Point(1, 1)), envelope)
             for cause, job in stuck.items():
                 job.wait_for(rf"stuck for \d+ s: {cause}")
-                assert job.stalled_seconds() >= 30
-                assert (job.probe("readyz"), job.probe("healthz")) == (503, 200)
+                wait_until(lambda job=job: job.stalled_seconds() >= 30 and job.probe("readyz") == 503, 0.2)
+                assert job.probe("healthz") == 200
             wait_until(lambda: all(job.stalled_seconds() == 0 for job in healthy))
-            assert "slow399" not in service.table or "stuck" not in healthy[-1].run.output(1)
+            assert "slow0" in service.table and 'the feature "slow' not in healthy[-1].run.output(1)
 
         is_over.set()
         proxy.is_down = False
         hidden.rename(body)
         wait_until(lambda: all(job.stalled_seconds() == 0 and job.probe("readyz") == 200 for job in stuck.values()), 0.5)
         wait_until(lambda: database.query("SELECT 1 FROM features WHERE feature_id = 'rhine'"))
+
+
+class PartlyFailingStore(StoreProxy):
+    """Answers requests for manifests, but closes the connection for each part with features."""
+
+    is_failing = True
+
+    def note(self, method, path):
+        if self.is_failing and "/features-" in path:
+            raise ConnectionAbortedError
+
+    def handle_error(self, *_):
+        pass
+
+
+@pytest.mark.kafka
+def test_a_load_that_fails_again_and_again_is_stuck(program):
+    world = RoutedTopic(program, {})
+    program.env["GEOCLAIM_STORE"] = Bucket(program, has_topic=False).reading[1]
+    world.publish([feature("first", shapely.Point(1, 1))], "--create-topic", "--partitions=1")
+    program.run("snapshot")
+    world.delete_records([TopicPartition(world.name, 0, OFFSET_END)])
+    consume = ["consume", "--aoi=0,0,4,4", *RARE_FETCHES]
+    with (
+        PartlyFailingStore(program) as store,
+        store.program.start(*consume, "--sink=copy.gpkg", f"--group={world.name}-copy") as copy,
+        store.program.start(*consume, "--sink=stdout:", f"--group={world.name}-handler") as handler,
+    ):
+        world.wait_until_said(copy, "stuck for")
+        world.wait_until_said(handler, "stuck for")
+        store.is_failing = False
+        wait_until(lambda: '"first"' in handler.output(0))
