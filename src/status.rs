@@ -217,7 +217,10 @@ impl StoreStatus {
 impl DatasetStatus {
     fn set_groups(&mut self, mut rows: Vec<GroupStatus>) {
         rows.sort_by_key(|row| (row.topic.clone(), row.group.clone()));
-        for row in rows.iter().filter(|row| row.topic == self.topic) {
+        for row in rows
+            .iter()
+            .filter(|row| row.topic == self.topic && !row.is_new)
+        {
             if let Some((group, lag)) = row.group.clone().zip(row.lag) {
                 self.groups.push(GroupLag { group, lag });
             }

@@ -23,6 +23,9 @@ pub struct GroupStatus {
     pub oldest_unread_seconds: Option<u64>,
     /// Whether its sink is known to lack features, whatever its lag; `None` if the store does not tell this client.
     pub lacks_features: Option<bool>,
+    /// Whether it is a group of Kafka that has committed no record of the topic.
+    #[serde(skip)]
+    pub(super) is_new: bool,
 }
 
 impl GroupStatus {

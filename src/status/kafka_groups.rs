@@ -182,6 +182,7 @@ impl DraftRow {
             }
         }
         self.row.lag = Some(lag);
+        self.row.is_new = committed.values().all(|next| *next <= 0);
         self.partitions = offsets.len();
     }
 }

@@ -52,7 +52,7 @@ impl GapReport {
             return;
         }
 
-        let is_incomplete = match self.status.gap_to_topic() {
+        let is_incomplete = match self.status.now().gap {
             // The checkpoints have them, and another member can repair them.
             Some(CopyGap::FailedFeatures) => !self.has_checkpoints,
             gap => gap.is_some(),

@@ -151,6 +151,9 @@ impl ConsumeStatus {
         self.copy
             .gauges
             .set_in_max(COPY_INCOMPLETE, f64::from(incomplete));
+        if was_unrouted != is_unrouted {
+            self.copy.verdicts.fetch_add(1, Ordering::Relaxed);
+        }
         match (was_unrouted, is_unrouted) {
             (false, true) => self.notices.give(Notice::IncompleteCopy {
                 cause: CopyGap::UnroutedArea,

@@ -31,6 +31,8 @@ pub(crate) fn group_file(folder: &str, group: &str, name: &str) -> Path {
 struct GapFields {
     is_incomplete: bool,
     failed: Vec<IgnoredAny>,
+    lacks_lists: bool,
+    missed_from: Option<IgnoredAny>,
     has_lost_log: bool,
     has_missed_deletions: bool,
 }

@@ -103,6 +103,8 @@ def test_each_group_of_a_partition_has_its_own_lag_age_and_members(program):
             [f"{world.name}-4", "0", "1", "6 h", "-"],
             [f"{world.name}-5", "0", "0", "-", "-"],
         ]
+        released = [row["group"] for row in program.run("status", "--report=json").reports[-1]["groups"]]
+        assert f"{world.name}-1" in released and world.group not in released
 
 
 @pytest.mark.kafka
@@ -139,6 +141,20 @@ def test_a_group_lacks_features_from_a_dead_letter_until_it_has_them(program, si
         wait_until(lambda: lacking() == [], 1)
         lose_body("lost again")
         wait_until(lambda: lacking() == [world.group], 1)
+
+
+@pytest.mark.kafka
+def test_a_group_lacks_features_while_its_router_has_only_a_part_of_its_area(program):
+    world = RoutedTopic(program, AREAS).create()
+    world.send(upsert("a", "a1", WEST))
+    world.route()
+    regional = f"--topic={world.topic_of('west')}"
+    with program.start("consume", regional, "--aoi=0,0,4,4", "--sink=stdout:", f"--group={world.name}-west") as handler:
+        wait_until(lambda: handler.output(0))
+        world.areas["west"] = shapely.box(2, 2, 4, 4)
+        world.route()
+        world.wait_until_said(handler, "router")
+        wait_until(lambda: [row["lacks_features"] for row in rows(program, regional)] == [True], 1)
 
 
 def test_a_local_topic_has_the_table_too(program):
