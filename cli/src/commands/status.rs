@@ -93,7 +93,10 @@ fn print_store(store: &StoreStatus) {
     store.datasets.iter().for_each(print_heading);
     for name in &store.streams {
         match store.stream_details.iter().find(|it| it.topic == *name) {
-            Some(stream) => print_heading(stream),
+            Some(stream) => {
+                print_heading(stream);
+                group_table::print(&stream.consumers);
+            }
             None => output::line(&format!(
                 "{}: a stream; with its brokers and --topic, status counts its features and lists its groups",
                 output::strong(one_line(name))

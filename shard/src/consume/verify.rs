@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry};
 
 use super::ConsumeJob;
 #[cfg(feature = "kafka")]
@@ -14,8 +14,9 @@ use crate::{
         records_behind, without_applied_changes,
     },
     notice::{COMPLETING, NoticeList},
+    parts::Snapshots,
     sink::SinkUrl,
-    state::CurrentState,
+    state::{CurrentState, GroupGaps},
 };
 
 /// Number of features of each kind that the result names.
@@ -100,6 +101,13 @@ impl VerifyJob {
         let verified = verified.await;
         let closed = context.sink.close().await;
         let verified = verified?;
+        if self.repairs && verified.is_equal() {
+            let snapshots = Snapshots::of(&context.store, connection.topic_name(), local_id);
+            let gaps = GroupGaps::of(snapshots, &self.job.group_name());
+            if let Err(fault) = gaps.mark(false).await {
+                telemetry::minor_failure("save that the copy is complete", &fault);
+            }
+        }
         tracing::info!(
             target: "geoclaim::stream::consume::verify",
             equal = verified.equal,

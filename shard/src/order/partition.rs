@@ -63,8 +63,8 @@ pub(super) struct OwnedPartition {
     now: PlannedPartition,
     /// Time since the checkpoint has got the offset of the group.
     recorded: Stopwatch,
-    /// Whether the stored checkpoint lacks the last due commit.
-    has_unsaved_commit: bool,
+    /// Whether the stored checkpoint lacks the last due commit, or still lists failures that are all repaired.
+    is_save_due: bool,
     /// Why the store has not taken the last checkpoint.
     refusal: Option<Fault>,
     /// No record is skipped until those before this offset are done, because they were polled without the histories.
@@ -131,7 +131,7 @@ impl OwnedPartition {
         Self {
             now: planned,
             recorded: Stopwatch::start(),
-            has_unsaved_commit: false,
+            is_save_due: false,
             refusal: None,
             skips_from: 0,
             unknown_before: 0,
@@ -146,8 +146,8 @@ impl OwnedPartition {
         &self.now.checkpoint
     }
 
-    pub(super) fn has_unsaved_commit(&self) -> bool {
-        self.has_unsaved_commit
+    pub(super) fn is_save_due(&self) -> bool {
+        self.is_save_due
     }
 
     /// Returns why the store has not recorded a move.
@@ -259,7 +259,8 @@ impl OwnedPartition {
 
     /// The sink has the last change of a feature.
     pub(super) fn delivered(&mut self, id: &str) {
-        self.now.checkpoint.gaps.failed.remove(id);
+        let failed = &mut self.now.checkpoint.gaps.failed;
+        self.is_save_due |= failed.remove(id) && failed.is_empty();
     }
 
     /// A change has become a dead letter. Returns whether the checkpoint must be stored now.
@@ -281,12 +282,13 @@ impl OwnedPartition {
         let is_old = self.recorded.elapsed() > RECORDING_INTERVAL;
         self.recorded = Stopwatch::start();
         // Any other commit is the last of its assignment, and the release stores it.
-        self.has_unsaved_commit |= own.adopted.take().is_some() || is_old;
+        self.is_save_due |= own.adopted.take().is_some() || is_old;
     }
 
     /// The store has answered the write of a checkpoint.
     pub(super) fn saved(&mut self, written: &PartitionCheckpoint, refusal: Option<Fault>) {
         self.refusal = refusal;
-        self.has_unsaved_commit &= written.offset != self.checkpoint().offset;
+        let now = &self.now.checkpoint;
+        self.is_save_due &= written.offset != now.offset || written.gaps != now.gaps;
     }
 }

@@ -27,7 +27,7 @@ impl OrderedRun {
 
         let mut unsaved = Vec::new();
         for (id, owned) in self.state.lock().all_owned() {
-            if owned.has_unsaved_commit() {
+            if owned.is_save_due() {
                 unsaved.push(id);
             }
         }

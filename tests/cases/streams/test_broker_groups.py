@@ -141,6 +141,9 @@ def test_a_group_lacks_features_from_a_dead_letter_until_it_has_them(program, si
         wait_until(lambda: lacking() == [], 1)
         lose_body("lost again")
         wait_until(lambda: lacking() == [world.group], 1)
+        world.send(upsert("rhine", "repaired", WEST))
+        if sink == "stdout:":
+            wait_until(lambda: lacking() == [], 1)
 
 
 @pytest.mark.kafka
@@ -164,14 +167,18 @@ def test_a_local_topic_has_the_table_too(program):
 
     publish("large", WEST.buffer(1, quad_segs=4_000))
     [body] = program.folder.glob("data/bodies/geom/*/*")
-    body.unlink()
+    hidden = body.rename(program.folder / "hidden")
     program.run("consume", "--local=data", "-e", "--aoi=0,0,4,4", "--sink=c.gpkg", "--group=west", "--fresh-window=0s", code=1)
     start = time.time()
     publish("small", WEST)
     [row] = rows(program, "--local=data", "--topic=features")
     assert (row["group"], row["members"], row["lag"], row["lacks_features"]) == ("west", None, 1, True)
     assert row["oldest_unread_seconds"] <= time.time() - start
-    assert table(program, "--local=data", "--topic=features")[1][:3] == ["west", "-", "1"]
+    assert table(program, "--local=data")[1][:3] == ["west", "-", "1"]
+
+    hidden.rename(body)
+    program.run("verify", "--repair", "--local=data", "--aoi=0,0,4,4", "--sink=c.gpkg", "--group=west")
+    assert [row["lacks_features"] for row in rows(program, "--local=data", "--topic=features")] == [False]
 
 
 @pytest.mark.kafka
