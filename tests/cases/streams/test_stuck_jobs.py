@@ -105,6 +105,7 @@ def test_a_stuck_job_names_what_it_waits_for_and_stays_alive_and_an_idle_or_slow
             for name, east in [("hanging", 31), ("failing", 41)]:
                 world.send(*[upsert(key, key, shapely.Point(east, 1)) for key in [f"before-{name}", name, f"after-{name}"]])
             world.send(upsert("rhine", "blocked", shapely.Point(1, 1)), envelope)
+            program.run("inspect", "--feature=rhine", f"--sink={database}").says("verdict for rhine: unknown", "a lock")
             for cause, job in stuck.items():
                 job.wait_for(rf"stuck for \d+ s: {cause}")
                 wait_until(lambda job=job: job.stalled_seconds() >= 30 and job.probe("readyz") == 503, 0.2)

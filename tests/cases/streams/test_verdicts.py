@@ -127,6 +127,13 @@ def test_without_a_copy_the_given_areas_decide_and_unreadable_ones_are_no_failur
     assert "elsewhere.geojson" in verdict(program, "kept")["message"]
 
 
+def test_the_group_of_a_handler_can_be_behind_or_have_a_dead_letter(program):
+    publish(program, zone("kept"), large("lost"))
+    program.run("consume", "--sink=stdout:", AREA, "--group=west", "--max-body=1KiB", "--until-end", code=1)
+    publish(program, zone("new"))
+    assert_kinds(program, {"kept": "in_topic", "lost": "dead_letter", "new": "behind"}, AREA, "--group=west")
+
+
 @pytest.mark.postgis
 def test_each_consumer_of_a_table_has_its_own_verdict(program):
     sink = f"--sink={PostGis(has_extension=True)}"

@@ -9,7 +9,7 @@
 mod copy;
 mod topic;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, FeatureFilter};
 use geoclaim_consumer::{areas::AreaSet, ledger::LedgerKey};
@@ -20,6 +20,9 @@ use crate::{Connection, JobFuture, sink::SinkUrl};
 use copy::CopiedFeature;
 use topic::TopicFeature;
 
+/// Longest wait for the copy. The lock that has stopped its consumer stops a reader too.
+const SINK_PATIENCE: Duration = Duration::from_secs(20);
+
 /// What `geoclaim inspect --feature` asks.
 #[doc(hidden)]
 #[derive(Debug)]
@@ -27,7 +30,7 @@ pub struct FeatureQuestion {
     pub feature_id: String,
     pub sink: Option<SinkUrl>,
     pub layer: String,
-    /// Chooses among several copies in the layer.
+    /// Chooses among several copies in the layer. Without a sink, it names a group.
     pub consumer: Option<String>,
     /// The areas of the consumer. A copy keeps only a digest of its areas and its filter.
     pub areas: Option<AreaSet>,
@@ -61,19 +64,13 @@ impl FeatureQuestion {
     pub fn answer(self, connection: Connection) -> JobFuture<FeatureVerdict> {
         Box::pin(async move {
             let Some(sink) = &self.sink else {
-                let areas = self.given_areas(&connection).await?;
-                let (own, routed) =
-                    TopicFeature::with_source(&connection, &self.feature_id, areas).await?;
-                let found = routed.map_or(own, |routed| routed.source);
-                let message = format!(
-                    "in topic {}; hint: to ask about a copy, give --sink",
-                    found.connection.topic_name()
-                );
-                let present = FeatureVerdict::new("in_topic", message);
-                return Ok(found.exclusion().await?.unwrap_or(present));
+                return self.judge_without_copy(&connection).await;
             };
 
-            let copy = CopiedFeature::read(&self, sink, connection.clone()).await?;
+            let reading = CopiedFeature::read(&self, sink, connection.clone());
+            let copy = tokio::time::timeout(SINK_PATIENCE, reading).await.map_err(|_| {
+Fault::unavailable("cannot read the copy: it does not answer; hint: look for a lock on its table")
+})??;
             let judged = self.judge(sink, &copy, connection).await;
             let mut verdict = judged.unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
             if let Some(event) = &copy.row_event
@@ -93,6 +90,29 @@ impl FeatureQuestion {
             .areas
             .as_ref()
             .map(|areas| Arc::new(areas.matching(filter.as_ref()))))
+    }
+
+    /// Judges for a handler, whose table only its service can read.
+    async fn judge_without_copy(&self, connection: &Connection) -> Result<FeatureVerdict, Fault> {
+        let areas = self.given_areas(connection).await?;
+        let (own, routed) = TopicFeature::with_source(connection, &self.feature_id, areas).await?;
+        let source = routed.as_ref().map_or(&own, |routed| &routed.source);
+
+        // The fault of a body waits, because a dead letter explains more.
+        let exclusion = source.exclusion().await;
+        if let Ok(Some(verdict)) = exclusion {
+            return Ok(verdict);
+        }
+        if let Some(group) = &self.consumer
+            && let Some(verdict) = own.obstacle_of_group("group", group).await?
+        {
+            return Ok(verdict);
+        }
+
+        exclusion?;
+        let topic = source.connection.topic_name();
+        let message = format!("in topic {topic}; hint: to ask about a copy, give --sink");
+        Ok(FeatureVerdict::new("in_topic", message))
     }
 
     async fn judge(

@@ -43,13 +43,7 @@ pub(super) struct RoutedFeature {
 impl RoutedFeature {
     /// Returns what has kept the router from passing on the last change.
     pub(super) async fn obstacle(&self) -> Result<Option<FeatureVerdict>, Fault> {
-        let positions = positions(&self.source.connection, &self.group).await?;
-        let offsets = positions
-            .iter()
-            .map(|(id, position)| (*id, position.next - position.missed));
-        self.source
-            .obstacle("router", &self.group, &offsets.collect())
-            .await
+        self.source.obstacle_of_group("router", &self.group).await
     }
 }
 
@@ -174,6 +168,19 @@ impl TopicFeature {
         }
         let message = "not matching the filter, although it is in the areas";
         Ok(Some(FeatureVerdict::new("filtered_out", message)))
+    }
+
+    /// Returns the [obstacle](Self::obstacle) of a consumer whose position only its group has.
+    pub(super) async fn obstacle_of_group(
+        &self,
+        role: &str,
+        group: &str,
+    ) -> Result<Option<FeatureVerdict>, Fault> {
+        let positions = positions(&self.connection, group).await?;
+        let offsets = positions
+            .iter()
+            .map(|(id, position)| (*id, position.next - position.missed));
+        self.obstacle(role, group, &offsets.collect()).await
     }
 
     /// Returns what has kept a consumer from applying the last change: it has not read that, or has
