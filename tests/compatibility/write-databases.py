@@ -1,4 +1,4 @@
-"""Writes three nights of the synthetic town of tests/cases/support: write-databases.py FOLDER. See README.md for its variables."""
+"""Writes three nights of the synthetic town of the tests: write-databases.py FOLDER. See README.md for its variables."""
 
 import sys
 from pathlib import Path

@@ -68,7 +68,7 @@ impl HandlerMember {
         sink: &Arc<Inbox>,
     ) -> Self {
         let context = CopyContext {
-            connection: Connection::dataset("memory://", "log"),
+            connection: Connection::new(crate::topics::TopicPlace::Nowhere, "log", "memory://"),
             engine: Consumer::builder(store.clone(), Inbox::default()),
             store,
             sink: sink.clone(),

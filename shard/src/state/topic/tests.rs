@@ -34,7 +34,7 @@ impl ListedLog {
             max_message_bytes: None,
         };
         let now = CurrentState {
-            connection: Connection::dataset("memory://", "log"),
+            connection: Connection::new(crate::topics::TopicPlace::Nowhere, "log", "memory://"),
             snapshots: Snapshots::of(&store, "log", None),
             list: SnapshotList::default(),
             manifest: CurrentState::origin(&span),
