@@ -1,11 +1,11 @@
 //! A topic of a Kafka cluster, with everything that is needed to write to it and to read it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use super::{InputTopic, KafkaSettings, KafkaWriter, Membership, TopicFacts, source, topic_facts};
+use super::{InputTopic, KafkaSettings, KafkaWriter, Membership, TopicFacts, topic_facts};
 use crate::{
     Fault,
-    stream::{IntoSource, PolledSource, Prefilter, SourceEnd, SourceSettings},
+    stream::{SourceEnd, SourceSettings},
 };
 
 /// Kafka's default for `max.message.bytes`, used when the broker does not report the setting.
@@ -127,18 +127,6 @@ impl KafkaTopic {
 
     pub(super) fn membership(&self) -> &Membership {
         &self.membership
-    }
-}
-
-impl IntoSource for KafkaTopic {
-    type Source = PolledSource;
-
-    fn topic(&self) -> &str {
-        &self.name
-    }
-
-    fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
-        source::open(&self, prefilter)
     }
 }
 

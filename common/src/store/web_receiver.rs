@@ -8,7 +8,6 @@ use reqwest::{
     StatusCode,
     header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue},
 };
-use tokio::time::Instant;
 use url::Url;
 
 use super::{
@@ -16,7 +15,7 @@ use super::{
     cause::ClientText,
     http::any_web_client,
 };
-use crate::{Fault, FaultKind};
+use crate::{Fault, FaultKind, clock::Stopwatch};
 
 /// Longest `Retry-After` that is honoured.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
@@ -35,8 +34,9 @@ pub struct WebReceiver {
     login: Option<(String, String)>,
     headers: HeaderMap,
     timeout: Duration,
-    /// End of the pause that the service has asked for, and the fault of that answer.
-    pause: Mutex<Option<(Instant, Fault)>>,
+    clock: Stopwatch,
+    /// End of the pause that the service has asked for, by that clock, and the fault of that answer.
+    pause: Mutex<Option<(Duration, Fault)>>,
 }
 
 impl WebReceiver {
@@ -75,6 +75,7 @@ impl WebReceiver {
             url,
             headers: parsed,
             timeout,
+            clock: Stopwatch::start(),
             pause: Mutex::default(),
         })
     }
@@ -115,7 +116,7 @@ impl WebReceiver {
         if kind == FaultKind::Unavailable
             && let Some(wait) = wait_of(answer.headers())
         {
-            let end = Instant::now() + wait.min(LONGEST_PAUSE);
+            let end = self.clock.elapsed() + wait.min(LONGEST_PAUSE);
             let mut pause = self.pause.lock();
             if pause.as_ref().is_none_or(|(earlier, _)| *earlier < end) {
                 let wish = format!("it has asked to wait {} s", wait.as_secs());
@@ -127,12 +128,13 @@ impl WebReceiver {
 
     /// Returns once no pause holds. Another answer can lengthen it meanwhile.
     async fn await_pause(&self) -> Result<(), Fault> {
-        let latest = Instant::now() + LONGEST_WAIT;
+        let latest = self.clock.elapsed() + LONGEST_WAIT;
         loop {
             let pause = self.pause.lock().clone();
+            let now = self.clock.elapsed();
             match pause {
                 Some((end, fault)) if end > latest => return Err(fault),
-                Some((end, _)) if end > Instant::now() => tokio::time::sleep_until(end).await,
+                Some((end, _)) if end > now => tokio::time::sleep(end - now).await,
                 _ => return Ok(()),
             }
         }

@@ -199,7 +199,10 @@ impl PullJob {
             names => Vec::from_iter(names?),
         };
         match names.len() {
-            0 => Err(no_dataset(url, Some(crate::Connection::LOCAL_TOPIC))),
+            0 => Err(no_dataset(
+                url,
+                Some(geoclaim_shard::Connection::LOCAL_TOPIC),
+            )),
             1 => Ok(names.remove(0)),
             _ => Err(Fault::configuration(format!(
                 "cannot choose a dataset in {}: it has {}; hint: name one",

@@ -28,21 +28,30 @@ use tokio::sync::mpsc;
 use super::{KafkaSettings, KafkaTopic};
 use crate::{
     Fault,
-    stream::{PolledSource, Prefilter, SourceItem},
+    stream::{IntoSource, PolledSource, Prefilter, SourceItem},
 };
 use context::GroupContext;
 pub use membership::Membership;
 use partitions::PartitionTable;
+
+impl IntoSource for KafkaTopic {
+    type Source = PolledSource;
+
+    fn topic(&self) -> &str {
+        self.name()
+    }
+
+    fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
+        open(&self, prefilter)
+    }
+}
 
 /// Joins the consumer group of `topic` and starts to poll. The polling thread asks `prefilter`
 /// about each record, in order.
 ///
 /// # Errors
 /// [`crate::FaultKind::Configuration`]: the settings are wrong.
-pub(super) fn open(
-    topic: &KafkaTopic,
-    prefilter: Arc<dyn Prefilter>,
-) -> Result<PolledSource, Fault> {
+fn open(topic: &KafkaTopic, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
     topic.kafka().validate()?;
     let (events, received) = mpsc::unbounded_channel();
     let stop = Arc::default();
