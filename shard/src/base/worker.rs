@@ -41,18 +41,24 @@ struct StepCounters {
     /// Count at the end of the step; 0 if it is unknown.
     total: AtomicU64,
     input_bytes: AtomicU64,
-    is_retrying: AtomicBool,
+    /// Number of attempts in a row that have failed.
+    failures: AtomicU64,
     bytes_read: AtomicU64,
 }
 
 impl StateProgress {
-    /// Notes whether the last attempt to read the state has failed.
-    pub(crate) fn set_retrying(&self, is_retrying: bool) {
-        self.0.is_retrying.store(is_retrying, Ordering::Relaxed);
+    /// Notes the end of an attempt to read the state.
+    pub(crate) fn note_attempt(&self, result: &Result<(), Fault>) {
+        if result.is_ok() {
+            self.0.failures.store(0, Ordering::Relaxed);
+        } else {
+            self.0.failures.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
+    /// Returns whether the attempts keep failing. A rebalance can fail one, and the next may take long.
     pub(crate) fn is_retrying(&self) -> bool {
-        self.0.is_retrying.load(Ordering::Relaxed)
+        self.0.failures.load(Ordering::Relaxed) > 1
     }
 
     /// Returns the number of bytes of snapshots that were downloaded.

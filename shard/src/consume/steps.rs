@@ -84,7 +84,7 @@ impl JobParts {
     /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
     /// the load of another one.
     pub(super) async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
-        self.context.progress.set_retrying(step.is_err());
+        self.context.progress.note_attempt(&step);
         match step {
             Err(fault) if self.is_fenced(&fault) => Ok(false),
             Err(fault) if fault.kind == FaultKind::Unavailable && !self.has_end() => {

@@ -101,7 +101,9 @@ impl VerifyJob {
         let verified = verified.await;
         let closed = context.sink.close().await;
         let verified = verified?;
-        if self.repairs && verified.is_equal() {
+        // A copy that was chosen only by its name can have any group.
+        let knows_group = self.job.group.is_some() || self.job.name.is_none();
+        if self.repairs && knows_group && verified.is_equal() {
             let snapshots = Snapshots::of(&context.store, connection.topic_name(), local_id);
             let gaps = GroupGaps::of(snapshots, &self.job.group_name());
             if let Err(fault) = gaps.mark(false).await {

@@ -91,7 +91,7 @@ impl OrderedRun {
             } else {
                 self.read_wanted_parts(&mut damaged).await
             };
-            self.context.progress.set_retrying(done.is_err());
+            self.context.progress.note_attempt(&done);
             match done {
                 Ok(()) => failures = 0,
                 Err(fault) if self.halt() == Some(Halt::EngineFailed) => return fault,

@@ -23,7 +23,8 @@ pub(super) struct VerdictArgs {
     aoi: Option<String>,
     #[command(flatten)]
     filters: FilterArgs,
-    /// Consumer whose copy is meant, if the layer has several. Its name is usually its group
+    /// Consumer whose copy is meant, if the layer has several. Its name is usually its group.
+    /// Without --sink, the group of a handler
     #[arg(long, value_name = "NAME", visible_alias = "group")]
     consumer: Option<String>,
     #[command(flatten)]

@@ -68,9 +68,11 @@ impl FeatureQuestion {
             };
 
             let reading = CopiedFeature::read(&self, sink, connection.clone());
-            let copy = tokio::time::timeout(SINK_PATIENCE, reading).await.map_err(|_| {
-Fault::unavailable("cannot read the copy: it does not answer; hint: look for a lock on its table")
-})??;
+            let Ok(copy) = tokio::time::timeout(SINK_PATIENCE, reading).await else {
+                let why = "the copy does not answer; hint: look for a lock on its table";
+                return Ok(FeatureVerdict::unknown(why));
+            };
+            let copy = copy?;
             let judged = self.judge(sink, &copy, connection).await;
             let mut verdict = judged.unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
             if let Some(event) = &copy.row_event
@@ -101,6 +103,12 @@ Fault::unavailable("cannot read the copy: it does not answer; hint: look for a l
         // The fault of a body waits, because a dead letter explains more.
         let exclusion = source.exclusion().await;
         if let Ok(Some(verdict)) = exclusion {
+            return Ok(verdict);
+        }
+        if own.content() != source.content()
+            && let Some(routed) = &routed
+            && let Some(verdict) = routed.obstacle().await?
+        {
             return Ok(verdict);
         }
         if let Some(group) = &self.consumer
