@@ -107,7 +107,7 @@ impl Connection {
     /// the same store: a pulled copy remembers it, and pushes to a directory take turns by a lock in it.
     ///
     /// Such a client cannot tell the lifecycle rules of its bucket. So topics keep a state, for which the
-    /// bucket must not delete objects, and a sweep of Kafka needs `Referrers::lifecycle`.
+    /// bucket must not delete objects.
     pub fn object_store(mut self, client: Store) -> Self {
         let is_address = self.store.contains("://") || std::path::Path::new(&self.store).is_dir();
         // A local directory deletes the unused bodies of its own store, but others can share this one.

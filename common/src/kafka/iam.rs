@@ -61,7 +61,7 @@ pub(super) fn validate(brokers: &str, properties: &KafkaProperties) -> Result<()
     if !is_used(properties) {
         Ok(())
     } else if !cfg!(feature = "msk") {
-        let why = "it is not compiled in; hint: build geoclaim with the feature msk";
+        let why = "it is not compiled in; hint: build with the Cargo feature msk";
         Err(cannot(why).about(Setting::CargoFeatures))
     } else if region(brokers).is_none() {
         Err(cannot(

@@ -93,7 +93,7 @@ impl StoreLocation {
 pub(super) fn missing_feature(url: &Url) -> Fault {
     let scheme = url.scheme();
     Fault::configuration(format!(
-        "cannot open store {scheme}://: its client is not compiled in; hint: build geoclaim with the feature aws, gcp or azure"
+        "cannot open store {scheme}://: its client is not compiled in; hint: build with the Cargo feature aws, gcp or azure"
     )).about(crate::Setting::CargoFeatures)
 }
 

@@ -30,7 +30,7 @@ pub fn open_source(url: &str, memory: Option<Store>) -> Result<(Store, Arc<Traff
         None if is_web(url) => super::web::open(url, Arc::clone(&traffic))?,
         #[cfg(not(feature = "cloud"))]
         None if is_web(url) => {
-            let detail = "cannot read from a web server: its client is not compiled in; hint: build geoclaim with the feature http";
+            let detail = "cannot read from a web server: its client is not compiled in; hint: build with the Cargo feature http";
             return Err(Fault::configuration(detail).about(crate::Setting::CargoFeatures));
         }
         None => location

@@ -1,7 +1,7 @@
 //! Sinks: destinations for feature changes.
 //!
-//! [`open`] opens a sink from its [URL](SinkUrl). To write your own, implement [`Sink`]; with the
-//! Cargo feature `contract`, the module `contract` tests it.
+//! [`open`] opens a sink from its [URL](SinkUrl). To write your own, implement [`Sink`]; with its
+//! Cargo feature `contract`, the crate `geoclaim` has tests for it.
 
 mod context;
 #[cfg(feature = "objects")]

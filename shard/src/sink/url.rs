@@ -128,7 +128,7 @@ impl SinkUrl {
             return Ok(());
         }
         let detail = format!(
-            "cannot use the sink: it is not compiled in; hint: build geoclaim with the feature {feature}"
+            "cannot use the sink: it is not compiled in; hint: build with the Cargo feature {feature}"
         );
         Err(Fault::configuration(detail).about(Setting::CargoFeatures))
     }
