@@ -27,7 +27,7 @@ const CHECK: &str = "state";
 /// Name of the check that a sweep would read all topics of the store.
 const TOPICS_CHECK: &str = "topics of the store";
 
-/// Audit whose store and topics are known. Made by [`Connection::audit`].
+/// Audit whose store and topics are known. Made by [`Connection::audit`](crate::Connection::audit).
 #[derive(Debug)]
 #[must_use = "an audit does nothing until `run` is called"]
 pub struct OpenAudit {

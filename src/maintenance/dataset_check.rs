@@ -31,7 +31,7 @@ const BAR_FOLDER: &str = "topics/releases";
 
 /// Job that reads each file of each kept release, and compares it with its digest.
 ///
-/// Made by [`Connection::verify_dataset`].
+/// Made by [`Connection::verify_dataset`](crate::Connection::verify_dataset).
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
 pub struct DatasetCheck {

@@ -31,7 +31,7 @@ use crate::{
 
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.
 ///
-/// Made by [`Connection::sweep_releases`].
+/// Made by [`Connection::sweep_releases`](crate::Connection::sweep_releases).
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ReleaseSweep {

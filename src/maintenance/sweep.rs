@@ -105,7 +105,7 @@ impl StoreTopics {
     }
 }
 
-/// Sweep whose store and topics are known. Made by [`Connection::sweep`].
+/// Sweep whose store and topics are known. Made by [`Connection::sweep`](crate::Connection::sweep).
 #[derive(Debug)]
 #[must_use = "a sweep does nothing until `run` is called"]
 pub struct OpenSweep {

@@ -15,7 +15,7 @@ const QUEUED_EVENTS: usize = 1_024;
 /// Size of these events together, in bytes. A larger event waits alone.
 const QUEUED_BYTES: u64 = 8 << 20;
 
-/// Sends the events of a live feed to its job. Made by [`Connection::feed`].
+/// Sends the events of a live feed to its job. Made by [`Connection::feed`](crate::Connection::feed).
 ///
 /// Clones send to the same job, which ends when all of them are dropped. Events are published in the order
 /// in which they are accepted, unless the job has another [order](PublishJob::order).

@@ -71,7 +71,8 @@ impl Iterator for SourceList {
 
 /// Job that publishes or deletes features. Await it, or [open](Self::open) it to watch and stop it.
 ///
-/// Made by [`Connection::publish`], [`Connection::feed`] and [`Connection::delete`].
+/// Made by [`Connection::publish`](crate::Connection::publish), [`Connection::feed`](crate::Connection::feed)
+/// and [`Connection::delete`](crate::Connection::delete).
 #[must_use = "a job does nothing until it is awaited"]
 pub struct PublishJob {
     connection: Connection,

@@ -56,7 +56,7 @@ enum StateOrigin {
 /// Job that reads the features that some areas have now: the last snapshot, and the later events.
 /// Its memory does not grow with their number.
 ///
-/// Made by [`Connection::read`] and [`ReadJob::of_store`].
+/// Made by [`Connection::read`](crate::Connection::read) and [`ReadJob::of_store`].
 ///
 /// ```
 /// # #[cfg(not(feature = "gpkg"))]

@@ -398,7 +398,7 @@ pub enum Notice {
         /// What it lacks, and why.
         cause: String,
     },
-    /// A pull keeps values of the user's own columns [aside](crate::PullJob::list_set_aside).
+    /// A pull keeps values of the user's own columns aside.
     OwnValuesAside {
         /// Name of the layer.
         layer: String,

@@ -25,7 +25,7 @@ pub struct StateEntry {
     /// Id of the event of the change.
     pub event_id: String,
     /// Result of [`content_of`]; `None` for a deleted feature. It is 0 for any other if the record
-    /// was read with [`BodyDigests::Skipped`].
+    /// was read with `BodyDigests::Skipped`.
     pub content: Option<i64>,
     /// Result of [`values_of`]. Only the index has it, and only if its manifest says so.
     pub values: Option<i64>,

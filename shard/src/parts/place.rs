@@ -36,7 +36,7 @@ pub fn key_of_box(bbox: Option<[f64; 4]>) -> i64 {
     class << PLACE_BITS | hilbert::place([west, south, east, north]) as i64
 }
 
-/// Returns the class in a result of [`sort_key`].
+/// Returns the class in a result of `sort_key`.
 pub fn class_of(key: i64) -> i64 {
     key >> PLACE_BITS
 }

@@ -24,7 +24,7 @@ const MAX_AGE: Duration = Duration::from_secs(7 * 86_400);
 /// The same for a topic that deletes records by itself.
 const MAX_AGE_WITH_RETENTION: Duration = Duration::from_secs(3_600);
 
-/// Length of the tail below which a feed waits for [`FEED_AGE`], however small the state is.
+/// Length of the tail below which a feed waits for `FEED_AGE`, however small the state is.
 const FEED_RECORDS: u64 = 50_000;
 
 /// Age from which a feed replaces a snapshot after fewer records.
@@ -35,7 +35,7 @@ const FEED_AGE: Duration = Duration::from_secs(600);
 pub enum SnapshotRule {
     /// A quarter of the features, because the publisher of a table digests each record of the tail.
     Table,
-    /// As many records as the state has, and either [`FEED_RECORDS`] or [`FEED_AGE`].
+    /// As many records as the state has, and either `FEED_RECORDS` or `FEED_AGE`.
     Feed,
     /// As many records as there are features. The pauses of the router keep snapshots rare.
     #[cfg(feature = "kafka")]

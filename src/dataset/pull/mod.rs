@@ -53,7 +53,7 @@ pub use status::LayerStatus;
 /// not at all, so an incomplete result is always an error. The copy remembers its source and its selection:
 /// what a job does not set stays as it was. A dataset with several tables gets a layer for each, and all change together.
 ///
-/// Made by [`Connection::pull`] and [`PullJob::of_copy`]. To stop it, drop its future.
+/// Made by [`Connection::pull`](crate::Connection::pull) and [`PullJob::of_copy`]. To stop it, drop its future.
 #[derive(Clone)]
 #[must_use = "a job does nothing until it is awaited"]
 pub struct PullJob {

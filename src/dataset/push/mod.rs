@@ -48,7 +48,7 @@ pub use preview::PushPreview;
 
 /// Job that makes its sources the next release of a dataset: wholly, or not at all.
 ///
-/// Made by [`Connection::push`]. To stop it, drop its future; that is as safe as a kill.
+/// Made by [`Connection::push`](crate::Connection::push). To stop it, drop its future; that is as safe as a kill.
 ///
 /// ```
 /// # #[cfg(not(feature = "gpkg"))]
@@ -312,7 +312,7 @@ impl PushJob {
         self
     }
 
-    /// Sets which releases a [sweep](Connection::sweep_releases) keeps. At first, it keeps those of 30 days.
+    /// Sets which releases a [sweep](crate::Connection::sweep_releases) keeps. At first, it keeps those of 30 days.
     pub fn keep_releases(mut self, rule: KeepReleases) -> Self {
         self.dataset_settings.keep_releases = Some(rule);
         self

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 /// Areas and a filter that can change while a job runs, for example to move the border of a shard.
 ///
 /// Pass it to [`ConsumeJob::selection`](crate::ConsumeJob::selection) or
-/// [`PullJob::selection`](crate::PullJob::selection). Clones are the same handle, and any task or thread
+/// `PullJob::selection`. Clones are the same handle, and any task or thread
 /// can use them. A change returns at once; a busy job skips to the latest one.
 /// [`ConsumeStatus::caught_up`](crate::ConsumeStatus::caught_up) tells when a copy has followed.
 ///
