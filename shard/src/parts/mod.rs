@@ -22,7 +22,7 @@ pub(crate) use entry::{BodyDigests, FeatureRow, StateEntry, content_of, in_order
 pub(crate) use manifest::Manifest;
 pub(crate) use near::{near_rows, reaches};
 pub(crate) use snapshots::Snapshots;
+pub(crate) use sorted::failed;
 #[cfg(feature = "kafka")]
-pub(crate) use sorted::first_of;
-pub(crate) use sorted::{RowSorter, SortedRows, failed};
+pub(crate) use sorted::{RowSorter, SortedRows, first_of};
 pub(crate) use transfers::{TRANSFERS, UploadQueue};
