@@ -8,7 +8,7 @@ use geoclaim_tests::{
 use serde_json::json;
 
 /// Accounts with their actions. An action can be for one folder of the bucket only.
-const ACCOUNTS: [(&str, &str); 9] = [
+const ACCOUNTS: [(&str, &str); 10] = [
     (
         "publisher",
         "PutObject GetObject ListBucket DeleteObject:bodies/damaged/ DeleteObject:bodies/clock/ DeleteObject:bodies/self-test/",
@@ -32,6 +32,7 @@ const ACCOUNTS: [(&str, &str); 9] = [
     ),
     ("redrive", "GetObject ListBucket"),
     ("inspector", "GetObject"),
+    ("verdict", "GetObject ListBucket"),
     (
         "lister",
         "ListBucket GetObject:bodies/state/ GetObject:bodies/topics/ PutObject:bodies/topics/",
@@ -132,7 +133,7 @@ fn the_documented_rights_are_enough(name: &str, is_minio: bool) {
     ));
     run("inspector", "inspect --resolve");
     run(
-        "inspector",
+        "verdict",
         &format!("inspect --feature a --sink {}", sink(&reader)),
     );
     kafka.create_topic(&format!("{topic}-in"), 1, &[]).unwrap();
