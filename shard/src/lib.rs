@@ -39,6 +39,8 @@
 //! | `gssapi` | Kerberos for Kafka |
 //! | `opentelemetry` | the trace context in record headers, so that a consumer continues the trace of the publisher |
 
+// Clippy does not recognise a module of tests that also needs a feature.
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 // Without a place for topics, there is no connection that would use all helpers.
 #![cfg_attr(
     not(any(feature = "kafka", feature = "gpkg")),
