@@ -286,7 +286,12 @@ impl CurrentState {
         let mut open = 0..numbers.len();
         while !open.is_empty() && self.is_later(&self.manifest, next) {
             let middle = open.start.midpoint(open.end);
-            match self.snapshots.intact_manifest(numbers[middle]).await? {
+            let found = if numbers[middle] == self.manifest.number {
+                Some(self.manifest.clone())
+            } else {
+                self.snapshots.intact_manifest(numbers[middle]).await?
+            };
+            match found {
                 Some(manifest) if self.is_later(&manifest, next) => {
                     passed.push(manifest);
                     open.end = middle;
