@@ -37,6 +37,7 @@ class Variant:
 @dataclass(frozen=True)
 class Result:
     processor_seconds: float
+    clock_seconds: float
     peak_mib: float
     output: Path
 
@@ -73,11 +74,17 @@ class Job:
         self.process.communicate(timeout=PATIENCE)
         if self.process.returncode != 0:
             sys.exit(self.failure())
-        user, system, kib = map(float, (self.files / "usage").read_text().split())
-        return Result(user + system, kib / 1024, self.files / "output")
+        user, system, clock, kib = map(float, (self.files / "usage").read_text().split())
+        return Result(user + system, clock, kib / 1024, self.files / "output")
 
 
-def wait_until(subject: str, condition: Callable[[], bool], *jobs: Job) -> None:
+def bytes_written() -> int:
+    """Returns the bytes that this process and its ended jobs have passed to write calls, also for temporary files."""
+    counters = dict(line.split(": ") for line in Path("/proc/self/io").read_text().splitlines())
+    return int(counters["wchar"])
+
+
+def wait_until(subject: str, condition: Callable[[], bool], *jobs: Job, pause: float = 0.1) -> None:
     """The jobs must keep running meanwhile."""
     deadline = time.monotonic() + PATIENCE
     while not condition():
@@ -86,7 +93,7 @@ def wait_until(subject: str, condition: Callable[[], bool], *jobs: Job) -> None:
                 sys.exit(job.failure())
         if time.monotonic() > deadline:
             sys.exit(f"cannot use this run: it has waited {PATIENCE} s for {subject}")
-        time.sleep(0.1)
+        time.sleep(pause)
 
 
 class Site:
@@ -111,7 +118,7 @@ class Site:
         files = Path(tempfile.mkdtemp(dir=self.folder))
         command = shlex.split(self.variant.prefix.replace("{}", f"{self.variant.name}-{measured}")) if measured else []
         # The peak of a direct child would include the memory of this process.
-        command += ["time", "--format=%U %S %M", f"--output={files / 'usage'}"]
+        command += ["time", "--format=%U %S %e %M", f"--output={files / 'usage'}"]
         command += ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(files / "pid"), str(self.variant.program), *args]
         with open(files / "output", "wb") as output, open(files / "log", "wb") as log:
             process = subprocess.Popen(command, env=self.env, stdin=subprocess.PIPE, stdout=output, stderr=log, process_group=0)
@@ -134,8 +141,14 @@ class Site:
 
 
 @contextlib.contextmanager
-def new_site(variant: Variant) -> Iterator[Site]:
+def empty_site(variant: Variant) -> Iterator[Site]:
+    """Its topic does not exist yet."""
     with contextlib.ExitStack() as cleanup:
-        site = Site(variant, cleanup)
+        yield Site(variant, cleanup)
+
+
+@contextlib.contextmanager
+def new_site(variant: Variant) -> Iterator[Site]:
+    with empty_site(variant) as site:
         site.publish(line_of(POLE), "--create-topic")
         yield site

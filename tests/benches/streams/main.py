@@ -9,6 +9,7 @@ import failover
 import http_sink
 import live_router
 import small_events
+import workloads
 from figures import BASELINE, Figures
 from fleet import Fleet
 from jobs import Variant, new_site
@@ -30,6 +31,14 @@ def arguments() -> argparse.Namespace:
     events.add_argument("--rounds", type=int, default=3, help="runs of each job")
     readers = small_events.READERS
     events.add_argument("--readers", nargs="*", choices=readers, default=readers, help="jobs after publish")
+
+    work = command("workloads", "a table of buildings with its feed and its copies, and large features")
+    work.add_argument("--tasks", nargs="+", choices=workloads.TASKS, default=workloads.TASKS, help="see tests/README.md")
+    work.add_argument("--rows", type=int, default=250_000, help="number of buildings; new takes a fifth, and growth also a tenth")
+    work.add_argument("--rounds", type=int, default=3, help="runs of each task")
+    work.add_argument("--rate", type=int, default=4_000, help="events a second of the feed")
+    work.add_argument("--countries", type=int, default=250, help="number of countries in the task large")
+    work.add_argument("--megabytes", type=float, nargs="+", default=[5, 30], help="delay sends the countries nearest in size")
 
     http = command("http", "the rate of --sink http://, with answers after 5 ms")
     http.add_argument("--count", type=int, default=20_000, help="number of buildings")
@@ -77,6 +86,9 @@ def main() -> None:
     figures = Figures()
     if args.command == "events":
         small_events.measure(variants, args.count, args.rounds, args.readers, figures)
+    elif args.command == "workloads":
+        plan = workloads.Plan(set(args.tasks), args.rows, args.rate, args.countries, args.megabytes)
+        workloads.measure(variants, plan, args.rounds, figures)
     elif args.command == "http":
         for variant in variants:
             http_sink.measure(variant, args.count, args.rounds, args.calls, figures)

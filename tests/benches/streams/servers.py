@@ -38,9 +38,14 @@ def log_bytes(topics: Collection[str]) -> int:
     return total
 
 
-def snapshots(store: str, topic: str | None = None) -> set[str]:
-    """Returns the keys of the manifests of a topic, or of all topics."""
+def object_sizes(store: str, folder: str) -> dict[str, int]:
+    """Returns the bytes of each key below a folder of the store."""
     bucket, _, prefix = store.removeprefix("s3://").partition("/")
     objects = boto3.resource("s3", endpoint_url=os.environ["AWS_ENDPOINT"]).Bucket(bucket).objects
-    folder = f"{prefix}/state/{topic}/" if topic else f"{prefix}/state/"
-    return {it.key for it in objects.filter(Prefix=folder) if re.search(r"/state/[^/]+/\d+\.json$", it.key)}
+    return {entry.key: entry.size for entry in objects.filter(Prefix=f"{prefix}/{folder}")}
+
+
+def snapshots(store: str, topic: str | None = None) -> set[str]:
+    """Returns the keys of the manifests of a topic, or of all topics."""
+    folder = f"state/{topic}/" if topic else "state/"
+    return {key for key in object_sizes(store, folder) if re.search(r"/state/[^/]+/\d+\.json$", key)}

@@ -16,7 +16,8 @@ from jobs import Result, Site, Variant, line_of, new_site
 from servers import log_bytes
 
 READERS = ("handler", "geopackage")
-CONSUME = ("consume", "--aoi=-1,39,21,61", "--until-end")
+AREA = "--aoi=-1,39,21,61"
+CONSUME = ("consume", AREA, "--until-end")
 
 
 def building(random: Random) -> dict[str, Any]:
