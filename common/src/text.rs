@@ -43,3 +43,13 @@ pub fn ranges<'a>(numbers: impl IntoIterator<Item = &'a u64>) -> String {
     };
     Vec::from_iter(numbers.chunk_by(|one, next| one + 1 == *next).map(range)).join(", ")
 }
+
+/// Returns a number with the word for one or for several things.
+pub fn counted(count: impl std::fmt::Display, one: &str, several: &str) -> String {
+    let what = if count.to_string() == "1" {
+        one
+    } else {
+        several
+    };
+    format!("{count} {what}")
+}

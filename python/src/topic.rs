@@ -506,7 +506,9 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
     let stopped = "the call was stopped before the end of the topic; repeat it";
     let gap = gap
         .or_else(|| consumed.interrupted.then(|| stopped.to_owned()))
-        .unwrap_or_else(|| format!("{failed} events were dead-lettered or rejected; see the log"));
+        .unwrap_or_else(|| {
+            format!("the job has dead-lettered or rejected {failed} of its events; see the log")
+        });
     let gap = format!("cannot apply all changes: {gap}");
     let mut report = serde_json::json!(consumed.report);
     report["patches"] = serde_json::json!(consumed.patches);

@@ -161,11 +161,11 @@ fn print(
 ) -> Result<(), Failure> {
     let bytes = output::bytes;
     if sizes.count == 0 {
-        return output::out(&format!("no valid features; {rejected} are invalid\n"));
+        return output::out(&format!("no valid features; {rejected} invalid\n"));
     }
     let mut text = format!(
-        "{} features, {}: half are at most {}, the largest has {}\n",
-        strong(sizes.count),
+        "{}, {}: half are at most {}, the largest has {}\n",
+        strong(output::counted(sizes.count, "feature", "features")),
         bytes(sizes.bytes),
         bytes(sizes.p50),
         bytes(sizes.max)
@@ -180,13 +180,13 @@ fn print(
     }
     let inline = sizes.count - sizes.above_count;
     text += &format!(
-        "recommended: publish --inline-limit {}\n{inline} features are then part of their message, which every consumer reads;\n{} go to the store, with {:.1} % of the bytes\n",
+        "recommended: publish --inline-limit {}\nthen {inline} inline, which every consumer reads,\nand {} in the store, with {:.1} % of the bytes\n",
         strong(sizes.inline_limit),
         sizes.above_count,
         100.0 * sizes.above_share
     );
     if *rejected > 0 {
-        text += &format!("{rejected} features are invalid and not counted\n");
+        text += &format!("not counted: {rejected} invalid\n");
     }
     let all = (sizes.bytes, sizes.count);
     text += "\nDownloaded by a consumer of each area, if all features were in the store:\n";

@@ -331,9 +331,10 @@ fn print(args: &SweepArgs, report: &SweepReport) {
         ));
     }
     output::line(&format!(
-        "{listed} bodies ({}): {referenced} referenced, {young} unreferenced but younger than the boundary, {} candidates ({})",
+        "{} ({}): {referenced} referenced, {young} unreferenced but younger than the boundary, {} ({})",
+        output::counted(listed, "body", "bodies"),
         output::bytes(report.bytes_listed),
-        output::strong(candidates),
+        output::strong(output::counted(candidates, "candidate", "candidates")),
         output::bytes(report.bytes_candidates),
     ));
     if args.delete {

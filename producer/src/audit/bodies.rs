@@ -222,7 +222,7 @@ impl VerifiedBodies {
         if !self.marked.is_empty() {
             let count = self.marked.len();
             detail +=
-                &format!("; marked {count} bodies as damaged; publish them again to replace them");
+                &format!("; marked {count} of them as damaged; publish them again to replace them");
         }
         if self.is_wrong {
             Finding::wrong(check, detail)

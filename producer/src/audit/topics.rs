@@ -139,7 +139,7 @@ fn replicas(
 ) -> Finding {
     let wanted = (*brokers).min(3);
     if *replicas >= wanted {
-        let detail = format!("{name}: {replicas} replicas on {brokers} brokers");
+        let detail = format!("{name}: replicas {replicas}, brokers {brokers}");
         return Finding::ok("replication", detail);
     }
     let what = format!("{name} has {replicas} replicas on {brokers} brokers");

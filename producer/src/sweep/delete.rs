@@ -59,7 +59,7 @@ pub(super) async fn delete(
     let count = failures.load(Relaxed);
     first.map_or(Ok(()), |fault: Fault| {
         let detail = format!(
-            "cannot delete {count} bodies: {}; the next run tries again",
+            "cannot delete {count} of the bodies: {}; the next run tries again",
             fault.detail
         );
         Err(Fault::new(fault.kind, detail))

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use geoclaim_common::text::counted;
 use serde::Serialize;
 
 /// A consumer name with a dataset, which has rows or bookkeeping in a layer of a GeoPackage or PostGIS.
@@ -25,8 +26,7 @@ pub struct SinkOwner {
 
 impl fmt::Display for SinkOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = if self.rows == 1 { "row" } else { "rows" };
-        write!(f, "{} with {} {unit}", self.id, self.rows)?;
+        write!(f, "{} with {}", self.id, counted(self.rows, "row", "rows"))?;
         let topic = self.topic.as_ref();
         topic.map_or(Ok(()), |topic| write!(f, " from the topic {topic}"))
     }

@@ -72,7 +72,7 @@ impl Consumed {
                 }
             },
             None => format!(
-                "{} events became dead letters, and the sink has refused {}; hint: see the log for the reasons",
+                "the job has dead-lettered {} of its events, and the sink has refused {}; hint: see the log for the reasons",
                 self.report.dead_lettered, self.report.rejected
             ),
         };

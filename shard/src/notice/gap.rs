@@ -72,7 +72,7 @@ impl fmt::Display for CopyGap {
             Self::OtherTopic => format!("the group has read another topic of the same router or its source, so removals can be missing; hint: {BEGINNING_ANEW}"),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
-            Self::UnknownRows(rows) => format!("it has {rows} rows of an earlier release that the topic does not know; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+            Self::UnknownRows(rows) => format!("the topic does not know {rows} of its rows, which an earlier release wrote; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
         })
     }
 }

@@ -36,7 +36,7 @@ pub async fn wait_for_transactions(
         }
         if waiting.elapsed() > PATIENCE {
             return Ok(Some(Fault::unavailable(format!(
-                "cannot read topic {topic} to its end: an open transaction of another producer hides {records} records; hint: run again when it has ended"
+                "cannot read topic {topic} to its end: an open transaction of another producer hides {records} of its records; hint: run again when it has ended"
             ))));
         }
         if waiting.elapsed() > SILENCE && !std::mem::replace(&mut is_explained, true) {

@@ -182,7 +182,7 @@ fn a_plan_reports_invalid_features_and_counts_the_others() {
     );
     assert_eq!(table.code(), 0, "{}", table.stderr);
     for words in [
-        "1 features",
+        "1 feature,",
         "--inline-limit 2048",
         "planar box",
         "bbox + cover",

@@ -258,7 +258,7 @@ async fn the_program_keeps_two_datasets_apart(database: SinkDatabase) {
     let printed = succeed(&format!(
         "{roads} --sink new.gpkg --from-start --compare {sink}"
     ));
-    assert!(printed.contains("1 features are equal"), "{printed}");
+    assert!(printed.contains("features: 1 equal"), "{printed}");
     let refused = run(&folder, &format!("{roads} --sink stdout:"));
     assert!(
         refused.code() == 2 && refused.stderr.contains("(--layer)"),

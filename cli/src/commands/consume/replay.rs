@@ -119,7 +119,7 @@ pub(super) fn print(comparison: &Comparison) {
         examples,
     } = comparison;
     output::line(&format!(
-        "compared: {same} features are equal, {different} differ, {only_new} are only in the new sink, {only_old} only in the old sink"
+        "compared the features: {same} equal, {different} different, {only_new} only in the new sink, {only_old} only in the old sink"
     ));
     for example in examples {
         output::line(&format!("  {}", output::printable(example)));

@@ -167,7 +167,7 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, args: &ConsumeArg
     ));
     if *chunk_failures > 0 {
         output::line(&format!(
-            "downloaded {chunk_failures} bodies whole, because their chunks could not be read; the log has the reasons"
+            "downloaded {chunk_failures} of them whole, because the chunks could not be read; the log has the reasons"
         ));
     }
 }

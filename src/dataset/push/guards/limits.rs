@@ -135,7 +135,7 @@ impl Guards {
         };
         let mut causes = Vec::from_iter(violations.iter().map(GuardViolation::text));
         let others = causes.split_off(causes.len().min(ALL_NAMED)).len();
-        causes.extend((others > 0).then(|| format!("{others} more limits are exceeded")));
+        causes.extend((others > 0).then(|| format!("it exceeds {others} more of the limits")));
         if causes.is_empty() {
             return None;
         }
