@@ -23,42 +23,24 @@ pub(crate) fn is_of_datasets() -> bool {
 }
 
 /// Returns how a user of the program changes a setting of the library.
-pub(crate) fn option(setting: Setting) -> &'static str {
-    match setting {
+pub(crate) fn option(setting: Setting) -> String {
+    let option = match setting {
         Setting::CargoFeatures => "`cargo install --path cli --locked` builds the whole program",
-        Setting::Brokers => "--brokers",
         Setting::Topic if is_of_datasets() => "--dataset",
-        Setting::Topic => "--topic",
-        Setting::Store => "--store",
-        Setting::DeadLetterTopic => "--dead-letter-topic",
-        Setting::CreateTopic => "--create-topic",
-        Setting::Run => "--run",
         Setting::IdRule => "--id-property NAME or --id content",
-        Setting::Crs => "--crs",
+        Setting::LongEdges => "--long-edges cross",
         Setting::IgnoreCrs => "--ignore-crs",
         Setting::ToCrs => "--to-crs source",
         Setting::Within => "--bbox",
         Setting::InlineLimit => "--inline-limit",
-        Setting::PublishDeadline => "--publish-deadline",
         Setting::Delete => "--delete ID",
-        Setting::DeleteMissing => "--delete-missing",
-        Setting::MaxDelete => "--max-delete",
         Setting::SourceGroup => "--from-group",
         Setting::SourceTransactionalId => "--from-transactional-id",
         Setting::AllowedUrls => "--allow-url",
-        Setting::Concurrency => "--concurrency",
         Setting::BodyBytes => "--max-body",
         Setting::InFlightBytes | Setting::BudgetBytes => "--memory-budget",
-        Setting::Group => "--group",
-        Setting::UntilEnd => "--until-end",
-        Setting::Sink => "--sink",
         Setting::Replay => "--from-start",
-        Setting::LedgerRetention => "--ledger-retention",
-        Setting::OnLeft => "--on-left",
-        Setting::RegionalPartitions => "--regional-partitions",
-        Setting::TransactionalId => "--transactional-id",
         Setting::Simplify => "--simplify",
-        Setting::Generation => "--generation",
         Setting::Existing => "--existing overwrite",
         Setting::AlsoTopics => "--also-topic",
         Setting::ForgottenTopics => "--forget-topic",
@@ -66,49 +48,35 @@ pub(crate) fn option(setting: Setting) -> &'static str {
         Setting::MaxShare => "--max-share",
         Setting::Lifecycle => "--body-lifecycle",
         Setting::SpoolDirectory => "--spool",
-        Setting::Layer => "--layer",
-        Setting::Resend => "--resend",
-        Setting::DeclareComplete => "--declare-complete",
         Setting::InputLayer => "--input-layer",
         Setting::Sql => "--sql",
         Setting::GeometryColumns => "--geometry-columns",
         Setting::InputEncoding => "--input-encoding",
         Setting::DecimalMark => "--decimal-mark",
         Setting::MemberIds => "--id member",
-        Setting::IdColumns => "--id-columns",
+        Setting::AreaFilter => "--aoi-where",
         Setting::TableIdRule => "--table-id TABLE=RULE",
         Setting::TextColumns => "--text-columns",
         Setting::DownloadBytes => "--max-download",
         Setting::AcceptPage => "--accept-page",
         Setting::Columns => "--columns",
         Setting::DropColumns => "--drop-columns",
-        Setting::MaxChange => "--max-change",
-        Setting::SchemaChange => "--allow-schema-change",
         Setting::Release => "--release latest",
-        Setting::Replace => "--replace",
-        Setting::NoBbox => "--no-bbox",
-        Setting::AllColumns => "--all-columns",
-        Setting::RowSecurity => "--accept-row-security",
-        Setting::Tables => "--tables",
-        Setting::AllTables => "--all-tables",
-        Setting::AddTables => "--add-tables",
         Setting::InputSchema => "--input-schema",
-        Setting::Describe => "--describe",
-        Setting::Parent => "--parent",
-        Setting::ExpectFeatures => "--expect-features",
-        other => other.name(),
-    }
+        // Most options have the name of their setting.
+        other => return format!("--{}", other.name().replace('_', "-")),
+    };
+    option.to_owned()
 }
 
 /// Returns a text of the library without its marks, followed by the options for its settings.
 pub(crate) fn with_options(text: &str) -> String {
-    let (sentence, settings) = Setting::split(text);
-    let sentence = unmarked(sentence);
-    let options: Vec<&str> = settings.into_iter().map(option).collect();
-    match options.is_empty() {
-        true => sentence,
-        false => format!("{sentence} ({})", options.join(" or ")),
-    }
+    unmarked(&Setting::renamed(text, |setting| Some(option(setting))))
+}
+
+/// Replaces the settings of each error in a longer text by their options.
+pub(crate) fn with_all_options(text: &str) -> String {
+    Setting::all_renamed(text, |setting| Some(option(setting)))
 }
 
 /// Why a command has failed. Scripts depend on the names, which `docs/reference/reports.md` lists.

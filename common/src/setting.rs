@@ -176,6 +176,12 @@ settings! {
     RegionalPartitions = "regional_partitions",
     /// Whether the members `id` of GeoJSON are known to be the ids.
     MemberIds = "IdRule::Member",
+    /// Filter that chooses the areas of a file.
+    AreaFilter = "parse_areas_where",
+    /// Whether an edge over 180 degrees of longitude crosses the antimeridian.
+    LongEdges = "LongEdges::Cross",
+    /// Property with the version of a feature.
+    VersionProperty = "version_property",
 }
 
 /// Text before the first name.
@@ -186,6 +192,9 @@ const BETWEEN: &str = "` or `";
 
 /// Text after the last name.
 const END: &str = "`)";
+
+/// Returns what a front end calls a setting, if it has that one.
+type SettingNames = fn(Setting) -> Option<String>;
 
 impl Setting {
     /// Adds the setting to the end of a text, after those that the text names already.
@@ -234,11 +243,53 @@ impl Setting {
         };
         split().unwrap_or((text, Vec::new()))
     }
+
+    /// Gives the settings at the end of a text the names of a front end, and omits those without one.
+    #[doc(hidden)]
+    pub fn renamed(text: &str, name_of: SettingNames) -> String {
+        let (sentence, settings) = Self::split(text);
+        let names: Vec<_> = settings.into_iter().filter_map(name_of).collect();
+        if names.is_empty() {
+            return sentence.to_owned();
+        }
+        format!("{sentence} ({})", names.join(" or "))
+    }
+
+    /// Does the same for a text that has errors in its middle, such as a line of a log.
+    #[doc(hidden)]
+    pub fn all_renamed(text: &str, name_of: SettingNames) -> String {
+        let mut renamed = String::new();
+        let mut rest = text;
+        for piece in text.split_inclusive(END) {
+            rest = &rest[piece.len()..];
+            // The full stop is that of `inert`.
+            if rest.starts_with('.') {
+                renamed += piece;
+            } else {
+                renamed += &Self::renamed(piece, name_of);
+            }
+        }
+        renamed
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_error_in_a_line_gets_the_names_of_the_front_end() {
+        let name_of = |setting| (setting == Setting::Crs).then(|| "--crs".to_owned());
+        let known = Setting::Run.after(Setting::Crs.after("a"));
+        let unknown = Setting::Run.after("b");
+        let foreign = Setting::inert(Setting::Crs.after("c"));
+
+        let line = format!("{known:?} {unknown}; {foreign} {known}");
+        assert_eq!(
+            Setting::all_renamed(&line, name_of),
+            format!("\"a (--crs)\" b; {foreign} a (--crs)")
+        );
+    }
 
     #[test]
     fn each_setting_is_read_back_once_and_in_order() {

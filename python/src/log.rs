@@ -5,6 +5,7 @@ use std::{
     sync::Once,
 };
 
+use geoclaim::{Setting, common::message::unmarked};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use tracing::{Event, Level, Subscriber, field::Field};
@@ -15,7 +16,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use crate::error::with_arguments;
+use crate::error::argument;
 
 /// Maximum number of messages that wait. Later ones are dropped.
 const MAX_WAITING: usize = 10_000;
@@ -63,7 +64,10 @@ impl<S: Subscriber> Layer<S> for LogQueue {
         };
         let mut waiting = WAITING.lock();
         if waiting.len() < MAX_WAITING {
-            waiting.push((level, with_arguments(&message) + &fields));
+            waiting.push((
+                level,
+                Setting::all_renamed(&(unmarked(&message) + &fields), argument),
+            ));
         }
     }
 }

@@ -28,7 +28,7 @@ use geoclaim_shard::{
 use serde::Serialize;
 
 use crate::{
-    Fault, FaultKind, StateProgress,
+    Fault, FaultKind, Setting, StateProgress,
     base::selection::{TableChoice, TableSelection},
     release::ReleaseChoice,
 };
@@ -130,11 +130,19 @@ impl ReadReport {
     /// [`FaultKind::Missing`], with the reason why features can be missing.
     pub fn check(&self) -> Result<(), Fault> {
         let why = match &self.first_unreadable {
-            Some(first) => format!(
-                "cannot read {} of {} features, such as {first}; hint: publish them again",
-                self.unreadable,
-                self.unreadable + self.features
-            ),
+            Some(first) => {
+                // A limit has its own advice, and publishing again would not help.
+                let advice = if Setting::split(first).1.is_empty() {
+                    "; hint: publish them again"
+                } else {
+                    ""
+                };
+                format!(
+                    "cannot read {} of {} features, such as {first}{advice}",
+                    self.unreadable,
+                    self.unreadable + self.features
+                )
+            }
             None if self.state_complete => return Ok(()),
             None => format!(
                 "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"

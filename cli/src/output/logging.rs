@@ -1,6 +1,10 @@
 //! Log events of the libraries, written to standard error as text or JSON.
 
-use std::{ffi::OsString, io::IsTerminal, sync::OnceLock};
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal, Write},
+    sync::OnceLock,
+};
 
 use clap::{Args, ValueEnum};
 use geoclaim::common::{store::DOWNLOAD_PROGRESS, telemetry::trace};
@@ -18,7 +22,7 @@ use super::{
     progress::{self, ProgressForm},
     traces,
 };
-use crate::failure::Failure;
+use crate::failure::{Failure, with_all_options};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -69,7 +73,7 @@ impl LogArgs {
     }
 
     fn progress_form(&self) -> ProgressForm {
-        let is_terminal = std::io::stderr().is_terminal();
+        let is_terminal = io::stderr().is_terminal();
         if self.is_quiet() {
             ProgressForm::Hidden
         } else if !is_terminal && self.log_format == LogFormat::Json {
@@ -120,8 +124,23 @@ pub(super) fn is_json() -> bool {
 
 /// Returns whether messages have colours. The question also switches them on in a console of Windows.
 pub(crate) fn shows_colour() -> bool {
-    let is_wanted = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let is_wanted = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     is_wanted && console::Term::stderr().features().colors_supported()
+}
+
+/// Writes log events with options in place of the library's settings. Each call gets a whole event.
+struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let line = with_all_options(&String::from_utf8_lossy(event));
+        io::stderr().write_all(line.as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Subscribes to log events and traces. Default level of the log: warnings. `GEOCLAIM_LOG`
@@ -138,7 +157,7 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     let has_colour = shows_colour();
     let _ = FORMAT.set(args.log_format);
     progress::choose_form(args.progress_form());
-    let lines = fmt::layer().with_writer(std::io::stderr);
+    let lines = fmt::layer().with_writer(|| LogWriter);
     let lines = match args.log_format {
         LogFormat::Text => lines.with_ansi(has_colour).with_target(false).boxed(),
         LogFormat::Json => lines.json().boxed(),

@@ -31,13 +31,14 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use bytesize::ByteSize;
 use console::measure_text_width;
+pub(crate) use geoclaim::common::text::counted;
 use geoclaim::{
     Notice,
     common::{clock::Stopwatch, platform::is_closed_pipe},
 };
 use serde::Serialize;
 
-use crate::failure::{Failure, with_options};
+use crate::failure::{Failure, with_all_options};
 
 fn styled(style: Style, word: &str) -> String {
     if logging::shows_colour() && !logging::is_json() {
@@ -80,7 +81,7 @@ pub(crate) fn notice(notice: &Notice) {
 }
 
 fn print_notice(notice: &Notice) {
-    let text = with_options(&notice.to_string());
+    let text = with_all_options(&notice.to_string());
     match notice {
         Notice::AreasKept { .. } => error(&text),
         // These are usual in a first run.
@@ -98,12 +99,6 @@ pub(crate) fn warning(message: &str) {
     print("WARN", message, || {
         format!("{}: {message}", styled(yellow, "warning"))
     });
-}
-
-/// Returns a number with the word for one or for several things.
-pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
-    let what = if count == 1 { one } else { several };
-    format!("{count} {what}")
 }
 
 /// Prints a line of a report that needs action to standard error, also with `--quiet`.

@@ -128,10 +128,8 @@ impl Layout {
 
     /// Adds each hint once. A single option follows its advice, and several have a line each.
     fn hints(&mut self, all: Vec<MessageHint<'_>>, settings: &[Setting]) {
-        let mut options: Vec<&str> = settings
-            .iter()
-            .flat_map(|it| option(*it).split(" or "))
-            .collect();
+        let names: Vec<String> = settings.iter().copied().map(option).collect();
+        let mut options: Vec<&str> = names.iter().flat_map(|name| name.split(" or ")).collect();
         options.dedup();
         let mut hints = Vec::new();
         for hint in all {

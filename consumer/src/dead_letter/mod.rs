@@ -80,7 +80,7 @@ impl DeadLetters {
         let Some(sink) = &self.sink else {
             return Err(Fault::configuration(format!(
                 "cannot apply {place}: {}; hint: set a topic for dead letters to skip such records",
-                failed.fault.detail
+                failed.fault.message()
             )));
         };
         let write = async |record, value| {

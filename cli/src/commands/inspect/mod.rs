@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     args::{ConnectionArgs, ReportArgs},
-    failure::{Failure, status},
+    failure::{Failure, status, with_options},
     output::{self, escape},
 };
 
@@ -221,7 +221,10 @@ fn reason(record: &StoredRecord) -> String {
         value.map(String::from_utf8_lossy)
     };
     match header("reason") {
-        Some(reason) => format!("  {reason}: {}", header("detail").unwrap_or_default()),
+        Some(reason) => format!(
+            "  {reason}: {}",
+            with_options(&header("detail").unwrap_or_default())
+        ),
         None => String::new(),
     }
 }
@@ -247,9 +250,9 @@ fn described(envelope: &Envelope, record: &StoredRecord) -> String {
     let bbox = envelope
         .bbox
         .map_or_else(|| "no bbox".to_owned(), |bbox| bbox.to_string());
-    let vertices = envelope
-        .vertex_count
-        .map_or_else(String::new, |count| format!("  {count} vertices"));
+    let vertices = envelope.vertex_count.map_or_else(String::new, |count| {
+        format!("  {}", output::counted(count, "vertex", "vertices"))
+    });
     let suspect = if envelope.suspect { "  suspect" } else { "" };
     let version = envelope
         .version

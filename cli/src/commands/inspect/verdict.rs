@@ -6,7 +6,7 @@ use geoclaim::{FeatureQuestion, FeatureVerdict, common::message::unmarked};
 use super::InspectArgs;
 use crate::{
     args::{DeadLetterArgs, areas::FilterArgs},
-    failure::Failure,
+    failure::{Failure, with_all_options},
 };
 
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub(super) struct VerdictArgs {
 pub(super) async fn find(args: &InspectArgs, id: &str) -> FeatureVerdict {
     let unknown = |failure: Failure| FeatureVerdict::unknown(&failure.message);
     let mut verdict = ask(args, id).await.unwrap_or_else(unknown);
-    verdict.message = unmarked(&verdict.message);
+    verdict.message = with_all_options(&unmarked(&verdict.message));
     verdict
 }
 
