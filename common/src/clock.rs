@@ -86,6 +86,12 @@ impl Timestamp {
         Some(Self(in_utc.min(LATEST_MS)))
     }
 
+    /// Parses the time of an option. A date, also one without hyphens, gets `time_of_day` in UTC.
+    #[doc(hidden)]
+    pub fn parse_date_or_time(text: &str, time_of_day: &str) -> Option<Self> {
+        Self::parse_rfc3339(text).or_else(|| Self::parse_rfc3339(&format!("{text}T{time_of_day}Z")))
+    }
+
     /// Returns the timestamp like [`Timestamp::to_rfc3339`], always with three decimals. The
     /// standard of GeoPackage requires them.
     pub fn to_rfc3339_with_millis(self) -> String {

@@ -70,6 +70,11 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
             let millis: i64 = format!("{decimals:0<3.3}").parse().unwrap_or_default();
             Ok(Timestamp::from_millis(seconds * 1_000 + millis))
         }
+        Some(WrittenValue::Number(number, _)) if is_compact_time(&number.to_string()) => {
+            Err(format!(
+                "{number} looks like a date and a time without an offset; hint: write it with its offset, as in 2026-08-08T10:00:00Z"
+            ))
+        }
         Some(WrittenValue::Number(millis, _)) if MILLIS.contains(&millis) => {
             Ok(Timestamp::from_millis(millis))
         }
@@ -78,6 +83,12 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
             "Unix time in seconds (10 digits) or milliseconds",
         )),
     }
+}
+
+/// Returns whether digits spell a time from 1900 to 2099, as `20260601120000` does.
+fn is_compact_time(digits: &str) -> bool {
+    let (date, clock) = digits.split_at_checked(8).unwrap_or_default();
+    ("1900".."2100").contains(&date) && Timestamp::parse_date_or_time(date, clock).is_some()
 }
 
 /// Checks a time that serves as a version.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow_array::{Array as _, ArrayRef, new_null_array};
 use geoclaim_common::values::{
-    BinaryText, Cell, CellType, TimeKind, TimeStyle, is_double, parse_time,
+    BinaryText, Cell, CellType, TimeKind, TimeStyle, is_double, parse_time, respelled_time,
 };
 
 use super::{builder::ColumnBuilder, cast::cast, digest::cell_bytes, widening::keeps};
@@ -100,6 +100,12 @@ fn add(
             let json = serde_json::Value::from(&**text).to_string();
             let bytes = Cell::of_json(&json, to, binary.unwrap_or_default());
             return bytes.is_some_and(|bytes| builder.push(bytes));
+        }
+        (Cell::Text(text), CellType::Date | CellType::Timestamp { .. } | CellType::TimeText(_))
+            if parse_time(text).is_none() =>
+        {
+            return respelled_time(text)
+                .is_some_and(|usual| add(Cell::Text(usual.into()), to, binary, builder));
         }
         (Cell::Text(text), CellType::TimeText(TimeKind::LocalTimestamp)) => {
             !matches!(parse_time(text), Some(Cell::Moment { is_utc: true, .. }))

@@ -48,16 +48,16 @@ fn usual(time: fn(&ProtocolTiming) -> Duration) -> String {
     short_duration(time(&ProtocolTiming::default()))
 }
 
-/// Parses a time in RFC 3339, or an age that [`duration`] accepts.
+/// Parses a time in RFC 3339, a date for its start in UTC, or an age that [`duration`] accepts.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let ago = |age: Duration| {
         let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         Timestamp::from_millis(SystemClock.now().as_millis().saturating_sub(age))
     };
-    Timestamp::parse_rfc3339(text)
+    Timestamp::parse_date_or_time(text, "00:00:00")
         .or_else(|| duration(text).ok().map(ago))
         .ok_or_else(|| {
-            "expected a time such as 2026-08-08T12:00:00Z, or an age such as 90m, 2h or 7d"
+            "expected a time such as 2026-08-08T12:00:00Z, a date, or an age such as 90m, 2h or 7d"
                 .to_owned()
         })
 }

@@ -27,4 +27,4 @@ pub use members::{MemberList, members};
 pub use numbers::{is_double, not_finite, scaled, short, whole, without_last_zeros};
 pub use property::PropertyValue;
 pub use survey::{PropertySurvey, ValueTypes};
-pub use times::{TimeStyle, parse_time};
+pub use times::{TimeStyle, parse_time, respelled_time};

@@ -36,6 +36,21 @@ pub fn parse_time(text: &str) -> Option<Cell<'static>> {
     }
 }
 
+/// Returns a date or a time of GDAL or XML in the spelling that [`parse_time`] reads, if it is one.
+#[doc(hidden)]
+pub fn respelled_time(text: &str) -> Option<String> {
+    let mut usual = text.trim().replace('/', "-").replacen(' ', "T", 1);
+    match usual.as_bytes().get(10..).unwrap_or_default() {
+        // XML gives a date a zone, which does not change its day.
+        b"Z" | [b'+' | b'-', _, _, b':', _, _] => usual.truncate(10),
+        [_, _, _, b':', _, b'0'..=b'9', rest @ ..] if !rest.starts_with(b":") => {
+            usual.insert_str(16, ":00");
+        }
+        _ => {}
+    }
+    parse_time(&usual).and(Some(usual))
+}
+
 fn usual(text: &str) -> Option<Cell<'static>> {
     Some(match PropertyValue::of_string(text) {
         PropertyValue::Date(date) => {
@@ -170,6 +185,22 @@ fn write_digits(number: i64, width: u32, to: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_of_other_writers_get_the_usual_spelling() {
+        for (text, usual) in [
+            ("1990-03-04Z", Some("1990-03-04")),
+            ("1990-03-04-05:00", Some("1990-03-04")),
+            (" 1990/03/04 ", Some("1990-03-04")),
+            ("1990/03/04 12:30", Some("1990-03-04T12:30:00")),
+            ("1990/03/04 12:30:05+02", Some("1990-03-04T12:30:05+02")),
+            ("03/04/1990", None),
+            ("1990-03-04/05", None),
+            ("1990-03-04 12:3ö", None),
+        ] {
+            assert_eq!(respelled_time(text).as_deref(), usual, "{text}");
+        }
+    }
 
     #[test]
     fn far_times_keep_their_text() {

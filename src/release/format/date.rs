@@ -25,9 +25,7 @@ impl FromStr for ReleaseDate {
     type Err = Fault;
 
     fn from_str(text: &str) -> Result<Self, Fault> {
-        let time = Timestamp::parse_rfc3339(text)
-            .or_else(|| Timestamp::parse_rfc3339(&format!("{text}T00:00:00Z")));
-        time.map(Self).ok_or_else(|| {
+        Timestamp::parse_date_or_time(text, "00:00:00").map(Self).ok_or_else(|| {
             Fault::configuration(
                 "expected a date such as 2025-01-09, or a time with its offset such as 2025-01-09T14:30:00Z",
             )

@@ -31,12 +31,11 @@ impl FromStr for ReleaseChoice {
         if text == "latest" {
             return Ok(Self::Latest);
         }
-        if let Ok(number) = text.parse() {
-            return Ok(Self::Number(number));
+        // Eight digits can be a date, and no dataset has ten million releases.
+        if let Some(time) = Timestamp::parse_date_or_time(text, "23:59:59.999") {
+            return Ok(Self::At(time));
         }
-        let time = Timestamp::parse_rfc3339(text)
-            .or_else(|| Timestamp::parse_rfc3339(&format!("{text}T23:59:59.999Z")));
-        time.map(Self::At).ok_or_else(|| {
+        text.parse().map(Self::Number).map_err(|_| {
             Fault::configuration(
                 "expected latest, or the number of a release, a date such as 2026-03-01, or a time such as 2026-03-01T12:00:00Z",
             )

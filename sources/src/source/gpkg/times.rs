@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use geoclaim_common::{
     Setting,
     schema::SchemaColumn,
-    values::{Cell, CellType, JsonWriter, TimeKind, parse_time},
+    values::{Cell, CellType, JsonWriter, TimeKind, parse_time, respelled_time},
 };
 use rusqlite::types::ValueRef;
 
@@ -183,13 +183,7 @@ fn has_offset(text: &str) -> bool {
 /// Returns the value that GDAL reads for a time in another form than that of the standard, and
 /// whether that loses something.
 pub(in crate::source) fn as_gdal(text: &str, is_date: bool) -> Option<(Cell<'static>, bool)> {
-    let mut usual = text.trim().replace('/', "-");
-    if usual.as_bytes().get(13) == Some(&b':')
-        && usual.as_bytes().get(16) != Some(&b':')
-        && usual.is_char_boundary(16)
-    {
-        usual.insert_str(16, ":00");
-    }
+    let usual = respelled_time(text)?;
     let time = parse_time(&usual)?;
     if !is_date {
         return Some((time, false));

@@ -342,7 +342,8 @@ impl PushJob {
         };
         input.facts.conflicts =
             TypeConflicts::find(before, &input.table.schema, &input.rows, worker)?;
-        if self.guards.allows_schema_change {
+        // Upserts never change a type.
+        if self.guards.allows_schema_change && self.changes.is_none() {
             input
                 .notes
                 .extend(input.facts.conflicts.notes(before, &input.table));
