@@ -64,13 +64,20 @@ fn read_forms(
     filter: Option<&FeatureFilter>,
     needs_wgs84: bool,
 ) -> Result<AreaForms, Fault> {
-    // Another format can cause each error: a geodatabase is a folder, and TopoJSON is invalid GeoJSON.
+    // Another format can cause these errors: a geodatabase is a folder, and TopoJSON is invalid GeoJSON.
     let refusal = |cause: &dyn fmt::Display| {
         let hint = "for other formats than GeoJSON and WKT in UTF-8, use the crate `geoclaim` instead of geoclaim-shard";
         unreadable_areas(path, &format!("{cause}; hint: {hint}"))
     };
 
-    let text = std::fs::read(path).map_err(|error| refusal(&error))?;
+    let text = std::fs::read(path).map_err(|error| {
+        // `FILE|LAYER` names a layer of another format.
+        if path.is_dir() || path.to_string_lossy().contains('|') {
+            refusal(&error)
+        } else {
+            unreadable_areas(path, &error)
+        }
+    })?;
     let start = &text[..text.len().min(START_BYTES)];
     if !begins_like_json(start) && !begins_like_wkt(start) {
         return Err(refusal(&"it is neither GeoJSON nor WKT"));

@@ -159,10 +159,10 @@ pub(crate) fn max_gap_bytes(max_bytes: u64) -> u64 {
     max_bytes.saturating_mul(2).max(limits::EXPANSION_BYTES)
 }
 
-/// Returns the problem of input that has no feature within `bytes`.
-pub(crate) fn without_feature(bytes: u64) -> String {
+/// Returns the problem of input that has no feature within [`max_gap_bytes`].
+pub(crate) fn without_feature(max_bytes: u64) -> String {
     Setting::BodyBytes.after(format!(
-        "it has more than {bytes} bytes without a feature; hint: check it, or raise the maximum size of a body"
+        "a feature, or other text, has more than {max_bytes} bytes, the maximum size of a body; hint: check the input, or raise that size"
     ))
 }
 

@@ -43,10 +43,13 @@ pub(super) fn describe(body: &[u8]) -> Option<String> {
     }
     let start = &body[..body.len().min(START_BYTES)];
     let document: Value = serde_json::from_slice(start).ok()?;
+    if document["features"][0].is_object() {
+        return Some("this is JSON, but not GeoJSON; hint: convert it to an object with \"type\": \"FeatureCollection\"".to_owned());
+    }
     let message = message_of(&document).filter(|_| document.get("geometry").is_none())?;
     let message = geoclaim_common::message::escape_marks(&message.replace('\n', " "));
     Some(format!(
-        "this is an error of a server, not GeoJSON: {message}; hint: download the file again"
+        "this is other JSON or an error of a server, not GeoJSON: {message}; hint: convert the file, or download it again"
     ))
 }
 

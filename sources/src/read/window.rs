@@ -108,7 +108,7 @@ impl<R: io::Read> Window<R> {
         }
         let most = super::max_gap_bytes(self.most as u64);
         let filled = match self.offset - self.feature_end > most {
-            true => Err(io::Error::other(super::without_feature(most))),
+            true => Err(io::Error::other(super::without_feature(self.most as u64))),
             false => self.buffer.fill(&mut self.source),
         };
         match filled {

@@ -37,7 +37,8 @@ pub(super) struct Expansion<R> {
     plain: R,
     /// Number of bytes since the last piece with an object.
     passed: u64,
-    most: u64,
+    /// Maximum size of a body.
+    max_bytes: u64,
 }
 
 impl<R> Expansion<R> {
@@ -45,7 +46,7 @@ impl<R> Expansion<R> {
         Self {
             plain,
             passed: 0,
-            most: crate::read::max_gap_bytes(max_bytes),
+            max_bytes,
         }
     }
 }
@@ -57,10 +58,12 @@ impl<R: Read> Read for Expansion<R> {
             Some(_) => 0,
             None => self.passed + read as u64,
         };
-        match self.passed > self.most {
-            true => Err(io::Error::other(crate::read::without_feature(self.most))),
-            false => Ok(read),
+        if self.passed > crate::read::max_gap_bytes(self.max_bytes) {
+            return Err(io::Error::other(crate::read::without_feature(
+                self.max_bytes,
+            )));
         }
+        Ok(read)
     }
 }
 

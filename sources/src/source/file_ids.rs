@@ -109,16 +109,23 @@ impl FileIds {
             "the ids of {} come from its {noun} \"{name:.80}\"",
             self.file
         );
-        let mut advice = Setting::IdColumns.after(format!(
-            "name the {noun} \"{name:.80}\" if it has the ids of the table, or else a column that has them"
-        ));
-        if is_member {
-            advice = Setting::MemberIds.after(advice);
-        }
+        let advice = |alternative: &str| {
+            let advice = Setting::IdColumns.after(format!(
+                "if these are the ids of the table, name the {noun} \"{name:.80}\"; otherwise {alternative}name a column that has them"
+            ));
+            if is_member {
+                Setting::MemberIds.after(advice)
+            } else {
+                advice
+            }
+        };
         let example = match &self.first {
             Some(first) if can_be_own && self.count.is_some() => {
                 let detail = format!(
-                    "cannot push the changes: {origin}, and count from {first}, as if the rows were numbered anew; nothing was sent; hint: write it with the key {key:?} of the table, as ogr2ogr -preserve_fid does for a layer, or {advice}"
+                    "cannot push the changes: {origin}, and count from {first}, as if the rows were numbered anew; nothing was sent; hint: {}",
+                    advice(&format!(
+                        "keep the key {key:?}, as ogr2ogr -preserve_fid does for a layer, or "
+                    ))
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail));
             }
@@ -128,7 +135,8 @@ impl FileIds {
             None => "it has no rows".to_owned(),
         };
         Ok(Some(format!(
-            "{origin}, which is not named like the key {key:?}, and {example}; {advice}"
+            "{origin}, which is not named like the key {key:?}, and {example}; {}",
+            advice("")
         )))
     }
 }

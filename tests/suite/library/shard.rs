@@ -195,6 +195,10 @@ fn only_geoclaim_reads_areas_in_other_formats() {
     assert_names_the_other_crate(shard::read_areas(
         folder.path().join("areas.gpkg|districts"),
     ));
+
+    let missing = shard::read_areas(folder.path().join("mistyped.geojson")).unwrap_err();
+    assert!(missing.detail.contains("os error 2"), "{missing}");
+    assert!(!missing.detail.contains("other formats"), "{missing}");
 }
 
 #[test]
