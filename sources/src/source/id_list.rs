@@ -76,7 +76,7 @@ impl IdReader<'_> {
             };
             let names = Vec::from_iter(names.iter().take(40).map(|it| format!("{it:.80}")));
             return Err(io::Error::other(format!(
-                "it has the columns {names:?}, and none is known to have the ids; hint: give it {wanted}"
+                "it has the columns {names:?}, and none is known to have the ids; hint: give it {wanted}, with no line above the header"
             )));
         };
         self.origin.name = Vec::from_iter(places.iter().map(|at| &*names[*at])).join(",");
@@ -148,6 +148,24 @@ impl IdReader<'_> {
             .or_else(|| Some(split(NO_SEPARATOR)).filter(|it| it.1.iter().any(is_name)))
     }
 
+    /// Refuses a line of a plain list that belongs to a table, whose rows would be unknown ids.
+    fn check_line(&self, text: &str, line: u64) -> io::Result<()> {
+        let cells: Vec<_> = text
+            .split([',', ';', '\t'])
+            .map(|cell| cell.trim_matches([' ', '"']))
+            .collect();
+        let problem = match cells[..] {
+            [_, _, ..] if self.find(&cells).is_some() => {
+                "is a header; hint: remove the lines above it"
+            }
+            [_, .., ""] => {
+                "ends with a separator; hint: remove that, or if it is part of the id, give a table with a second column"
+            }
+            _ => return Ok(()),
+        };
+        Err(io::Error::other(format!("line {line} {problem}")))
+    }
+
     fn read_text(&mut self, mut text: impl Read) -> io::Result<()> {
         let mut start = Vec::new();
         text.by_ref().take(LINE_BYTES).read_to_end(&mut start)?;
@@ -193,6 +211,9 @@ impl IdReader<'_> {
             let is_empty = record.iter().all(|it| matches!(it.trim(), "" | "\u{1a}"));
             if is_empty || std::mem::take(&mut is_header) {
                 continue;
+            }
+            if separator == NO_SEPARATOR {
+                self.check_line(record[0].trim(), line)?;
             }
             let value = |at: &usize| {
                 let cell = record.get(*at)?.trim();

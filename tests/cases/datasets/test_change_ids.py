@@ -130,8 +130,8 @@ def test_a_single_column_of_another_name_is_a_guess(program, roads):
 
 def test_each_list_without_a_known_id_is_a_warning_and_a_repeated_id_is_none(program):
     program.push(text("all.csv", "ref,name\nr1,A\nr2,B\nr3,C\nr4,D\n"), "--id-property=ref", *STORE)
-    titled = text("titled.csv", "# Closed in May\nref,reason\nr2,merged\n")
-    push(program, "--deleted", text("a.txt", "r1\n"), "--deleted", titled).says("titled.csv deletes nothing", "# Closed in May")
+    other = text("other.txt", "R-2\n")
+    push(program, "--deleted", text("a.txt", "r1\n"), "--deleted", other).says("other.txt deletes nothing", "R-2")
     run = push(program, "--deleted", text("a.txt", "r3\nr9\nr3\n"), "--deleted", text("b.txt", "r9\nr3\n"), "--report=json")
     assert (run.said, run.reports[0]["deleted"], run.reports[0]["unknown_deletions"]) == ("", 1, 1)
     assert names(program) == "BD"
@@ -146,3 +146,28 @@ def test_a_line_of_2_gib_is_refused_in_1_gib_of_memory(program, roads):
         assert len(run.says("has more than").said) < 1_000
     os.remove("long.txt")
     assert len(push(program, "--deleted", text("wide.txt", "31 " * 200_000), code=1).says("512 bytes").said) < 1_000
+
+
+def test_a_lone_change_of_the_first_row_is_first_told_to_name_its_key(program, wells):
+    wells[:1].assign(name="a").to_file("first.gpkg")
+    push(program, "first.gpkg", code=1).says('hint: if these are the ids of the table, name the key "fid"', "--id-columns")
+    push(program, "first.gpkg", "--id-columns=fid")
+    assert names(program) == "aBCDEF"
+
+
+def test_a_list_with_a_title_or_stray_separators_deletes_its_rows_or_is_refused(program):
+    program.push(text("all.csv", 'ref,name\nr1,A\nr2,B\n"r3, north",C\nr4;,D\nr5,E\n'), "--id-property=ref", *STORE)
+    for content, cause in {
+        "Closed in May\nref,reason\nr2,merged\n": "line 2 is a header",
+        'Closed in May\n"reason";"REF"\n"merged";"r2"\n': "line 2 is a header",
+        "Closed in May,\nref,reason\nr2,merged\n": "no line above the header",
+        "ref\nr1;\nr2;\n": "line 2 ends with a separator",
+        "ref\nr1,\nr2\n": "line 2 ends with a separator",
+        "r1;\nr2;\n": 'give it the column "ref"',
+    }.items():
+        push(program, "--deleted", text("gone.csv", content), code=1).says(cause)
+    assert names(program) == "ABCDE"
+
+    for content in ["Closed in May\nref\nr1\n", "ref;\nr2;\n", "ref\nr3, north\n", "ref,why\nr4;,dry\n"]:
+        push(program, "--deleted", text("gone.csv", content))
+    assert names(program) == "E"
