@@ -15,6 +15,9 @@ use crate::{failure::Failure, output};
 /// Maximum number of problems that are printed. The log has the others.
 const MAX_PROBLEMS: u64 = 10;
 
+/// Number of sources that could not be opened. The report counts each as a rejected feature.
+static UNOPENED_SOURCES: AtomicU64 = AtomicU64::new(0);
+
 /// Word for one feature and for several.
 const FEATURES: [&str; 2] = ["feature", "features"];
 
@@ -108,8 +111,15 @@ fn printer(
             tracing::info!("{}", output::printable(text));
             return;
         }
-        // One of many features has one line, unless its advice has a command.
-        if is_of_source && place_of_record(problem).is_none() || text.contains('\n') {
+        let is_of_file = is_of_source && place_of_record(problem).is_none();
+        if is_of_file && problem.kind == ProblemKind::Invalid {
+            UNOPENED_SOURCES.fetch_add(1, Ordering::Relaxed);
+        }
+        // One of many features has one line, unless its advice has a command or concerns the whole run.
+        let has_way_back = Setting::split(&problem.problem)
+            .1
+            .contains(&Setting::SourceGroup);
+        if is_of_file || text.contains('\n') || has_way_back {
             output::refusal::print(&failure);
         } else {
             output::error(text);
@@ -138,16 +148,20 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
         )));
     }
     let instead = id_property.map_or("", |_| " instead of --id-property");
-    let content = format!("--id content{instead}, if a changed feature may count as a new one");
+    let by_rule = if report.read == 1 {
+        format!("--id index{instead}, if each file has a new version of this one feature")
+    } else {
+        format!("--id content{instead}, if a changed feature may count as a new one")
+    };
     let remedy = match &report.id_properties[..] {
-        [] => format!("no property tells them apart; hint: give {content}"),
+        [] => format!("no property can serve as the id; hint: give {by_rule}"),
         [best, others @ ..] => {
             let others = match others.is_empty() {
                 true => String::new(),
                 false => format!(" (or {})", others.join(", ")),
             };
             format!(
-                "hint: {}:\n  --id-property {}{others}\nhint: or give {content}",
+                "hint: {}:\n  --id-property {}{others}\nhint: or give {by_rule}",
                 match report.published {
                     0 => "name a property that identifies them",
                     _ => "add an id in the file, or name a property that all features have",
@@ -159,23 +173,22 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
     output::refusal::print(&Failure::wrong(format!("{missing}; {remedy}")));
     if report.published > 0 {
         output::note(&format!(
-            "{} other features have an id and are published; with another id, they are in the topic twice, unless you also delete \
-             them with --delete ID, or with --delete-missing if the topic gets only these files",
-            report.published
+            "{} an id; with another id, a published feature is in the topic twice, unless you also delete \
+             it with --delete ID, or with --delete-missing if the topic gets only these files",
+            output::counted(report.published, "other feature has", "other features have")
         ));
     }
 }
 
 /// Says how to read a source topic again, after a run that has published none of it.
 pub(super) fn print_source_position(report: &PublishReport, topic: &str) {
-    let advice = "to read the topic again, give a new --from-group";
     if report.read == 0 {
         output::line(&format!(
-            "the group got no new features from {topic}; {advice}"
+            "the group got no new features from {topic}; to read the topic again, give a new --from-group"
         ));
     } else if report.published == 0 && report.rejected > 0 {
         output::warning(&format!(
-            "all features from {topic} were skipped, and the group has moved past them; {advice}"
+            "all features from {topic} were skipped, and the group has moved past them"
         ));
     }
 }
@@ -183,6 +196,11 @@ pub(super) fn print_source_position(report: &PublishReport, topic: &str) {
 /// Prints the report.
 pub(super) fn print(published: &Published, is_dry_run: bool) {
     let deleted = published.deleted;
+    let unopened = UNOPENED_SOURCES.load(Ordering::Relaxed);
+    if unopened > 0 && published.report.read + deleted == unopened {
+        return;
+    }
+
     let changes = published.changes.map(|it| {
         let hidden = match it.hidden {
             0 => String::new(),
@@ -197,7 +215,7 @@ pub(super) fn print(published: &Published, is_dry_run: bool) {
         let changes = changes.unwrap_or_else(|| format!("{deleted} deleted"));
         return output::line(&format!("dry run, nothing is sent: {changes}"));
     }
-    print_counts(&published.report, changes.as_deref());
+    print_counts(&published.report, changes.as_deref(), unopened);
     published.patches.iter().for_each(print_patches);
     if deleted > 0 && changes.is_none() {
         output::line(&format!("deleted features: {deleted}"));
@@ -224,12 +242,12 @@ fn print_patches(report: &PatchReport) {
     }
 }
 
-fn print_counts(report: &PublishReport, changes: Option<&str>) {
+fn print_counts(report: &PublishReport, changes: Option<&str>, unopened: u64) {
     let PublishReport { inline, stored, .. } = report;
     output::line(&format!(
-        "published {} of {} features ({}) in {:.1} s",
+        "published {} of {} ({}) in {:.1} s",
         output::strong(report.published),
-        report.read,
+        output::counted(report.read.saturating_sub(unopened), "feature", "features"),
         output::bytes(report.bytes_read),
         report.seconds,
     ));
@@ -241,11 +259,10 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
         };
         let present = match stored.saturating_sub(report.bodies_written) {
             0 => String::new(),
-            present => format!("; {present} of them were there already"),
+            present => format!("; the store had {present} already"),
         };
-        output::line(&format!("{inline} are small and are part of their message"));
         output::line(&format!(
-            "{stored} are large and in the store ({} written{saved}){present}",
+            "{inline} inline, {stored} in the store ({} written{saved}){present}",
             output::bytes(report.bytes_stored)
         ));
     }
@@ -271,13 +288,7 @@ fn print_counts(report: &PublishReport, changes: Option<&str>) {
             routine,
         ),
         (
-            report.long_edges,
-            FEATURES,
-            " with edges over 180 degrees of longitude, which count as inside every area at their latitudes; if they cross the antimeridian, give --long-edges cross",
-            important,
-        ),
-        (
-            report.rejected,
+            report.rejected.saturating_sub(unopened),
             ["rejected feature", "rejected features"],
             "",
             routine,
