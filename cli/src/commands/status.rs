@@ -236,11 +236,13 @@ fn print_consumed(copy: &ConsumedLayer) {
     output::line(&format!("  consumer: {}", one_line(&copy.consumer)));
     if let Some(phase) = &copy.phase {
         let meaning = match &**phase {
-            "current" => "right for the events that it has read",
-            "loading" => "a consumer compares it with the stream, or was killed while it did",
-            _ => "it may differ from the stream; run consume",
+            "current" => "current (right for the events that it has read)",
+            "loading" => {
+                "loading (a consumer compares it with the stream, or was killed while it did)"
+            }
+            _ => "incomplete (it may differ from the stream; run consume)",
         };
-        output::line(&format!("  phase: {phase} ({meaning})"));
+        output::line(&format!("  phase: {meaning}"));
     }
     if !copy.offsets.is_empty() {
         let offsets = copy.offsets.iter();

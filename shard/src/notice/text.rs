@@ -5,7 +5,7 @@ use std::fmt;
 use geoclaim_common::{
     Setting,
     message::{unmarked, without_advice},
-    text::ranges,
+    text::{counted, ranges},
 };
 
 use super::{
@@ -20,7 +20,7 @@ impl fmt::Display for Notice {
         // A cause can be the text of a fault.
         f.write_str(&unmarked(&match self {
             Self::AlreadyRead { group, events: 0 } => format!("nothing new: group {group} has read all events before"),
-            Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read all {events} events before; a replay reads them again")),
+            Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read the topic's {} before; a replay reads the topic again", counted(events, "event", "events"))),
             Self::EmptyTopic => "the topic has no events yet; publish some, or check its name".to_owned(),
             Self::ReadByOthers { group } => format!("no events for this consumer: others of group {group} read all partitions"),
             Self::NothingInAreas { areas: 1 } => "no feature is in the area".to_owned(),
@@ -35,12 +35,11 @@ impl fmt::Display for Notice {
                     Shortfall::NewAreas => "the areas or the clipping have changed",
                     Shortfall::OlderSink => "the sink is behind its consumer group",
                 };
-                let what = if *events == 1 { "event" } else { "events" };
-                format!("{cause}; reading {events} {what} again")
+                format!("{cause}; reading {} again", counted(events, "event", "events"))
             }
-            Self::AreasLoaded { file, areas } => format!("loaded {areas} areas from {file}"),
+            Self::AreasLoaded { file, areas } => format!("loaded {} from {file}", counted(areas, "area", "areas")),
             Self::AreasKept { file, cause } => format!("cannot reload areas from {file}: {cause}; keeping the previous areas"),
-            Self::SelectionTaken { areas } => format!("following a new selection with {areas} areas"),
+            Self::SelectionTaken { areas } => format!("following a new selection with {}", counted(areas, "area", "areas")),
             Self::SelectionKept { cause } => format!("cannot change the selection: {cause}; keeping the previous one"),
             Self::OtherOwners { owners } => {
                 let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
@@ -57,8 +56,8 @@ impl fmt::Display for Notice {
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
             Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
             Self::PipedDeletion { deleted } => {
-                let what = if *deleted == 1 { "feature" } else { "features" };
-                format!("the input lacks {deleted} {what} of the dataset, and a pipe cannot prove that it is complete; write it into a file, and push that only if its writer succeeds")
+                let features = counted(deleted, "feature", "features");
+                format!("the input lacks {features} of the dataset, and a pipe cannot prove that it is complete; write it into a file, and push that only if its writer succeeds")
             }
             Self::Input(note) => note.to_string(),
             Self::MissingPages { cause } => format!("{cause}; the other features are not published"),
@@ -73,8 +72,8 @@ impl fmt::Display for Notice {
             Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),
             Self::RowsExchanged { layer, count } => format!("in the layer {layer:?}, the content of {count} rows now has other numbers, and your own values have stayed with the numbers; if the publisher numbers the rows anew, check these values, and ask for ids from a column"),
             Self::RoutedAgain => "the router has the areas again, and the features that were missing follow in the topic".to_owned(),
-            Self::RouterBehind { source, records } => format!("the router has yet to read {records} records of topic {source}, so the regional topic can lack the latest changes"),
-            Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {sent} features, and removed {removed}"),
+            Self::RouterBehind { source, records } => format!("the router has yet to read {} of topic {source}, so the regional topic can lack the latest changes", counted(records, "record", "records")),
+            Self::RouteRenewed { topic, sent, removed } => format!("compared topic {topic} with the source: sent {}, and removed {removed}", counted(sent, "feature", "features")),
             Self::NotCleaned { cause } => format!("the events are published, but old data stay in the directory: {cause}"),
             Self::MaybeRenumbered { changed } => Setting::IdRule.after(format!("{changed} features have changed, which is most of their table, and their ids are the numbers of the rows; if the source has numbered them anew, own values in copies can now be at other features, so roll back, and take the ids from a column")),
             Self::ForeignPage { path } => format!("{path} in the store stays as it is, because geoclaim has not written it or it was edited; delete it to get that of geoclaim"),
@@ -117,10 +116,10 @@ impl fmt::Display for Notice {
             Self::ReusedEventIds { features, example } => format!("copies ignore the changes of features whose event id was published before: {features}, such as {example:?}; give each change a new event id"),
             Self::WaitingForPublisher => "waiting for another publisher of the whole dataset".to_owned(),
             Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink, or was killed in the last five seconds".to_owned(),
-            Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {records} records of topic {topic}"),
+            Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {} of topic {topic}", counted(records, "record", "records")),
             Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} written, {left} removed"),
             Self::NotCompared { cause } => format!("the copy follows the events, but is not compared with the state: {cause}"),
-            Self::IncompleteCopy { cause } => format!("the copy is not complete: {cause}"),
+            Self::IncompleteCopy { cause } => format!("the copy is incomplete: {cause}"),
             Self::ForgetfulOutput => "the output topic has deleted records, so the consumer does not know its features, and passes on a deletion for every event outside the areas; let the output topic keep a complete state (geoclaim snapshot)".to_owned(),
             Self::UnwatchedOutput { cause } => format!("cannot save the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),

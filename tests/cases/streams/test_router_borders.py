@@ -18,7 +18,7 @@ pytestmark = pytest.mark.kafka
 WIDE, NARROW, EAST = shapely.box(0, 0, 8, 5), shapely.box(0, 0, 4, 5), shapely.box(20, 0, 25, 5)
 SOURCE = {f"f{it}": shapely.Point(it + 0.5, 1) for it in range(10)}
 OUTSIDE, REMOVED = "which does not contain it", "gets no further changes"
-INCOMPLETE, ROUTED_AGAIN = "the copy is not complete", "the router has the areas again"
+INCOMPLETE, ROUTED_AGAIN = "the copy is incomplete", "the router has the areas again"
 UNSENT = "has not yet sent all features"
 
 

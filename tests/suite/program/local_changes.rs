@@ -252,7 +252,7 @@ fn an_area_that_is_removed_during_a_run_is_emptied_by_the_next_one() {
     areas(1);
     let is_loaded = |_| {
         std::thread::sleep(std::time::Duration::from_millis(100));
-        consumer.stderr().contains("loaded 1 areas")
+        consumer.stderr().contains("loaded 1 area ")
     };
     assert!((0..200).any(is_loaded), "{}", consumer.stderr());
     consumer.signal("TERM");
