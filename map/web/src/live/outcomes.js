@@ -2,8 +2,8 @@
 
 export const OUTCOMES = [
   { name: "discarded", text: "discarded", help: "outside all areas" },
-  { name: "inline", text: "inline", help: "in an area; the body is in the envelope" },
-  { name: "fetched", text: "fetched", help: "in or near an area; a consumer downloads the body" },
+  { name: "inline", text: "waiting (small)", help: "in an area, and not processed yet; the body is in the envelope" },
+  { name: "fetched", text: "waiting (large)", help: "in or near an area, and not processed yet; a consumer will download the body" },
   { name: "applied", text: "processed", help: "in or near an area; the consumer group has processed it" },
   { name: "left", text: "left", help: "the feature was in an area, and was deleted or has moved" },
   { name: "dead", text: "dead-lettered", help: "could not be applied" },
