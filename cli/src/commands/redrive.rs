@@ -89,15 +89,12 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
     let progress = ProgressLine::of_work();
     let print_letter = |name: &str, letter: NotSent<'_>| {
         let line = match letter {
-            NotSent::Refused(fault) => {
-                let reason = with_options(&fault.one_line());
-                format!("{name}: not sent: {}: {reason}", fault.kind.reason())
-            }
+            NotSent::Refused(fault) => format!("{name}: not sent: {}", fault.one_line()),
             NotSent::DryRun(Letter { reason, detail, .. }) => {
                 format!("{name}: can be sent again. It failed because of {reason}: {detail}")
             }
         };
-        output::line(&output::printable(&line));
+        output::line(&output::printable(&with_options(&line)));
     };
     let (report, ended) = tokio::select! {
         done = progress.during(connection.redrive(settings, args.send, print_letter), |_| ()) => done?,
@@ -119,9 +116,10 @@ fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {
         would_send,
         ..
     } = report;
+    let letters = output::counted(*letters, "dead letter", "dead letters");
     if args.send {
         output::line(&format!(
-            "{letters} dead letters: {} sent again to {topic}",
+            "{letters}: {} sent again to {topic}",
             output::strong(sent)
         ));
     } else {
@@ -131,7 +129,7 @@ fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {
             ""
         };
         output::line(&format!(
-            "{letters} dead letters: {} would be sent again{hint}",
+            "{letters}: {} would be sent again{hint}",
             output::strong(would_send)
         ));
     }

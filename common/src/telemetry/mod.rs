@@ -16,7 +16,11 @@ use std::{fmt::Display, time::Duration};
 
 use ::metrics::counter;
 
-use crate::{Fault, message::unmarked};
+use crate::{
+    Fault,
+    fault::{RetrySettings, pause},
+    message::unmarked,
+};
 #[doc(hidden)]
 pub use gauges::JobGauges;
 
@@ -51,6 +55,13 @@ pub fn retried_for(what: &'static str, feature_id: Option<&str>, fault: &Fault, 
             "operation failed; retrying"
         );
     }
+}
+
+/// Logs that an operation is [retried], and waits for the default pause.
+#[doc(hidden)]
+pub async fn back_off(what: &'static str, fault: &Fault, failures: u32) {
+    retried(what, fault, failures);
+    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
 }
 
 /// Logs that a stored body is overwritten, because it has another size or is marked as damaged.
@@ -152,13 +163,41 @@ pub fn body_not_spooled(error: &std::io::Error) {
 
 /// Logs that a record becomes a dead letter, before the dead letter is written.
 pub fn dead_lettered(fault: &Fault, topic: &str, partition: i32, offset: i64) {
+    dead_lettered_for(None, fault, topic, partition, offset);
+}
+
+/// Does the same for a record whose feature can be known.
+#[doc(hidden)]
+pub fn dead_lettered_for(
+    feature_id: Option<&str>,
+    fault: &Fault,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) {
+    let subject = feature_id.map_or("a record".to_owned(), |id| format!("the feature {id:?}"));
+    let advice = if matches!(fault.kind.class(), "missing" | "damaged") {
+        "its body is missing or damaged; publish it again, or on Kafka restore the body and run `geoclaim redrive --send`"
+    } else {
+        "it cannot be applied; publish a corrected one, or remove the cause and consume again, on Kafka after `geoclaim redrive --send`"
+    };
     tracing::warn!(
         reason = fault.kind.reason(),
         topic,
         partition,
         offset,
         detail = fault.one_line(),
-        "cannot apply the record; writing a dead letter"
+        "{subject} becomes a dead letter: {advice}"
+    );
+}
+
+/// Logs that a feature of a state or a release has failed, and gets no dead letter.
+#[doc(hidden)]
+pub fn feature_left_out(feature_id: &str, fault: &Fault) {
+    tracing::warn!(
+        reason = fault.kind.reason(),
+        detail = fault.one_line(),
+        "the feature {feature_id:?} is left out"
     );
 }
 

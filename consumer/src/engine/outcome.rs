@@ -83,12 +83,6 @@ impl EngineContext {
         };
         ticket.wait_for(Awaited::DeadLetter);
         trace::fail(ticket.span(), &failed.fault.detail);
-        telemetry::dead_lettered(
-            &failed.fault,
-            &origin.topic,
-            origin.partition,
-            origin.offset,
-        );
         if let Some(ordering) = self.ordering.as_ref().filter(|_| defect.is_none())
             && let Some(feature_id) = feature_of(&record)
         {
@@ -99,15 +93,23 @@ impl EngineContext {
             {
                 let mut faults = self.row_faults.lock();
                 faults.count += 1;
-                let first = || (id.into_owned(), failed.fault.clone());
+                let first = || (id.to_string(), failed.fault.clone());
                 faults.first.get_or_insert_with(first);
             }
             // A redrive of a letter without a value would delete the feature for everybody.
             if purpose != RowPurpose::Fill || record.value.is_none() {
+                telemetry::feature_left_out(&id, &failed.fault);
                 self.end(ticket, Outcome::DeadLettered);
                 return Ok(());
             }
         }
+        telemetry::dead_lettered_for(
+            feature_of(&record).as_deref(),
+            &failed.fault,
+            &origin.topic,
+            origin.partition,
+            origin.offset,
+        );
         self.dead_letters
             .set_aside(
                 record,

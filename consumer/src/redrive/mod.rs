@@ -113,6 +113,22 @@ fn key_of(envelope: &Envelope) -> u64 {
     hash(&envelope.event_id).rotate_left(1) ^ hash(&envelope.feature_id)
 }
 
+/// Names a dead letter for people. Several consumers can share its topic.
+fn name_of(record: &StoredRecord) -> String {
+    let feature = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+    let name = format!("{}/{} {feature}", record.partition, record.offset);
+    match Letter::read(record.clone()) {
+        Some(Letter {
+            consumer,
+            written_at: Some(time),
+            ..
+        }) => {
+            format!("{name}, consumer {consumer:?}, {}", time.to_rfc3339())
+        }
+        _ => name,
+    }
+}
+
 /// Why a dead letter was not sent.
 #[derive(Debug)]
 pub enum NotSent<'a> {
@@ -148,8 +164,8 @@ impl Redrive {
     ///
     /// `read` must return all records of the dead-letter topic, and is called twice. The first pass
     /// finds the latest dead letter of each event. The second pass redrives these dead letters.
-    /// `on_not_sent` receives the partition, offset and key of each dead letter that fails a check
-    /// or is part of a dry run.
+    /// `on_not_sent` receives the partition, offset, key, consumer and time of each dead letter that
+    /// fails a check or is part of a dry run.
     ///
     /// # Errors
     /// Returns an error if the topic cannot be read in the first pass. Later errors are returned
@@ -182,8 +198,7 @@ impl Redrive {
         let mut receipts = VecDeque::new();
         while let Some(record) = letters.recv().await {
             let record = record?;
-            let feature = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-            let name = format!("{}/{} {feature}", record.partition, record.offset);
+            let name = name_of(&record);
             match self.letter(record, latest, report).await? {
                 RedriveDecision::Sent(sent) => in_flight.push_back(sent),
                 RedriveDecision::Skipped => {}
@@ -331,7 +346,10 @@ impl Redrive {
             report.too_often += 1;
             return Some(Fault::new(
                 FaultKind::Rejected,
-                format!("the record was already redriven {} times", letter.redrives),
+                format!(
+                    "the record has had redrive {}, and gets no further one",
+                    letter.redrives
+                ),
             ));
         }
         let retention = (*ledger_retention)?;
@@ -371,11 +389,16 @@ impl Redrive {
             {
                 Err(fault)
             }
+            Err(fault) if fault.kind == FaultKind::Missing => {
+                report.body_missing += 1;
+                let detail = format!(
+                    "the body is still missing; hint: restore {}, or publish the feature again",
+                    claim.key()
+                );
+                Ok(Some(Fault::new(fault.kind, detail)))
+            }
             Err(fault) => {
-                match fault.kind {
-                    FaultKind::Missing => report.body_missing += 1,
-                    _ => report.body_wrong += 1,
-                }
+                report.body_wrong += 1;
                 Ok(Some(fault))
             }
         }

@@ -299,6 +299,9 @@ impl Resolver {
             let fault = match fetch(&self.store, claim, self.keeping(claim)).await {
                 Ok(Some(body)) => return Ok(body),
                 Ok(None) => Fault::unavailable("cannot keep the body: the fetch returned no bytes"),
+                Err(fault) if fault.kind == FaultKind::Missing => {
+                    Fault::new(fault.kind, format!("the store has no {}", claim.key()))
+                }
                 Err(fault) => fault,
             };
             let count = failures.entry(fault.kind).or_default();

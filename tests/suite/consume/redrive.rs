@@ -142,7 +142,7 @@ async fn letters_are_sent_again_once_their_bodies_are_back_and_twice_changes_not
     );
     assert_eq!(run.code(), 1);
     assert!(
-        run.stderr.contains("a: not sent: body_missing"),
+        lists_a(&run.stderr, ": not sent: the body is still missing"),
         "{}",
         run.stderr
     );
@@ -157,8 +157,8 @@ async fn letters_are_sent_again_once_their_bodies_are_back_and_twice_changes_not
         [3, 0],
         "without --send nothing is sent"
     );
-    let listed = "a: can be sent again. It failed because of body_missing: ";
-    assert!(run.stderr.contains(listed), "{}", run.stderr);
+    let listed = ": can be sent again. It failed because of body_missing: ";
+    assert!(lists_a(&run.stderr, listed), "{}", run.stderr);
     let run = scene.redrive(&[
         "--send",
         "--feature",
@@ -385,4 +385,11 @@ fn a_ledger_that_would_forget_too_early_is_refused_at_the_start() {
         "{}",
         run.stderr
     );
+}
+
+/// Returns whether the line for the dead letter of the feature `a` has a verdict.
+fn lists_a(printed: &str, verdict: &str) -> bool {
+    printed
+        .lines()
+        .any(|line| line.contains(" a, consumer ") && line.contains(verdict))
 }
