@@ -228,8 +228,12 @@ impl GeometryJudge {
                 Ok(Verdict::Absent)
             };
         }
+        // For a row with long edges, the box alone decides.
+        if bbox.is_some_and(|bbox| areas.reach(&bbox) != AreaMatch::Selected) {
+            return Ok(Verdict::Absent);
+        }
         let body = feature_of_geometry(&self.for_output(geometry)?)?;
-        match self.share(head.id, (body, self.crs), bbox, areas)? {
+        match self.share(head.id, (body, self.crs), areas)? {
             Share::All => self.whole(geometry, head),
             Share::Nothing => Ok(Verdict::Absent),
             Share::Part(state) => {
@@ -279,7 +283,6 @@ impl GeometryJudge {
         match self.share(
             head.id,
             (feature_of_geometry(&shrunk.wkb())?, BodyCrs::IgnoredMember),
-            None,
             &areas,
         )? {
             Share::All => self.whole(geometry, head),
@@ -337,10 +340,9 @@ impl GeometryJudge {
         &self,
         id: &str,
         (body, crs): (Bytes, BodyCrs),
-        bbox: Option<Bbox>,
         areas: &Arc<AreaSet>,
     ) -> Result<Share, String> {
-        let state = StateRow::examine_body(body, crs, bbox, areas).map_err(|fault| fault.detail)?;
+        let state = StateRow::examine_body(body, crs, None, areas).map_err(|fault| fault.detail)?;
         let whole = state.clone();
         let state = match self.clip_bytes {
             #[cfg(feature = "objects")]

@@ -260,6 +260,8 @@ impl RowSelector {
         if !self.geometries.needs_cells(head, &claim.envelope) {
             claim.envelope.cells = None;
         }
+        // Like a small row with long edges, a large one is taken whole if its cover meets an area.
+        claim.envelope.suspect = true;
         let envelope = envelope_of(head.id, claim);
         self.waiting.lock().insert(rows.id(0).to_owned(), rows);
         Ok(Some(envelope))

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use geo_types::{Coord, LineString, Polygon};
+use geoclaim_common::Setting;
 use geoclaim_geometry::{
     Bbox,
     extent::{EdgeTracker, turns_of},
     geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject::scan,
-    wkb::NOWHERE,
 };
 
-use super::buffer::{MAX_METRES, buffer};
+use super::{
+    buffer::{MAX_METRES, buffer},
+    planar::bounds_of_positions,
+};
 
 /// Area of interest: a named geometry, stored as polygons that do not cross the antimeridian.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,7 +65,7 @@ impl Area {
             None if lines.is_empty() => Self::of_polygons(id, polygons),
             None => Err(ScanError::new(
                 0,
-                "a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres",
+                Setting::AreaFilter.after("a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres, or leave it out with a filter"),
             )),
         }
     }
@@ -82,7 +85,7 @@ impl Area {
 
     /// Creates an area from a GeoJSON geometry and everything within `metres` of it.
     ///
-    /// The area contains everything within this distance, and extends about 0.5% farther.
+    /// The area contains everything within this distance, and extends 0.5% to 1% farther.
     ///
     /// # Errors
     /// Returns the errors of [`Area::from_geojson`], except for points and lines. Also returns an
@@ -118,7 +121,7 @@ impl Area {
         let lines = rings
             .map(|ring| &ring.0[..])
             .chain(lines.iter().map(Vec::as_slice));
-        let around: Vec<Polygon> = lines.flat_map(|line| buffer(line, metres)).collect();
+        let around = buffer(&lines.collect::<Vec<_>>(), metres);
         Self::of_polygons(self.id, self.polygons.into_iter().chain(around).collect())
     }
 
@@ -181,13 +184,6 @@ pub(crate) fn bounds_of_rings(polygon: &Polygon) -> [f64; 4] {
     bounds_of_positions(positions)
 }
 
-/// Returns the box around positions. Without a position, west is greater than east.
-pub(crate) fn bounds_of_positions<'a>(positions: impl IntoIterator<Item = &'a Coord>) -> [f64; 4] {
-    positions.into_iter().fold(NOWHERE, |[w, s, e, n], at| {
-        [w.min(at.x), s.min(at.y), e.max(at.x), n.max(at.y)]
-    })
-}
-
 /// Visitor that collects the polygons of a geometry, and separately its points and lines.
 #[derive(Default)]
 struct PolygonCollector {
@@ -220,8 +216,9 @@ impl PolygonCollector {
         let from = self.line.last().map_or(to, |last| last.x);
         self.problem.get_or_insert_with(|| {
             format!(
-                "the edge from longitude {from} to {to} can run either way around the Earth; hint: cut the area at ±180, \
-                 along the antimeridian and the pole, or use a box [west, south, east, north] with west > east"
+                "the edge from longitude {from} to {to} can run either way around the Earth; hint: if it runs through longitude 0, \
+                 add a position in between; hint: if it crosses the antimeridian, continue beyond 180, and write -175 as 185; \
+                 hint: close a ring around a pole along ±180 and that pole"
             )
         });
     }

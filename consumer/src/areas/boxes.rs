@@ -16,13 +16,19 @@ const MARGIN_DEGREES: f64 = 1e-3;
 /// own bbox.
 const BODY_MARGIN_DEGREES: f64 = 1e-6;
 
-/// Widens the bbox of a body, but not beyond the range of longitudes and latitudes.
-pub(crate) fn widened([west, south, east, north]: Bounds) -> Bounds {
+/// Widens the bbox of a body.
+pub(crate) fn widened(body: Bounds) -> Bounds {
+    widened_by(body, BODY_MARGIN_DEGREES)
+}
+
+/// Widens a box, but not beyond the range of longitudes and latitudes. Boxes on both sides of the
+/// antimeridian must not overlap.
+pub(crate) fn widened_by([west, south, east, north]: Bounds, degrees: f64) -> Bounds {
     [
-        (west - BODY_MARGIN_DEGREES).max(-180.0),
-        (south - BODY_MARGIN_DEGREES).max(-90.0),
-        (east + BODY_MARGIN_DEGREES).min(180.0),
-        (north + BODY_MARGIN_DEGREES).min(90.0),
+        (west - degrees).max(-180.0),
+        (south - degrees).max(-90.0),
+        (east + degrees).min(180.0),
+        (north + degrees).min(90.0),
     ]
 }
 

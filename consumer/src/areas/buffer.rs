@@ -4,13 +4,17 @@
 //!   0.5% larger than requested, so that the sides stay outside the exact circle.
 //! - A segment has the convex hull of the circles at its ends. This is wide enough: no circle along
 //!   the segment is wider, in degrees, than the hull.
+//! - In a detailed geometry, a short run of segments has one such hull. That contains the hull of
+//!   each segment, and is hardly larger than all of them together.
 //! - Near a pole, a circle has no usable shape in longitude and latitude. The buffer then contains
 //!   all longitudes.
+
+use std::collections::HashMap;
 
 use geo_types::{Coord, LineString, Polygon};
 use geographiclib_rs::{DirectGeodesic as _, Geodesic};
 
-use super::planar::convex_hull;
+use super::planar::{bounds_of_positions, convex_hull};
 
 /// Maximum distance, in metres.
 pub(super) const MAX_METRES: f64 = 1_000_000.0;
@@ -25,28 +29,74 @@ const SLACK: f64 = 1.005;
 /// Latitude beyond which a buffer contains all longitudes.
 const POLAR_DEGREES: f64 = 85.0;
 
-/// Returns polygons that contain everything within `metres` of a point or line.
-pub(super) fn buffer(line: &[Coord], metres: f64) -> Vec<Polygon> {
-    match line {
-        [] => Vec::new(),
-        [point] => vec![hull(&[*point], metres)],
-        line => line.windows(2).map(|ends| hull(ends, metres)).collect(),
+/// Number of positions above which a geometry is detailed. The polygons of any other must not
+/// change, because groups, copies and routers recognise their areas by them.
+const DETAILED_POSITIONS: usize = 4_000;
+
+/// Maximum diameter of a run, as a share of the distance. Its hull then reaches too far by at most
+/// an eighth of the square of this share, which is 0.5%.
+const RUN_SHARE: f64 = 0.2;
+
+/// Height of the bands of latitude in which the circles of a detailed geometry have one shape, in
+/// degrees. Their width is then off by at most 0.05%, which [`SLACK`] covers.
+const BAND_DEGREES: f64 = 0.005;
+
+/// Returns polygons that contain everything within `metres` of some points and lines.
+pub(super) fn buffer(lines: &[&[Coord]], metres: f64) -> Vec<Polygon> {
+    let lines = lines.iter().filter(|line| !line.is_empty());
+    if lines.clone().map(|line| line.len()).sum::<usize>() <= DETAILED_POSITIONS {
+        return lines
+            .flat_map(|line| line.windows(line.len().min(2)))
+            .map(|ends| hull(ends, metres, |centre| circle(*centre, metres)))
+            .collect();
     }
+
+    let mut circles = HashMap::new();
+    let mut moved_circle = |centre: &Coord| {
+        let band = (centre.y / BAND_DEGREES).round();
+        let origin = Coord {
+            x: 0.0,
+            y: band * BAND_DEGREES,
+        };
+        let corners = circles
+            .entry(band as i32)
+            .or_insert_with(|| circle(origin, metres));
+        corners
+            .iter()
+            .map(|corner| *corner - origin + *centre)
+            .collect()
+    };
+    lines
+        .flat_map(|line| runs(line, metres * RUN_SHARE / 112_000.0))
+        .map(|run| hull(&convex_hull(run.to_vec())[1..], metres, &mut moved_circle))
+        .collect()
 }
 
-fn hull(ends: &[Coord], metres: f64) -> Polygon {
+/// Halves a line until each run is one segment, or at most some `degrees` of latitude across.
+fn runs(line: &[Coord], degrees: f64) -> Vec<&[Coord]> {
+    let [west, south, east, north] = bounds_of_positions(line);
+    let width = (east - west) * south.to_radians().cos();
+    if line.len() <= 2 || width.hypot(north - south) <= degrees {
+        return vec![line];
+    }
+    let middle = line.len() / 2;
+    [
+        runs(&line[..=middle], degrees),
+        runs(&line[middle..], degrees),
+    ]
+    .concat()
+}
+
+/// Returns the convex hull of the circles around some positions.
+fn hull(ends: &[Coord], metres: f64, circle: impl FnMut(&Coord) -> Vec<Coord>) -> Polygon {
     // A degree of latitude is at least 110 km long. The latitudes are computed from this, because a
     // circle around a pole may have no corner near the pole.
     let degrees = metres * SLACK / 110_000.0;
-    let north = ends
-        .iter()
-        .fold(f64::NEG_INFINITY, |north, end| north.max(end.y + degrees));
-    let south = ends
-        .iter()
-        .fold(f64::INFINITY, |south, end| south.min(end.y - degrees));
+    let [_, south, _, north] = bounds_of_positions(ends);
+    let [south, north] = [south - degrees, north + degrees];
     let [south, north] = match (south < -POLAR_DEGREES, north > POLAR_DEGREES) {
         (false, false) => {
-            let corners = ends.iter().flat_map(|end| circle(*end, metres)).collect();
+            let corners = ends.iter().flat_map(circle).collect();
             return Polygon::new(LineString::new(convex_hull(corners)), Vec::new());
         }
         (is_south, is_north) => [
@@ -66,17 +116,19 @@ fn hull(ends: &[Coord], metres: f64) -> Polygon {
 
 /// Returns the corners of a circle. Their longitudes are continuous with that of the centre, and
 /// can exceed ±180.
-fn circle(centre: Coord, metres: f64) -> impl Iterator<Item = Coord> {
+fn circle(centre: Coord, metres: f64) -> Vec<Coord> {
     let ellipsoid = Geodesic::wgs84();
-    (0..CORNERS).map(move |corner| {
-        let bearing = 360.0 * f64::from(corner) / f64::from(CORNERS);
-        let (latitude, longitude) =
-            ellipsoid.direct(centre.y, turned(centre.x, 0.0), bearing, metres * SLACK);
-        Coord {
-            x: turned(longitude, centre.x),
-            y: latitude,
-        }
-    })
+    (0..CORNERS)
+        .map(move |corner| {
+            let bearing = 360.0 * f64::from(corner) / f64::from(CORNERS);
+            let (latitude, longitude) =
+                ellipsoid.direct(centre.y, turned(centre.x, 0.0), bearing, metres * SLACK);
+            Coord {
+                x: turned(longitude, centre.x),
+                y: latitude,
+            }
+        })
+        .collect()
 }
 
 /// Shifts longitude `x` by multiples of 360 degrees, as close as possible to `near`.
@@ -107,7 +159,7 @@ mod tests {
             let origin = Point::new(turned(on_line.x, 0.0), on_line.y);
             let at = Geodesic.destination(origin, bearing, distance);
             for line in [&one[..], &both[..]] {
-                let polygons = buffer(line, metres);
+                let polygons = buffer(&[line], metres);
                 let holds = |turn: f64| {
                     let at = Point::new(turned(at.x(), on_line.x) + turn, at.y());
                     polygons.iter().any(|polygon| polygon.intersects(&at))
@@ -118,14 +170,34 @@ mod tests {
     }
 
     #[test]
+    fn a_detailed_line_has_few_polygons_that_contain_its_surroundings() {
+        for latitude in [0.0, 47.0, -84.0] {
+            let position = |step: u32| Coord {
+                x: f64::from(step) * 2e-5,
+                y: latitude + 1e-3 * f64::from(step).sin(),
+            };
+            let line: Vec<Coord> = (0..5_000).map(position).collect();
+            let polygons = buffer(&[&line], 5_000.0);
+            assert!(polygons.len() <= 32, "{}", polygons.len());
+            for (step, origin) in line.iter().enumerate().step_by(7) {
+                let at = Geodesic.destination(Point(*origin), (step % 360) as f64, 5_000.0);
+                assert!(
+                    polygons.iter().any(|polygon| polygon.intersects(&at)),
+                    "{at:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn a_circle_is_hardly_wider_than_asked_for_and_takes_the_pole_when_it_holds_it() {
-        let polygons = buffer(&[Coord { x: 0.0, y: 0.0 }], 111_195.0);
+        let polygons = buffer(&[&[Coord { x: 0.0, y: 0.0 }]], 111_195.0);
         let bounds = polygons[0].bounding_rect().unwrap();
         assert!(
             (0.99..1.015).contains(&bounds.max().x) && (0.99..1.015).contains(&bounds.max().y),
             "{bounds:?}"
         );
-        let polar = buffer(&[Coord { x: 20.0, y: 89.0 }], 300_000.0);
+        let polar = buffer(&[&[Coord { x: 20.0, y: 89.0 }]], 300_000.0);
         assert!(polar[0].contains(&Point::new(-160.0, 89.9)));
     }
 }

@@ -4,6 +4,7 @@
 //! touch are found as well.
 
 use geo_types::{Coord, Line};
+use geoclaim_geometry::wkb::NOWHERE;
 use robust::{Coord as Exact, orient2d};
 
 /// Returns a number above 0 if `at` is to the left of the line from `a` to `b`, below 0 if it is to
@@ -23,6 +24,13 @@ pub(super) fn bounds_of(line: &Line) -> [f64; 4] {
     let a = line.start;
     let b = line.end;
     [a.x.min(b.x), a.y.min(b.y), a.x.max(b.x), a.y.max(b.y)]
+}
+
+/// Returns the box around positions. Without a position, west is greater than east.
+pub(crate) fn bounds_of_positions<'a>(positions: impl IntoIterator<Item = &'a Coord>) -> [f64; 4] {
+    positions.into_iter().fold(NOWHERE, |[w, s, e, n], at| {
+        [w.min(at.x), s.min(at.y), e.max(at.x), n.max(at.y)]
+    })
 }
 
 /// Returns whether two planar boxes have a common point.
@@ -84,6 +92,7 @@ pub(super) fn convex_hull(mut positions: Vec<Coord>) -> Vec<Coord> {
     // Each chain ends where the other begins.
     ring.pop();
     ring.extend(chain(&mut positions.iter().rev().copied()));
+    ring.shrink_to_fit();
     ring
 }
 

@@ -4,7 +4,10 @@ use std::{borrow::Cow, sync::OnceLock};
 
 use geo_types::{Coord, LineString, Polygon};
 
-use super::{area::bounds_of_positions, boxes::Bounds, planar::boxes_meet};
+use super::{
+    boxes::Bounds,
+    planar::{bounds_of_positions, boxes_meet},
+};
 
 /// Number of the positions, or of the shorter runs, in a run.
 const RUN: usize = 16;

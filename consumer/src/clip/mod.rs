@@ -5,14 +5,16 @@
 //!
 //! - lies within ±180 degrees and is cut there, even if the input has longitudes beyond ±180
 //!   (RFC 7946, section 3.1.9);
+//! - has valid polygons, if the input has;
 //! - has no heights (third coordinates);
 //! - is accurate to the overlay's grid, which is at most seven centimetres wide.
 //!
-//! A body whose bbox lies within the area is copied unchanged, unless it must be simplified or
-//! transformed to WGS 84.
+//! A body whose bbox lies within the area is copied unchanged, unless it must be simplified,
+//! transformed to WGS 84, or cut because its long edges cross the antimeridian.
 
 mod cut;
 mod effort;
+mod grid;
 mod overlay;
 mod pieces;
 mod text;

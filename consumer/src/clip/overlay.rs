@@ -17,9 +17,10 @@ use geoclaim_geometry::{
 use super::{
     cut::{cut_line, cut_ring},
     effort::{WorkBudget, WorkExceeded},
+    grid::made_valid,
     window::AreaWindows,
 };
-use crate::areas::{bounds_of_positions, is_own_box, shifted, turns};
+use crate::areas::{bounds_of_positions, is_own_box, shifted, turns, turns_from};
 
 /// Maximum width of a sliver, in steps of the rounded coordinates.
 const SLIVER_STEPS: f64 = 2.0;
@@ -37,6 +38,9 @@ pub(super) struct ClipVisitor<'a> {
     edges: Option<EdgeTracker>,
     /// Tracker with which each line begins.
     first_edges: EdgeTracker,
+    /// Middle of a body whose long edges cross the antimeridian.
+    middle: Option<f64>,
+    bbox: &'a Bbox,
     done: Option<Geometry>,
     problem: Option<&'static str>,
 }
@@ -54,24 +58,23 @@ impl<'a> ClipVisitor<'a> {
     pub(super) fn new(
         within: &'a AreaWindows,
         first_edges: EdgeTracker,
-        bbox: &Bbox,
+        middle: Option<f64>,
+        bbox: &'a Bbox,
         simplify_degrees: Option<f64>,
         effort: &'a WorkBudget,
     ) -> Self {
-        let frames = Vec::new();
-        let rings = Vec::new();
-        let line = Vec::new();
-        let scale = scale_of(bbox);
         Self {
             within,
             simplify_degrees,
             effort,
-            scale,
-            frames,
-            rings,
-            line,
+            scale: scale_of(bbox),
+            frames: Vec::new(),
+            rings: Vec::new(),
+            line: Vec::new(),
             edges: None,
             first_edges,
+            middle,
+            bbox,
             done: None,
             problem: None,
         }
@@ -125,9 +128,10 @@ impl<'a> ClipVisitor<'a> {
             }
             let clipped = self.tidy(&polygon.intersection(&window.area));
             let is_exact = matches!(&window.area.0[..], [area] if is_own_box(area));
-            let clipped = match is_exact {
-                true => clipped,
-                false => self.repaired(clipped),
+            let clipped = if is_exact {
+                clipped
+            } else {
+                self.without_slivers(clipped)
             };
             self.keep(|frame| frame.polygons.extend(clipped));
         }
@@ -204,9 +208,40 @@ impl<'a> ClipVisitor<'a> {
         polygons.iter().filter_map(tidy).collect()
     }
 
-    /// Repairs polygons that rounding has made invalid, and drops slivers. Both are common where
-    /// the body and the area share a border.
-    fn repaired(&self, polygons: MultiPolygon) -> MultiPolygon {
+    /// Makes the rounded polygons of one geometry valid together.
+    fn valid(&self, polygons: Vec<Polygon>) -> Vec<Polygon> {
+        // So far, each part was checked alone. Parts that cross each other too often stay as they are.
+        if polygons.len() > 1 {
+            let rings = polygons.iter().flat_map(Polygon::rings).cloned().collect();
+            if self
+                .effort
+                .check_overlay(&Polygon::new(LineString::empty(), rings))
+                .is_err()
+            {
+                return polygons;
+            }
+        }
+        if !self.bbox.crosses_antimeridian() {
+            return made_valid(polygons, self.scale);
+        }
+
+        // The two sides of the antimeridian are too far apart for one grid.
+        let gap = self.bbox.west().midpoint(self.bbox.east());
+        let (western, eastern) = polygons
+            .iter()
+            .cloned()
+            .partition(|polygon| polygon.exterior()[0].x > gap);
+        let sides: [Vec<Polygon>; 2] = [western, eastern];
+        let valid = sides.clone().map(|side| made_valid(side, self.scale));
+        if valid == sides {
+            polygons
+        } else {
+            valid.concat()
+        }
+    }
+
+    /// Drops the spikes and slivers that are common where the body and the area share a border.
+    fn without_slivers(&self, polygons: MultiPolygon) -> MultiPolygon {
         if polygons.0.is_empty() {
             return polygons;
         }
@@ -237,10 +272,12 @@ impl Visitor for ClipVisitor<'_> {
     }
 
     fn position(&mut self, Position { x, y, .. }: Position) {
+        let at = Coord { x, y };
         match &mut self.edges {
-            None => self.point(Coord { x, y }),
+            None => self.point(at),
             // An edge of a projected body can cross ±180. Its longitudes then continue beyond 180.
             Some(edges) => {
+                let x = shifted(at, turns_from(self.middle, at)).x;
                 edges.take(x);
                 self.line.push(Coord {
                     x: x + edges.shift(),
@@ -278,9 +315,10 @@ impl Visitor for ClipVisitor<'_> {
     }
 
     fn end_geometry(&mut self) {
-        let Some(frame) = self.frames.pop() else {
+        let Some(mut frame) = self.frames.pop() else {
             return;
         };
+        frame.polygons = self.valid(frame.polygons);
         let Some(clipped) = frame.geometry() else {
             return;
         };

@@ -25,7 +25,8 @@ pub(super) fn clipped(
     within: &AreaWindows,
     simplify_degrees: Option<f64>,
 ) -> Result<TextPieces, String> {
-    if state.extent.suspect {
+    let middle = state.extent.crossing_middle();
+    if state.extent.suspect && middle.is_none() {
         return Err("cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; hint: cut it at ±180".to_owned());
     }
     let options = ScanOptions::for_crs(state.crs);
@@ -38,6 +39,7 @@ pub(super) fn clipped(
     };
     let clipper = Clipper {
         edges,
+        middle,
         is_clipped: is_clipped(state, within, simplify_degrees),
         body,
         bbox,
@@ -68,6 +70,7 @@ pub(super) fn is_clipped(
     let is_partial = matches!(state.body, BodyBytes::Partial(_));
     !within.is_all
         || is_partial
+        || state.extent.crossing_middle().is_some()
         || simplify_degrees.is_some()
         || matches!(state.crs, BodyCrs::Epsg(_))
 }
@@ -78,6 +81,8 @@ const EMPTY: &str = r#"{"type":"GeometryCollection","geometries":[]}"#;
 struct Clipper<'a> {
     /// Tracker with which each line begins.
     edges: EdgeTracker,
+    /// Middle of a body whose long edges cross the antimeridian.
+    middle: Option<f64>,
     /// Whether geometries are clipped. If not, they are copied.
     is_clipped: bool,
     body: &'a Bytes,
@@ -101,6 +106,7 @@ impl Clipper<'_> {
         let mut clip = ClipVisitor::new(
             self.within,
             self.edges,
+            self.middle,
             self.bbox,
             self.simplify_degrees,
             &self.effort,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::cut::cut_ring;
 use crate::areas::{
     AreaPolygon, AreaSet, Bounds, PolygonRuns, bounds_of_rings, box_polygon, boxes_meet,
-    is_own_box, separate_boxes, turns, widened,
+    is_own_box, separate_boxes, turns, widened, widened_by,
 };
 
 /// Margin for cutting an area before the overlay, in degrees.
@@ -145,13 +145,14 @@ fn windows_of(polygons: &[AreaPolygon<'_>], planar: Bounds) -> Vec<AreaWindow> {
 }
 
 /// Joins polygons, which can overlap, as those of a buffer do. A single polygon keeps its exact
-/// border. It can then extend beyond the box.
+/// border. The result can extend beyond the box.
 fn joined(pieces: Vec<Polygon>, within: Bounds) -> MultiPolygon {
     if pieces.len() < 2 {
         return MultiPolygon(pieces);
     }
-    // The union needs valid polygons whose holes run the other way round.
-    let within = box_polygon(within);
+    // The union needs valid polygons whose holes run the other way round. This box contains all
+    // pieces, so each gets the same grid. Otherwise, a hairline would open between neighbours.
+    let within = box_polygon(widened_by(within, MARGIN_DEGREES));
     let valid = pieces.iter().map(|piece| within.intersection(piece));
     let valid: Vec<_> = valid
         .map(|piece| piece.orient(Direction::Default))
@@ -172,13 +173,7 @@ fn cut(area: &AreaPolygon<'_>, within: Bounds) -> Option<Polygon> {
         let cut = [west.max(w), south.max(s), east.min(e), north.min(n)];
         return Some(box_polygon(cut));
     };
-    // The windows on both sides of the antimeridian must not overlap.
-    let around = [
-        (west - MARGIN_DEGREES).max(-180.0),
-        (south - MARGIN_DEGREES).max(-90.0),
-        (east + MARGIN_DEGREES).min(180.0),
-        (north + MARGIN_DEGREES).min(90.0),
-    ];
+    let around = widened_by(within, MARGIN_DEGREES);
     let mut rings = runs
         .near(polygon, around)
         .filter_map(|ring| cut_ring(ring, around));

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, sync::Arc};
 use geoclaim_common::{Envelope, Fault, FaultKind, chunk_table::ChunkTable};
 use geoclaim_geometry::{
     Bbox, cover,
-    extent::{Extent, MeasureOptions, holds, measure},
+    extent::{Extent, LongEdges, MeasureOptions, holds, measure},
     geojson::{BodyCrs, MemberRanges, ScanError},
     reproject,
 };
 
 use crate::{
-    areas::{AreaSet, refine_places, refine_reduced},
+    areas::{AreaSet, refine_around, refine_reduced},
     resolve::{BodyBytes, PartialBody},
     sink::{ChangeKind, FeatureState},
 };
@@ -75,19 +75,31 @@ fn options_for(crs: BodyCrs) -> MeasureOptions {
 fn locate(
     body: BodyBytes,
     crs: BodyCrs,
-    (extent, members): (Extent, MemberRanges),
+    (mut extent, members): (Extent, MemberRanges),
     declared: Option<Bbox>,
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
-    let scan = options_for(crs).scan;
+    let mut options = options_for(crs);
+    // The publisher can have settled long edges, whose direction the body does not show. A box
+    // with all longitudes settles nothing, and neither does a planar one.
+    if extent.suspect
+        && let Some(declared) = declared
+        && declared.east() - declared.west() < 360.0
+    {
+        options.long_edges = LongEdges::Cross;
+        let crossing = measured(body.bytes(), &options)?.0.bbox;
+        if crossing.is_some_and(|bbox| declared.contains(&bbox, TOLERANCE_DEGREES)) {
+            extent.bbox = crossing;
+        }
+    }
+
     let Some(bbox) = &extent.bbox else {
         return Ok(Some(ChangeKind::Leave));
     };
-    // The publisher can have resolved long edges, whose direction the body does not show.
     let bbox = declared.as_ref().filter(|_| extent.suspect).unwrap_or(bbox);
-    let met = match areas.written_for(crs) {
-        Some(written) => written.met_by(body.bytes()),
-        None => refine_places(body.bytes(), bbox, areas.all(), &scan),
+    let met = match (areas.written_for(crs), extent.crossing_middle()) {
+        (Some(written), None) => written.met_by(body.bytes()),
+        (_, middle) => refine_around(middle, body.bytes(), bbox, areas.all(), &options.scan),
     };
     let met = met.map_err(|error| no_good(&error))?;
     Ok(change_of(body, crs, (extent, members), &met, areas))

@@ -172,7 +172,7 @@ pub fn clipped_at_once(
 /// any other, and for one that would lose its heights or cannot be cut.
 pub(super) fn cut_at_antimeridian(state: &FeatureState) -> Option<FeatureState> {
     let crosses = state.extent.bbox?.crosses_antimeridian() && !state.extent.has_z;
-    if !(crosses && matches!(state.crs, BodyCrs::Epsg(_))) {
+    if state.extent.suspect || !(crosses && matches!(state.crs, BodyCrs::Epsg(_))) {
         return None;
     }
     let everywhere = FeatureState {

@@ -13,8 +13,8 @@ use geoclaim_geometry::{
         self, BodyCrs, Epsg, GeoJsonType, GeometryType, MemberRanges, Position, ScanError,
         ScanOptions, Visitor,
     },
-    system::{Conversion, WGS_84},
-    wkb::{GeometryKind, NOWHERE},
+    system::{Conversion, WGS_84, cut_long_edges},
+    wkb::{GeometryKind, GeometryTree, NOWHERE, bounds},
 };
 
 use super::FeatureState;
@@ -86,7 +86,7 @@ pub(super) struct Wkb {
 
 /// Encodes the geometry of a state in WGS 84, after a header that `header` makes from the planar
 /// bounding box. The features of a collection become one geometry collection. Returns `None` if the
-/// state has no geometry.
+/// state has no geometry. Long edges that are known to cross the antimeridian are cut there.
 ///
 /// # Errors
 /// Returns an error if the temporary file of a large geometry cannot be written.
@@ -95,7 +95,19 @@ pub(super) fn encode<const HEADER: usize>(
     spool: &Spool,
     header: impl FnOnce(Option<[f64; 4]>) -> [u8; HEADER],
 ) -> io::Result<Option<Wkb>> {
-    encode_in(state, None, spool, header)
+    if state.extent.crossing_middle().is_none() {
+        return encode_in(state, None, spool, header);
+    }
+    let Some(mut wkb) = encode_in(state, None, spool, |_| [])? else {
+        return Ok(None);
+    };
+
+    let mut geometry = GeometryTree::read(&wkb.bytes).map_err(io::Error::other)?;
+    cut_long_edges(&mut geometry);
+    let cut = geometry.wkb();
+    wkb.bounds = bounds(&cut).flatten();
+    wkb.bytes = [&header(wkb.bounds)[..], &cut].concat().into();
+    Ok(Some(wkb))
 }
 
 fn encode_in<const HEADER: usize>(

@@ -44,6 +44,8 @@ struct Part {
     east: f64,
     /// Whether the part covers all longitudes.
     full: bool,
+    /// Whether it has a long edge. Each further ring can then be written on either side of ±180.
+    has_long_edge: bool,
 }
 
 impl Part {
@@ -51,6 +53,7 @@ impl Part {
         west: f64::INFINITY,
         east: f64::NEG_INFINITY,
         full: false,
+        has_long_edge: false,
     };
 }
 
@@ -156,7 +159,26 @@ impl ExtentVisitor {
         self.part.east = self.part.east.max(east);
     }
 
+    /// Moves the longitudes that the part has so far to those of the body.
+    #[inline]
+    fn add_longitudes(&mut self) {
+        let Part {
+            west, east, full, ..
+        } = self.part;
+        if west > east {
+            return;
+        }
+        if full {
+            self.longitudes.add_full();
+        } else {
+            self.longitudes.add(west - self.margin, east + self.margin);
+        }
+        self.part.west = f64::INFINITY;
+        self.part.east = f64::NEG_INFINITY;
+    }
+
     fn take_long_edge(&mut self) {
+        self.part.has_long_edge = true;
         self.is_planar = false;
         if self.long_edges == LongEdges::Suspect {
             self.suspect = true;
@@ -186,6 +208,9 @@ impl Visitor for ExtentVisitor {
     }
 
     fn begin_line(&mut self) {
+        if self.part.has_long_edge {
+            self.add_longitudes();
+        }
         self.line = Some(OpenLine::empty(EdgeTracker::default()));
         if let Some(trace) = &mut self.trace {
             if self.in_rings {
@@ -236,7 +261,7 @@ impl Visitor for ExtentVisitor {
             self.longitudes.contains(west, east)
         };
         // If all longitudes are within 180 degrees, no edge spans more than 180 degrees.
-        east - west <= 180.0 && (!lines.are_parts() || contains())
+        east - west <= 180.0 && !self.part.has_long_edge && (!lines.are_parts() || contains())
     }
 
     #[inline]
@@ -283,14 +308,6 @@ impl Visitor for ExtentVisitor {
         if let Some(trace) = &mut self.trace {
             trace.end_part();
         }
-        let Part { west, east, full } = self.part;
-        if west > east {
-            return;
-        }
-        if full {
-            self.longitudes.add_full()
-        } else {
-            self.longitudes.add(west - self.margin, east + self.margin)
-        }
+        self.add_longitudes();
     }
 }

@@ -41,13 +41,25 @@ pub struct Extent {
     /// Number of positions, including the closing positions of rings.
     pub vertex_count: u64,
     /// Whether an edge spans more than 180 degrees of longitude, so that it may be meant to cross
-    /// the antimeridian. The bbox then covers all longitudes.
+    /// the antimeridian. The bbox then covers all longitudes, unless a consumer has learnt from the
+    /// envelope that such edges cross.
     pub suspect: bool,
     /// Whether any position has a third ordinate.
     pub has_z: bool,
     /// Cells that locate the body more precisely than its bbox. `None` if they were not requested,
     /// are not more precise, or if the body is suspect.
     pub cells: Option<Cells>,
+}
+
+impl Extent {
+    /// Returns the longitude of the middle of a body whose long edges are known to cross the
+    /// antimeridian. If each position is taken in the turn nearest to that, all edges are short.
+    #[doc(hidden)]
+    pub fn crossing_middle(&self) -> Option<f64> {
+        let bbox = self.bbox?;
+        (self.suspect && bbox.east() - bbox.west() < 360.0)
+            .then(|| bbox.west().midpoint(bbox.unrolled_east()))
+    }
 }
 
 /// Meaning of an edge that spans more than 180 degrees of longitude.

@@ -3,6 +3,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 mod conversion;
+mod long_edges;
 mod poles;
 mod registry;
 mod reprojection;
@@ -20,6 +21,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use conversion::Conversion;
+#[doc(hidden)]
+pub use long_edges::cut_long_edges;
 #[doc(hidden)]
 pub use registry::epsg_of_esri;
 pub use reprojection::Reprojected;

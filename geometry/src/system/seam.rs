@@ -4,9 +4,11 @@
 //! of the pieces. If their number is odd, the polygon contains a pole.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+use std::cmp::Ordering;
+
 use crate::wkb::Vertex;
 
-type VertexLine = Vec<Vertex>;
+pub(super) type VertexLine = Vec<Vertex>;
 
 /// The start or the end of a piece.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -39,11 +41,15 @@ pub(super) fn polygons(rings: Vec<Vec<VertexLine>>, pole: f64) -> Vec<Vec<Vertex
     polygons.extend(joined(&cut, pole).into_iter().map(|shell| vec![shell]));
     for hole in holes {
         let has_hole = |rings: &Vec<VertexLine>| {
-            hole.first()
-                .is_some_and(|corner| contains(&rings[0], *corner))
+            // One corner can be on the shell.
+            hole.iter()
+                .take(2)
+                .any(|corner| contains(&rings[0], *corner))
         };
         let at = polygons.iter().position(has_hole).unwrap_or(0);
-        polygons[at].push(hole);
+        if let Some(rings) = polygons.get_mut(at) {
+            rings.push(hole);
+        }
     }
     polygons
 }
@@ -70,7 +76,7 @@ fn joined(pieces: &[VertexLine], pole: f64) -> Vec<VertexLine> {
                 ..entry
             };
             entry = partners[exit.piece][usize::from(exit.is_start)];
-            let [from, to] = [exit, entry].map(|end| vertex_at(pieces, end));
+            let [from, to] = [exit, entry].map(|end| vertex_at(pieces, end, 0));
             if from[0] != to[0] {
                 ring.extend([from, to].map(|[x, _, height, measure]| [x, pole, height, measure]));
             }
@@ -82,9 +88,14 @@ fn joined(pieces: &[VertexLine], pole: f64) -> Vec<VertexLine> {
     rings
 }
 
-fn vertex_at(pieces: &[VertexLine], end: PieceEnd) -> Vertex {
+/// Returns the vertex that is `inward` steps from an end.
+fn vertex_at(pieces: &[VertexLine], end: PieceEnd, inward: usize) -> Vertex {
     let piece = &pieces[end.piece];
-    piece[if end.is_start { 0 } else { piece.len() - 1 }]
+    piece[if end.is_start {
+        inward
+    } else {
+        piece.len() - 1 - inward
+    }]
 }
 
 /// Returns for the end and the start of each piece where the outline continues.
@@ -93,10 +104,20 @@ fn partners(pieces: &[VertexLine], pole: f64) -> Vec<[PieceEnd; 2]> {
         .flat_map(|piece| [true, false].map(|is_start| PieceEnd { piece, is_start }));
     // The order runs along the western side to the pole, and back along the eastern one.
     let (mut order, mut eastern): (Vec<_>, Vec<_>) =
-        ends.partition(|end| vertex_at(pieces, *end)[0] < 0.0);
-    let nearness = |end: &PieceEnd| vertex_at(pieces, *end)[1] * pole;
-    order.sort_by(|one, other| nearness(one).total_cmp(&nearness(other)));
-    eastern.sort_by(|one, other| nearness(other).total_cmp(&nearness(one)));
+        ends.partition(|end| vertex_at(pieces, *end, 0)[0] < 0.0);
+    // Where a ring touches the antimeridian, the directions of its edges order the two ends.
+    let nearness = |end: &PieceEnd| {
+        let [at, next] = [0, 1].map(|inward| vertex_at(pieces, *end, inward));
+        let direction = (next[1] - at[1]).atan2((next[0] - at[0]).abs());
+        [at[1] * pole, direction * pole]
+    };
+    let compare = |one: &PieceEnd, other: &PieceEnd| {
+        nearness(one)
+            .partial_cmp(&nearness(other))
+            .unwrap_or(Ordering::Equal)
+    };
+    order.sort_by(compare);
+    eastern.sort_by(|one, other| compare(other, one));
     order.append(&mut eastern);
     let mut partners = vec![[PieceEnd::default(); 2]; pieces.len()];
     for [one, other] in order.as_chunks().0 {

@@ -61,7 +61,20 @@ pub fn refine_places(
     index: &AreaIndex,
     options: &ScanOptions,
 ) -> Result<BTreeSet<usize>, ScanError> {
+    refine_around(None, body, bbox, index, options)
+}
+
+/// Does the same. With a [`middle`](geoclaim_geometry::extent::Extent::crossing_middle), long
+/// edges cross the antimeridian.
+pub(crate) fn refine_around(
+    middle: Option<f64>,
+    body: &[u8],
+    bbox: &Bbox,
+    index: &AreaIndex,
+    options: &ScanOptions,
+) -> Result<BTreeSet<usize>, ScanError> {
     let mut refine = RefineVisitor::new(bbox, index, EdgeTracker::default());
+    refine.middle = middle;
     if !refine.unmet.is_empty() {
         scan(body, options, &mut refine)?;
     }
@@ -128,6 +141,8 @@ pub(super) struct RefineVisitor<'a> {
     edges: Option<EdgeTracker>,
     /// Tracker with which each line begins.
     first_edges: EdgeTracker,
+    /// Middle of a body whose long edges cross the antimeridian.
+    middle: Option<f64>,
 }
 
 impl<'a> RefineVisitor<'a> {
@@ -174,6 +189,7 @@ impl<'a> RefineVisitor<'a> {
             line: None,
             edges: None,
             first_edges,
+            middle: None,
         }
     }
 
@@ -185,7 +201,11 @@ impl<'a> RefineVisitor<'a> {
     }
 
     /// Marks the body as ambiguous. It meets all candidates, so no further tests are needed.
+    /// Does nothing if its long edges are known to cross.
     fn be_ambiguous(&mut self) {
+        if self.middle.is_some() {
+            return;
+        }
         self.unmet.clear();
         self.probes = Probes::new(Vec::new());
     }
@@ -209,10 +229,17 @@ impl<'a> RefineVisitor<'a> {
         if self.unmet.is_empty() {
             return;
         }
+        // Each end is shifted only once, so it is exact on the side where it was written.
+        let middle = self.middle;
+        let turned = |turn| {
+            let place = |at| shifted(at, turn + turns_from(middle, at));
+            Line::new(place(segment.start), place(segment.end))
+        };
+        let segment = turned(0);
         let west = segment.start.x.min(segment.end.x);
         let east = segment.start.x.max(segment.end.x);
         for turn in turns(west, east) {
-            let turned = Line::new(shifted(segment.start, turn), shifted(segment.end, turn));
+            let turned = turned(turn);
             self.meet(bounds_of(&turned), |shape| shape.meets_segment(&turned));
         }
         if self.in_rings {
@@ -310,6 +337,11 @@ pub(crate) fn turns(west: f64, east: f64) -> RangeInclusive<i32> {
     } else {
         -turns_of(-west)..=turns_of(east)
     }
+}
+
+/// Returns the whole turns by which a position is east of a longitude; 0 without one.
+pub(crate) fn turns_from(middle: Option<f64>, at: Coord) -> i32 {
+    middle.map_or(0, |middle| ((at.x - middle) / 360.0).round() as i32)
 }
 
 /// Returns the position shifted west by `turns` times 360 degrees.

@@ -9,7 +9,7 @@ use geoclaim_common::{
     limits,
 };
 use geoclaim_geometry::{
-    extent::{MeasureOptions, measure},
+    extent::{LongEdges, MeasureOptions, measure},
     geojson::ScanOptions,
 };
 use serde::Serialize;
@@ -193,7 +193,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
             crs: clipped.crs.epsg().to_string(),
             bbox: extent.bbox,
             vertex_count: Some(extent.vertex_count),
-            suspect: extent.suspect,
+            suspect: extent.suspect && extent.crossing_middle().is_none(),
             content: Content::Claim(claim),
             others: [("areas".to_owned(), areas(state))].into(),
             ..gone
@@ -204,7 +204,11 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
     let options = MeasureOptions {
         scan,
         cover_bytes: limits::COVER_BYTES,
-        ..MeasureOptions::default()
+        long_edges: if state.extent.crossing_middle().is_some() {
+            LongEdges::Cross
+        } else {
+            LongEdges::Suspect
+        },
     };
     let (extent, _) = measure(state.body.bytes(), &options).map_err(|error| error.to_string())?;
     let mut others = BTreeMap::from([("areas".to_owned(), areas(state))]);
