@@ -20,11 +20,13 @@ pub(super) fn refused(error: Error, config: &Config) -> Fault {
     let advice = advice(&error);
     let general = general_advice(&error, config);
     let cause = cause_of(&error);
+    let is_closed = is_closed(&error);
     let fault = fault_of(error);
     let kind = match (advice, fault.kind) {
         (Some(_), _) => FaultKind::Configuration,
         // A connection pooler reports its limits as internal errors. No row was refused.
         (None, FaultKind::Rejected) => FaultKind::Unavailable,
+        (None, _) if is_closed => FaultKind::Unavailable,
         (None, kind) => kind,
     };
     let advice = advice.unwrap_or(general);
@@ -52,6 +54,8 @@ fn general_advice(error: &Error, config: &Config) -> &'static str {
     });
     if is_wrong_kind && config.get_target_session_attrs() != TargetSessionAttrs::Any {
         "hint: check target_session_attrs"
+    } else if is_closed(error) {
+        "hint: after the maintenance, run ALTER DATABASE with ALLOW_CONNECTIONS true"
     } else if config.get_ssl_negotiation() == SslNegotiation::Direct && error.code().is_none() {
         "hint: check that the server runs, and has PostgreSQL 17 or newer for sslnegotiation=direct"
     } else {
@@ -126,6 +130,11 @@ fn certificate_advice(error: &CertificateError) -> &'static str {
 /// if no line of `pg_hba.conf` allows the connection.
 pub(super) fn is_of_access_rules(error: &Error) -> bool {
     error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+}
+
+/// Returns whether the database accepts no connections, as during maintenance.
+fn is_closed(error: &Error) -> bool {
+    error.code() == Some(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
 }
 
 fn io_error(error: &Error) -> Option<&io::Error> {
