@@ -1,6 +1,6 @@
 //! A row in the table of the consumer groups of a stream.
 
-use geoclaim_common::{Clock as _, Fault, Timestamp, clock::SystemClock};
+use geoclaim_common::{Clock as _, Fault, Timestamp, clock::SystemClock, stream::GroupProgress};
 use serde::Serialize;
 
 /// How a consumer group stands in a topic.
@@ -29,6 +29,11 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
+    pub(super) fn set_lag(&mut self, progress: GroupProgress) {
+        self.lag = Some(progress.unread + progress.missed);
+        self.expired = progress.missed;
+    }
+
     pub(super) fn set_oldest_unread(&mut self, time: Option<Timestamp>) {
         self.oldest_unread_seconds = time.map(|time| SystemClock.now().since(time).as_secs());
     }

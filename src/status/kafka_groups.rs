@@ -9,6 +9,7 @@ use geoclaim_common::{
     Fault,
     kafka::{KafkaSettings, ListedGroup, extent_without_settings, list_groups, record_times},
     store::Store,
+    stream::{GroupPosition, GroupProgress},
 };
 use geoclaim_shard::plumbing::{GroupGaps, RouteRecord, Snapshots};
 
@@ -167,21 +168,17 @@ async fn rows_of(
 
 impl DraftRow {
     fn measure(&mut self, committed: &BTreeMap<i32, i64>, offsets: &BTreeMap<i32, Range<i64>>) {
-        let mut lag = 0;
+        let mut positions = Vec::new();
         for (partition, range) in offsets {
-            let committed = committed
-                .get(partition)
-                .copied()
-                .unwrap_or(0)
-                .min(range.end);
-            let next = committed.max(range.start);
-            lag += range.end.abs_diff(committed);
-            self.row.expired += next.abs_diff(committed);
-            if next < range.end {
-                self.unread.push((self.row.topic.clone(), *partition, next));
+            let position = GroupPosition::of(committed.get(partition).copied().unwrap_or(0), range);
+            if position.next < position.end {
+                self.unread
+                    .push((self.row.topic.clone(), *partition, position.next));
             }
+            positions.push(position);
         }
-        self.row.lag = Some(lag);
+
+        self.row.set_lag(GroupProgress::of(&positions));
         self.row.is_new = committed.values().all(|next| *next <= 0);
         self.partitions = offsets.len();
     }

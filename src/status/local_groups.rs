@@ -18,14 +18,12 @@ pub(super) async fn read(
         let mut rows = Vec::new();
         for group in file.groups()? {
             let positions = file.positions(&group)?;
-            let progress = GroupProgress::of(positions.values());
             let mut row = GroupStatus {
                 topic: name.clone(),
                 group: Some(group),
-                lag: Some(progress.unread + progress.missed),
-                expired: progress.missed,
                 ..GroupStatus::default()
             };
+            row.set_lag(GroupProgress::of(positions.values()));
             let next = or_unknown(file.record(positions[&0].next)).flatten();
             row.set_oldest_unread(next.and_then(|record| record.timestamp));
             rows.push(row);

@@ -69,18 +69,12 @@ impl GroupReader {
         let ranges = offset_ranges(client, &self.topic, ids)?;
         let elements = committed.elements();
         let positions = elements.iter().map(|partition| {
-            let std::ops::Range { start, end } = ranges[&partition.partition()];
+            let id = partition.partition();
             let committed = match partition.offset() {
                 Offset::Offset(next) => next,
                 _ => 0,
             };
-            let position = GroupPosition {
-                start,
-                next: committed.clamp(start, end),
-                end,
-                missed: (start - committed).max(0),
-            };
-            (partition.partition(), position)
+            (id, GroupPosition::of(committed, &ranges[&id]))
         });
         Ok(positions.collect())
     }

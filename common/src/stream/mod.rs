@@ -15,7 +15,7 @@ mod settings;
 mod ticket;
 mod watermark;
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -103,6 +103,19 @@ pub struct GroupPosition {
     pub missed: i64,
 }
 
+impl GroupPosition {
+    /// Places a committed offset among the offsets that a partition has.
+    #[doc(hidden)]
+    pub fn of(committed: i64, &Range { start, end }: &Range<i64>) -> Self {
+        Self {
+            start,
+            next: committed.min(end).max(start),
+            end,
+            missed: (start - committed).max(0),
+        }
+    }
+}
+
 /// Where the tail of a topic begins: at a time, with limits for the number of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TailStart {
@@ -158,8 +171,14 @@ impl PendingWrite {
     /// # Errors
     /// Returns an error if the write is not confirmed. The record may be written or not; it is safe
     /// to send it again with the same identity.
-    pub async fn acknowledged(self) -> Result<(), Fault> {
-        self.0.await.unwrap_or_else(|_| {
+    pub async fn acknowledged(mut self) -> Result<(), Fault> {
+        self.settled().await
+    }
+
+    /// Does the same. Can be cancelled and called again, until it has returned.
+    #[doc(hidden)]
+    pub async fn settled(&mut self) -> Result<(), Fault> {
+        (&mut self.0).await.unwrap_or_else(|_| {
             Err(Fault::unavailable(
                 "cannot confirm the record: the writer closed before the acknowledgement",
             ))
@@ -173,6 +192,16 @@ pub trait EnvelopeWriter: Send + Sync + std::fmt::Debug {
     /// Sends a record. Writes records of one key in the order of the calls. Waits while the writer
     /// is full.
     async fn send(&self, record: OutgoingRecord) -> PendingWrite;
+
+    /// Sends records in their order, and returns a pending write for each. Default: one by one.
+    #[doc(hidden)]
+    async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
+        let mut pending = Vec::new();
+        for record in records {
+            pending.push(self.send(record).await);
+        }
+        pending
+    }
 
     /// Waits until every sent record has succeeded or failed, for at most `within`.
     ///
@@ -190,6 +219,10 @@ pub trait EnvelopeWriter: Send + Sync + std::fmt::Debug {
 impl<S: EnvelopeWriter + ?Sized> EnvelopeWriter for Arc<S> {
     async fn send(&self, record: OutgoingRecord) -> PendingWrite {
         (**self).send(record).await
+    }
+
+    async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
+        (**self).send_together(records).await
     }
 
     async fn flush(&self, within: Duration) -> Result<(), Fault> {

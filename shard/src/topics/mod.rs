@@ -274,14 +274,8 @@ Self::Nowhere => Err(no_topic()),
         let place = self.clone();
         let topic = topic.to_owned();
         let group = group.to_owned();
-        blocking(move || match place {
-            Self::Nowhere => Err(no_topic()),
-            #[cfg(feature = "kafka")]
-            Self::Kafka(kafka) => kafka::group_progress(&kafka, &topic, &group),
-            #[cfg(feature = "gpkg")]
-            Self::Local(directory) => directory.open(&topic)?.progress(&group),
-        })
-        .await
+        let positions = blocking(move || place.positions(&topic, &group)?()).await?;
+        Ok(GroupProgress::of(positions.values()))
     }
 }
 

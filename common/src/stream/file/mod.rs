@@ -164,13 +164,7 @@ impl FileTopic {
     pub fn positions(&self, group: &str) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
         self.with(|connection| {
             let committed = position(connection, group)?.unwrap_or(0);
-            let Range { start, end } = offsets(connection)?;
-            let position = GroupPosition {
-                start,
-                next: committed.clamp(start, end),
-                end,
-                missed: (start - committed).max(0),
-            };
+            let position = GroupPosition::of(committed, &offsets(connection)?);
             Ok(BTreeMap::from([(PARTITION, position)]))
         })
     }
