@@ -28,11 +28,10 @@ pub(super) struct GapReport {
 
 impl GapReport {
     pub(super) fn of(parts: &JobParts, state: &CurrentState) -> Self {
-        let job = &parts.job;
         Self {
             status: parts.status.clone(),
             gaps: GroupGaps::of(state.snapshots.clone(), &parts.status.group),
-            is_lasting: job.replay.is_none() && job.uncommitted.is_none() && !job.begins_anew(),
+            is_lasting: parts.job.has_lasting_group(),
             has_checkpoints: parts.checkpoints.is_some(),
             saved: 0,
         }

@@ -53,6 +53,11 @@ impl ConsumeJob {
             && self.connection.place().is_local()
     }
 
+    /// Returns whether a later job continues the group.
+    pub(super) fn has_lasting_group(&self) -> bool {
+        self.replay.is_none() && self.uncommitted.is_none() && !self.begins_anew()
+    }
+
     /// Returns the checkpoints of the group, if the job applies the rule. Gives a notice if the sink can end wrong
     /// although the caller has not chosen that.
     pub(super) async fn open_ordering(
@@ -97,9 +102,11 @@ impl ConsumeJob {
             }
         }
         sink.trust_ordering();
-        let continues = self.replay.is_none() && self.uncommitted.is_none() && !self.begins_anew();
         Some(Arc::new(CheckpointStore::new(
-            context, state, group, continues,
+            context,
+            state,
+            group,
+            self.has_lasting_group(),
         )))
     }
 }

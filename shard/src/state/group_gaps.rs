@@ -11,13 +11,10 @@ use geoclaim_common::{
 use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, de::IgnoredAny};
 
-use crate::parts::Snapshots;
+use crate::{parts::Snapshots, stored_json::FILE_BYTES};
 
 /// Name of the file with the mark.
 const MARK_FILE: &str = "gap";
-
-/// Maximum size of a file, in bytes.
-const FILE_BYTES: u64 = 256 << 20;
 
 /// Returns the key of a file of a group. `folder` has the snapshots of its topic.
 pub(crate) fn group_file(folder: &str, group: &str, name: &str) -> Path {

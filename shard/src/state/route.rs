@@ -18,11 +18,9 @@ use crate::{
     base::rings::{PolygonRings, polygon_of},
     parts::{Snapshots, TRANSFERS, snapshots::SnapshotList},
     state::CurrentState,
+    stored_json::FILE_BYTES,
     topics::{LogSpan, blocking},
 };
-
-/// Maximum size of the file, in bytes.
-const FILE_BYTES: u64 = 256 << 20;
 
 /// Time for which a job asks for the lag of the router, which it only mentions.
 const LAG_PATIENCE: Duration = Duration::from_secs(5);
