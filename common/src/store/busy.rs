@@ -9,12 +9,7 @@ use super::{
     cause::{ClientText, StoreCause, source_of},
     fault::explained,
 };
-use crate::{
-    Fault,
-    clock::Stopwatch,
-    fault::{RetrySettings, pause},
-    telemetry,
-};
+use crate::{Fault, clock::Stopwatch, telemetry};
 
 /// Time for which a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -36,7 +31,6 @@ pub(crate) async fn outlast_busy<T, E: Error + 'static, F: Future<Output = Resul
             answer => return answer,
         };
         failures += 1;
-        telemetry::retried("use the store", &fault, failures);
-        tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+        telemetry::back_off("use the store", &fault, failures).await;
     }
 }

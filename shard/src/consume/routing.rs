@@ -19,7 +19,7 @@ use super::{
     live::LiveSelection,
     questions::QuestionsEnd,
     route_watch::RouteWatch,
-    stall::StallDisplay,
+    stall,
     status::{ConsumeStatus, Consumed},
 };
 use crate::{
@@ -204,7 +204,7 @@ impl OpenRouter {
             ended = Box::pin(self.run_and_close(&selection, shutdown.clone())) => ended?,
             () = self.give_up_after(shutdown) => false,
             never = Box::pin(selection.follow(&self.status.notices)) => match never {},
-            never = self.show_progress() => match never {},
+            never = stall::watch_router(&self.status, &self.router.pulse) => match never {},
             never = self.refuse_questions() => match never {},
             never = Box::pin(self.route.follow(&selection)) => match never {},
         };
@@ -335,19 +335,6 @@ impl OpenRouter {
     fn refuse_reload(&self, fault: &Fault) {
         let cause = fault.one_line();
         self.status.notices.give(Notice::SelectionKept { cause });
-    }
-
-    async fn show_progress(&self) -> Infallible {
-        let mut display = StallDisplay::of(&self.status);
-        let show = |stall: Option<Duration>| {
-            let before = self.status.stalled_for();
-            display.show(stall, "the router waits for the brokers or the store");
-            if before.is_none() && stall.is_some() {
-                let cause = "the router makes no progress, so the regions get no events; check the brokers and the store".to_owned();
-                self.status.notices.give(Notice::Routing { cause });
-            }
-        };
-        self.router.pulse.follow(&self.router.progress, show).await
     }
 
     async fn explain_waiting(&self) {

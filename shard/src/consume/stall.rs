@@ -8,11 +8,13 @@ use std::{convert::Infallible, sync::atomic::Ordering, time::Duration};
 
 use geoclaim_common::{
     clock::Stopwatch,
-    telemetry::{JobGauges, metrics::STALLED},
+    telemetry::{JobGauges, metrics},
 };
 use parking_lot::Mutex;
 
 use super::{plan::Step, status::ConsumeStatus};
+#[cfg(feature = "kafka")]
+use crate::{Notice, route::RouterPulse};
 
 /// Time without progress from which a job counts as stuck.
 const STALL_TIME: Duration = Duration::from_secs(30);
@@ -24,25 +26,46 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Shows the stall of a running job, until it is dropped.
-pub(super) struct StallDisplay<'a> {
+/// Follows the progress of a running job, and shows its stall until it is dropped.
+struct StallDisplay<'a> {
     status: &'a ConsumeStatus,
     gauges: JobGauges,
     warned: Option<Stopwatch>,
+    /// Step of the work on the state at the last look, with its count and its total.
+    step: Option<(&'static str, u64, Option<u64>)>,
+    bytes_read: u64,
 }
 
 impl<'a> StallDisplay<'a> {
-    pub(super) fn of(status: &'a ConsumeStatus) -> Self {
+    fn of(status: &'a ConsumeStatus) -> Self {
         Self {
             status,
             gauges: JobGauges::default(),
             warned: None,
+            step: None,
+            bytes_read: 0,
         }
     }
 
-    pub(super) fn show(&mut self, stall: Option<Duration>, cause: &str) {
+    /// Returns whether the work on the state has advanced since the last call.
+    fn has_stepped(&mut self) -> bool {
+        let progress = &self.status.progress;
+        // A retry repeats its steps.
+        if progress.is_retrying() {
+            return false;
+        }
+
+        let before = (self.step, self.bytes_read);
+        self.step = progress.step();
+        self.bytes_read = progress.bytes_read();
+        before != (self.step, self.bytes_read)
+    }
+
+    /// Shows a stall if the job has been `silent` for long enough.
+    fn show(&mut self, silent: Duration, cause: &str) {
+        let stall = (silent >= STALL_TIME).then_some(silent);
         let seconds = stall.unwrap_or_default().as_secs();
-        self.gauges.set_in_max(STALLED, seconds as f64);
+        self.gauges.set_in_max(metrics::STALLED, seconds as f64);
         *self.status.copy.stall.lock() = stall.map(|time| (time, cause.to_owned()));
 
         if stall.is_some()
@@ -58,7 +81,7 @@ impl<'a> StallDisplay<'a> {
 
 impl Drop for StallDisplay<'_> {
     fn drop(&mut self) {
-        self.show(None, "");
+        self.show(Duration::ZERO, "");
     }
 }
 
@@ -76,12 +99,9 @@ async fn follow_work(status: &ConsumeStatus, silence: &Mutex<Stopwatch>) -> Infa
     let mut last_mark = None;
     loop {
         let (event, wait) = status.counters.first_wait();
-        // A comparison can go on beside an event that is stuck, and a retry repeats its steps.
-        let progress = &status.progress;
-        let steps = (wait.is_none() && !progress.is_retrying())
-            .then(|| (progress.step(), progress.bytes_read()));
-        let mark = Some((event, steps));
-        if mark != last_mark {
+        let mark = Some((event, wait.is_none()));
+        // A comparison can go on beside an event that is stuck.
+        if mark != last_mark || (wait.is_none() && display.has_stepped()) {
             last_mark = mark;
             *silence.lock() = Stopwatch::start();
         }
@@ -89,7 +109,7 @@ async fn follow_work(status: &ConsumeStatus, silence: &Mutex<Stopwatch>) -> Infa
         let silent = silence.lock().elapsed();
         let cause = pending_work(status);
         display.show(
-            (silent >= STALL_TIME).then_some(silent),
+            silent,
             cause.as_deref().unwrap_or("the job waits for the brokers"),
         );
         tokio::time::sleep(UPDATE_INTERVAL).await;
@@ -136,5 +156,42 @@ fn pending_work(status: &ConsumeStatus) -> Option<String> {
         Some("the job waits for the sink or its consumer group before its first event".to_owned())
     } else {
         None
+    }
+}
+
+/// Watches a router.
+#[cfg(feature = "kafka")]
+pub(super) async fn watch_router(status: &ConsumeStatus, pulse: &RouterPulse) -> Infallible {
+    let mut display = StallDisplay::of(status);
+    let mut silence = Stopwatch::start();
+    loop {
+        if pulse.take_progress() || display.has_stepped() {
+            silence = Stopwatch::start();
+        }
+
+        let silent = silence.elapsed();
+        let is_new = silent >= STALL_TIME && status.stalled_for().is_none();
+        if is_new {
+            // The notice is the first warning.
+            display.warned = Some(Stopwatch::start());
+        }
+        display.show(silent, "the router waits for the brokers or the store");
+        // A stalled router can have records waiting that it has not even taken.
+        let age = pulse
+            .oldest_age()
+            .max(status.stalled_for())
+            .unwrap_or_default();
+        display
+            .gauges
+            .set_in_max(metrics::OLDEST_EVENT_AGE, age.as_secs_f64());
+
+        if is_new {
+            let cause = format!(
+                "stuck for {} s: the router makes no progress, so the regions get no events; check the brokers and the store",
+                silent.as_secs()
+            );
+            status.notices.give(Notice::Routing { cause });
+        }
+        tokio::time::sleep(UPDATE_INTERVAL).await;
     }
 }

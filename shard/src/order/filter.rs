@@ -1,12 +1,7 @@
 //! The ordering filter: decides which records the engine passes on, before their bodies are fetched.
 
 use async_trait::async_trait;
-use geoclaim_common::{
-    Fault,
-    fault::{RetrySettings, pause},
-    stream::LogPosition,
-    telemetry,
-};
+use geoclaim_common::{Fault, stream::LogPosition, telemetry};
 use geoclaim_consumer::{Admission, OrderingFilter, SubmittedRecord, sink::Change};
 
 use super::{run::OrderedRun, state::Halt};
@@ -43,8 +38,7 @@ impl OrderingFilter for OrderedRun {
         {
             failures += 1;
             // The text is a released label of a metric.
-            telemetry::retried("note a dead letter", &fault, failures);
-            tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+            telemetry::back_off("note a dead letter", &fault, failures).await;
         }
     }
 }

@@ -8,11 +8,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::{
-    Fault, FaultKind,
-    fault::{RetrySettings, pause},
-    telemetry,
-};
+use geoclaim_common::{Fault, FaultKind, telemetry};
 
 use super::{
     Offsets,
@@ -97,8 +93,7 @@ impl OrderedRun {
                 Err(fault) if self.halt() == Some(Halt::EngineFailed) => return fault,
                 Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
                     failures += 1;
-                    telemetry::retried("read the state of the topic", &fault, failures);
-                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                    telemetry::back_off("read the state of the topic", &fault, failures).await;
                 }
                 Err(fault) => return fault,
             }

@@ -231,8 +231,7 @@ impl RouterRun {
             {
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;
-                    telemetry::retried("write a dead letter", &fault, failures);
-                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                    telemetry::back_off("write a dead letter", &fault, failures).await;
                 }
                 written => return written,
             }

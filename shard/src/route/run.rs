@@ -8,7 +8,6 @@ use std::{
 use futures_util::FutureExt as _;
 use geoclaim_common::{
     Fault,
-    fault::{RetrySettings, pause},
     stream::{
         EnvelopeSource as _, IncomingRecord, IntoSource as _, PolledSource, PositionKeeper as _,
         SourceItem,
@@ -100,6 +99,7 @@ impl RouterRun {
         let pulse = &self.router.pulse;
         // The last run can have left its work unfinished.
         pulse.end_work(false);
+        self.router.progress.note_attempt(&Ok(()));
         let mut waiting = Vec::new();
         loop {
             let records = tokio::select! {
@@ -154,16 +154,13 @@ impl RouterRun {
                 self.share.changed.notified().await;
             }
             self.share.advanced.notify_one();
-            match Box::pin(self.take_over()).await {
+            let done = Box::pin(self.take_over()).await;
+            self.router.progress.note_attempt(&done);
+            match done {
                 Ok(()) => failures = 0,
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;
-                    // A rebalance can fail one attempt, and the next one may take long.
-                    if failures > 1 {
-                        self.router.pulse.note_failure();
-                    }
-                    telemetry::retried("read the state of the topic", &fault, failures);
-                    tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
+                    telemetry::back_off("read the state of the topic", &fault, failures).await;
                 }
                 Err(fault) => return fault,
             }
