@@ -1,16 +1,13 @@
 //! Outcomes of records, and their counters. Every finished record has exactly one of seven
 //! outcomes.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use ::metrics::{Counter, counter};
-use geoclaim_common::{Fault, Timestamp, telemetry::metrics};
+use geoclaim_common::{Fault, telemetry::metrics};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -18,8 +15,10 @@ use crate::{
     omissions::{OmissionCounter, Omissions},
     patch_counts::{PatchCounter, PatchCounts},
     sink::Effect,
-    waits::{Awaited, EventWaits},
+    waits::Awaited,
 };
+
+pub use crate::waits::InFlightEvents;
 
 /// Outcome of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -79,33 +78,6 @@ impl Outcome {
     }
 }
 
-/// Events that a consumer has received and not finished, by their timestamps.
-#[derive(Debug, Default)]
-pub struct InFlightEvents(Mutex<BTreeMap<Timestamp, u64>>);
-
-impl InFlightEvents {
-    /// Returns the number of events, and the earliest timestamp.
-    pub fn oldest(&self) -> (u64, Option<Timestamp>) {
-        let events = self.0.lock();
-        (events.values().sum(), events.keys().next().copied())
-    }
-
-    pub(crate) fn begin(&self, event: Timestamp) {
-        let mut events = self.0.lock();
-        *events.entry(event).or_default() += 1;
-    }
-
-    pub(crate) fn end(&self, event: Timestamp) {
-        let mut events = self.0.lock();
-        if let Some(count) = events.get_mut(&event) {
-            *count -= 1;
-            if *count == 0 {
-                events.remove(&event);
-            }
-        }
-    }
-}
-
 /// Counters of a consumer. Other tasks can read them while the consumer runs.
 #[derive(Debug, Default)]
 #[allow(missing_docs, reason = "the names are those of the report")]
@@ -128,7 +100,6 @@ pub struct ConsumeCounters {
     pub may_lack_versions: AtomicBool,
     /// The feature and the fault of the batch that the engine is retrying.
     pub(crate) retried: Mutex<Option<(String, Fault)>>,
-    pub(crate) waits: EventWaits,
     exported: OnceLock<ExportedCounters>,
 }
 
@@ -173,7 +144,7 @@ impl ConsumeCounters {
     /// waits for, if there is one.
     #[doc(hidden)]
     pub fn first_wait(&self) -> (u64, Option<String>) {
-        let (number, wait) = self.waits.first();
+        let (number, wait) = self.in_flight.first_wait();
         let cause = wait.map(|(id, awaited)| match (awaited, self.retried()) {
             (Awaited::Sink, Some((id, fault))) => format!(
                 "the feature {id:?} waits for the sink: {}",

@@ -1,7 +1,8 @@
-//! What the unfinished events of a consumer wait for.
+//! The unfinished events of a consumer, and what they wait for.
 
 use std::collections::BTreeMap;
 
+use geoclaim_common::Timestamp;
 use parking_lot::Mutex;
 
 /// What an event waits for.
@@ -12,43 +13,83 @@ pub(crate) enum Awaited {
     DeadLetter,
 }
 
-/// The events whose work has begun. Each has a number, which gives the order of their starts.
+/// The timestamp of an event, and a number that tells it from others of that time.
+pub(crate) type InFlightKey = (Timestamp, u64);
+
+/// Events that a consumer has received and not finished, by their timestamps.
 #[derive(Debug, Default)]
-pub(crate) struct EventWaits(Mutex<WaitList>);
+pub struct InFlightEvents(Mutex<WaitList>);
 
 #[derive(Debug, Default)]
 struct WaitList {
-    last_number: u64,
-    features: BTreeMap<u64, (String, Awaited)>,
+    received: u64,
+    begun: u64,
+    /// An event has a wait only during its work.
+    events: BTreeMap<InFlightKey, Option<EventWait>>,
 }
 
-impl EventWaits {
-    /// Adds an event of a feature. Returns its number, which is never 0.
-    pub(crate) fn begin(&self, feature_id: String) -> u64 {
-        let list = &mut *self.0.lock();
-        list.last_number += 1;
-        list.features
-            .insert(list.last_number, (feature_id, Awaited::Sink));
-        list.last_number
+#[derive(Debug)]
+struct EventWait {
+    /// Number of events whose work has begun before.
+    number: u64,
+    feature_id: String,
+    awaited: Awaited,
+}
+
+impl InFlightEvents {
+    /// Returns the number of events, and the earliest timestamp.
+    pub fn oldest(&self) -> (u64, Option<Timestamp>) {
+        let events = &self.0.lock().events;
+        (events.len() as u64, events.keys().next().map(|key| key.0))
     }
 
-    pub(crate) fn change(&self, number: u64, awaited: Awaited) {
-        if let Some((_, current)) = self.0.lock().features.get_mut(&number) {
-            *current = awaited;
+    pub(crate) fn add(&self, since: Timestamp) -> InFlightKey {
+        let mut list = self.0.lock();
+        let key = (since, list.received);
+        list.received += 1;
+        list.events.insert(key, None);
+        key
+    }
+
+    pub(crate) fn begin_work(&self, key: InFlightKey, feature_id: String) {
+        let mut list = self.0.lock();
+        let wait = EventWait {
+            number: list.begun,
+            feature_id,
+            awaited: Awaited::Sink,
+        };
+        list.begun += 1;
+        list.events.insert(key, Some(wait));
+    }
+
+    pub(crate) fn wait_for(&self, key: InFlightKey, awaited: Awaited) {
+        if let Some(Some(wait)) = self.0.lock().events.get_mut(&key) {
+            wait.awaited = awaited;
         }
     }
 
-    pub(crate) fn end(&self, number: u64) {
-        self.0.lock().features.remove(&number);
+    pub(crate) fn end_work(&self, key: InFlightKey) {
+        if let Some(wait) = self.0.lock().events.get_mut(&key) {
+            *wait = None;
+        }
     }
 
-    /// Returns the number of the first unfinished event, with its feature and what it waits for.
-    /// Without one, returns the number that the next event gets.
-    pub(crate) fn first(&self) -> (u64, Option<(String, Awaited)>) {
+    pub(crate) fn remove(&self, key: InFlightKey) {
+        self.0.lock().events.remove(&key);
+    }
+
+    /// Returns the number of the event whose work has begun first, with its feature and what it
+    /// waits for. Without one, returns the number that the next event gets. Visits all events.
+    pub(crate) fn first_wait(&self) -> (u64, Option<(String, Awaited)>) {
         let list = self.0.lock();
-        match list.features.first_key_value() {
-            Some((number, wait)) => (*number, Some(wait.clone())),
-            None => (list.last_number + 1, None),
+        match list
+            .events
+            .values()
+            .flatten()
+            .min_by_key(|wait| wait.number)
+        {
+            Some(wait) => (wait.number, Some((wait.feature_id.clone(), wait.awaited))),
+            None => (list.begun, None),
         }
     }
 }
@@ -59,17 +100,34 @@ mod tests {
 
     #[test]
     fn an_event_stays_the_first_while_later_ones_pass_it() {
-        let waits = EventWaits::default();
-        let rhine = waits.begin("rhine".into());
-        waits.change(rhine, Awaited::Body);
-        waits.end(waits.begin("elbe".into()));
-        assert_eq!(
-            waits.first(),
-            (rhine, Some(("rhine".into(), Awaited::Body)))
-        );
+        let events = InFlightEvents::default();
+        let elbe = events.add(Timestamp::from_millis(1));
+        let rhine = events.add(Timestamp::from_millis(2));
+        events.begin_work(rhine, "rhine".into());
+        events.wait_for(rhine, Awaited::Body);
+        let first = (0, Some(("rhine".into(), Awaited::Body)));
 
-        waits.end(rhine);
-        waits.change(rhine, Awaited::Sink);
-        assert_eq!(waits.first(), (3, None));
+        events.begin_work(elbe, "elbe".into());
+        assert_eq!(events.first_wait(), first);
+        events.remove(elbe);
+        assert_eq!(events.first_wait(), first);
+
+        events.remove(rhine);
+        events.wait_for(rhine, Awaited::Sink);
+        assert_eq!(events.first_wait(), (2, None));
+    }
+
+    #[test]
+    fn an_event_is_in_flight_but_does_not_wait_before_and_after_its_work() {
+        let events = InFlightEvents::default();
+        let [done, queued, _] = [1, 1, 2].map(|time| events.add(Timestamp::from_millis(time)));
+        events.begin_work(done, "rhine".into());
+        events.end_work(done);
+        assert_eq!(events.first_wait(), (1, None));
+        assert_eq!(events.oldest(), (3, Some(Timestamp::from_millis(1))));
+
+        events.remove(done);
+        events.remove(queued);
+        assert_eq!(events.oldest(), (1, Some(Timestamp::from_millis(2))));
     }
 }

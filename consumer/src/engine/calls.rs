@@ -24,7 +24,7 @@ use super::{
     ordering::OrderingFilter,
     record::{EngineContext, PendingChange},
 };
-use crate::{report::ConsumeCounters, sink::Change};
+use crate::{report::ConsumeCounters, sink::Change, waits::InFlightKey};
 
 tokio::task_local! {
     pub(super) static CALLS: Arc<BatchCalls>;
@@ -36,7 +36,7 @@ struct CalledRecord {
     position: LogPosition,
     span: Span,
     assignment: Arc<Assignment>,
-    wait: u64,
+    key: InFlightKey,
 }
 
 /// The place of a change in its batch, and the result of its call.
@@ -60,7 +60,7 @@ impl BatchCalls {
             position: change.position,
             span: in_flight.ticket.span().clone(),
             assignment: Arc::clone(in_flight.ticket.assignment()),
-            wait: in_flight.ticket.wait,
+            key: in_flight.ticket.key,
         };
         // A replica makes no calls, and has large batches.
         let batch = context.sink.replica().map_or(batch, |_| &[]);
@@ -130,7 +130,7 @@ pub async fn call_once(
     let result = call.instrument(calls.records[place].span.clone()).await;
     if result.is_ok() {
         // The record ends only with its batch, but is not what that waits for.
-        calls.counters.waits.end(calls.records[place].wait);
+        calls.counters.in_flight.end_work(calls.records[place].key);
     }
     let ended = (place, result.clone());
     calls.ended.lock().insert(change.feature_id.clone(), ended);

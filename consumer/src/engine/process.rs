@@ -35,7 +35,7 @@ fn compare(
 impl EngineContext {
     /// Executes the next step of a record, or returns the work that is left.
     pub(super) fn process(self: &Arc<Self>, parsed: ParsedRecord) -> Processing {
-        let mut in_flight = parsed.in_flight;
+        let in_flight = parsed.in_flight;
         let position = parsed.position;
         // Fencing: dropping the record leaves its offset unfinished for the new owner.
         if in_flight.ticket.is_fenced() {
@@ -43,6 +43,8 @@ impl EngineContext {
         }
 
         in_flight.ticket.begin_work(match &parsed.step {
+            // It counts as progress, but never waits.
+            RecordStep::End(_) => String::new(),
             RecordStep::Tell(change) => change.feature_id.clone(),
             RecordStep::Examine(wanted, _) | RecordStep::Fetch(wanted, _) => {
                 wanted.envelope.feature_id.clone()

@@ -14,7 +14,7 @@ use tracing::Span;
 
 use crate::{
     report::{ConsumeCounters, Outcome, add},
-    waits::Awaited,
+    waits::{Awaited, InFlightKey},
 };
 
 /// What waits for the end of a record or a row.
@@ -43,12 +43,9 @@ pub(super) struct RecordTicket {
     partition: i32,
     offset: i64,
     assignment: Arc<Assignment>,
-    /// Timestamp of the record.
-    since: Timestamp,
+    pub(super) key: InFlightKey,
     counters: Arc<ConsumeCounters>,
     span: Span,
-    /// Number of the record among the waits of the counters; 0 before its work begins.
-    pub(super) wait: u64,
 }
 
 impl RecordTicket {
@@ -73,26 +70,24 @@ impl RecordTicket {
             Receipt::Record(ticket) => (ticket.partition(), ticket.offset()),
             Receipt::Row { position, .. } => (position.partition, position.offset),
         };
-        counters.in_flight.begin(since);
         Self {
             receipt: Some(receipt),
             partition,
             offset,
             assignment,
-            since,
+            key: counters.in_flight.add(since),
             counters: Arc::clone(counters),
             span,
-            wait: 0,
         }
     }
 
     /// Notes that the work on the record begins. From now on, it can make its job stuck.
-    pub(super) fn begin_work(&mut self, feature_id: String) {
-        self.wait = self.counters.waits.begin(feature_id);
+    pub(super) fn begin_work(&self, feature_id: String) {
+        self.counters.in_flight.begin_work(self.key, feature_id);
     }
 
     pub(super) fn wait_for(&self, awaited: Awaited) {
-        self.counters.waits.change(self.wait, awaited);
+        self.counters.in_flight.wait_for(self.key, awaited);
     }
 
     /// Returns the span of the record. It ends when the ticket is dropped.
@@ -102,7 +97,7 @@ impl RecordTicket {
 
     /// Returns the timestamp of the record, or the time of its arrival if it has none.
     pub(super) fn since(&self) -> Timestamp {
-        self.since
+        self.key.0
     }
 
     /// Returns the assignment of the record's partition.
@@ -150,8 +145,7 @@ impl RecordTicket {
 
 impl Drop for RecordTicket {
     fn drop(&mut self) {
-        self.counters.in_flight.end(self.since);
-        self.counters.waits.end(self.wait);
+        self.counters.in_flight.remove(self.key);
         if let Some(receipt) = &self.receipt {
             if let Receipt::Row { has_unfinished, .. } = receipt {
                 has_unfinished.store(true, Ordering::Relaxed);
