@@ -92,9 +92,7 @@ impl OpenedRead {
         let (StateRows::Table(files, table, _), Some(result)) = (&self.rows, &self.table) else {
             return Ok(TableDescription::default());
         };
-        let has = |table: &ReleasedTable, name: &String| {
-            table.schema.columns.iter().any(|it| it.name == *name)
-        };
+        let has = |table: &ReleasedTable, name: &String| table.schema.column(name).is_some();
         let mut description = files.description(table).await.map_err(awaiting_mirror)?;
         description
             .columns

@@ -175,6 +175,12 @@ impl Rows {
         }
     }
 
+    /// Returns the position of the column with a name.
+    #[doc(hidden)]
+    pub fn position_of(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name == name)
+    }
+
     /// Returns the value of a row in the column with an index.
     pub fn cell(&self, column: usize, row: usize) -> Cell<'_> {
         Cell::at(&self.cells[column], &self.columns[column].kind, row)
@@ -274,7 +280,7 @@ impl Rows {
         let mut cells = Vec::with_capacity(columns.len());
         for (at, Column { name, kind }) in columns.iter().enumerate() {
             let same_place = self.columns.get(at).filter(|it| it.name == *name);
-            let search = || self.columns.iter().position(|it| it.name == *name);
+            let search = || self.position_of(name);
             cells.push(match same_place.map(|_| at).or_else(search) {
                 Some(own) => cast(&self.cells[own], &self.columns[own].kind, kind)
                     .map_err(|row| (row, Unfit::of(at, &self.cell(own, row))))?,

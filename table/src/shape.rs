@@ -115,7 +115,7 @@ impl TableShape {
     #[must_use]
     pub fn like_source(&self) -> Self {
         let mut widths = self.widths.clone();
-        widths.retain(|name, _| self.columns.iter().any(|it| it.name == *name));
+        widths.retain(|name, _| self.column(name).is_some());
         Self {
             geometry_name: self.geometry_name.clone(),
             widths,
@@ -172,6 +172,12 @@ impl TableShape {
     /// Returns whether GeoJSON can hold all its geometries.
     pub fn is_straight(&self) -> bool {
         self.measures.is_none() && self.extended_types.is_empty() && self.edges.is_none()
+    }
+
+    /// Returns the column with a name.
+    #[doc(hidden)]
+    pub fn column(&self, name: &str) -> Option<&SchemaColumn> {
+        self.columns.iter().find(|column| column.name == name)
     }
 
     /// Returns what its geometries lose on their way to a destination, where they have the shape `result`.

@@ -91,7 +91,7 @@ impl TableChoice {
             };
             shape.columns.clear();
             for name in key.into_iter().chain(names) {
-                match source.columns.iter().find(|it| it.name == *name) {
+                match source.column(name) {
                     Some(column) if shape.columns.contains(column) => {}
                     Some(column) => shape.columns.push(column.clone()),
                     // Each table has these.

@@ -78,7 +78,7 @@ fn namesakes(
     let mut found = Vec::new();
     for batch in files.scan(table, worker).sorted()? {
         let rows = batch?()?;
-        let Some(at) = rows.columns.iter().position(|it| it.name == column) else {
+        let Some(at) = rows.position_of(column) else {
             continue;
         };
         for row in 0..rows.len() {

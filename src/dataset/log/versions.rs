@@ -145,10 +145,6 @@ fn name_of(row: &Rows, withheld: &BTreeSet<String>) -> Option<String> {
     name.text().filter(|it| !it.is_empty()).map(str::to_owned)
 }
 
-fn place_of(row: &Rows, column: &str) -> Option<usize> {
-    row.columns.iter().position(|it| it.name == column)
-}
-
 /// Returns the values that differ, in the order of the columns. A missing one counts as null.
 fn value_changes(old: Option<&RowVersion<'_>>, new: Option<&RowVersion<'_>>) -> Vec<ValueChange> {
     let mut names = Vec::new();
@@ -165,14 +161,14 @@ fn value_changes(old: Option<&RowVersion<'_>>, new: Option<&RowVersion<'_>>) -> 
     });
     let value_of = |side: Option<&RowVersion<'_>>, column: &str| {
         let value =
-            side.and_then(|it| Some(FieldValue::at(&it.row, place_of(&it.row, column)?, 0)));
+            side.and_then(|it| Some(FieldValue::at(&it.row, it.row.position_of(column)?, 0)));
         value.unwrap_or(FieldValue::Null)
     };
     let mut comparer = ValueComparer::default();
     names.retain(|column| {
         comparer.differ(compared.each_ref().map(|side| {
             let row = side.as_ref()?;
-            Some((row, place_of(row, column)?, 0))
+            Some((row, row.position_of(column)?, 0))
         }))
     });
     let change = |column: String| ValueChange {

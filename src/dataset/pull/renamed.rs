@@ -93,7 +93,7 @@ impl PullJob {
 
 fn has_columns_of(layer: &HeldLayer, table: &ReleasedTable) -> bool {
     let shape = &layer.status.shape;
-    let has = |name: &str| table.schema.columns.iter().any(|it| it.name == name);
+    let has = |name: &str| table.schema.column(name).is_some();
     shape.lacks_geometry == table.schema.lacks_geometry
         && shape.columns.iter().all(|it| has(&it.name))
 }

@@ -174,7 +174,7 @@ pub(crate) fn encode(rows: &Rows, shape: Option<&TableShape>) -> Result<Bytes> {
     );
     let mut ids: ArrayRef = Arc::new(rows.ids.clone());
     if let Some(TableKey::Column(key)) = shape.map(|it| &it.key)
-        && let Some(at) = rows.columns.iter().position(|it| it.name == *key)
+        && let Some(at) = rows.position_of(key)
         && ids_in(&rows.cells[at], &rows.columns[at].kind).is_some_and(|it| it == rows.ids)
     {
         metadata.push(KeyValue::new(ID_COLUMN.to_owned(), key.clone()));

@@ -223,7 +223,7 @@ impl UpsertFitter<'_> {
         let is_csv = source.schema.is_some() && !source.has_types;
         let mut cells = Vec::new();
         for Column { name, kind } in self.columns.iter() {
-            let Some(at) = rows.columns.iter().position(|own| own.name == *name) else {
+            let Some(at) = rows.position_of(name) else {
                 cells.push(new_null_array(&kind.arrow(), rows.len()));
                 continue;
             };
@@ -266,7 +266,7 @@ impl UpsertFitter<'_> {
     fn identified(&self, rows: &Rows) -> Result<Rows, Misfit> {
         let spelling = spelling_of(self.table);
         let key = match &self.table.schema.key {
-            TableKey::Column(name) => rows.columns.iter().position(|it| it.name == *name),
+            TableKey::Column(name) => rows.position_of(name),
             _ => None,
         };
         let has_numbers = matches!(self.table.schema.key, TableKey::Whole(_));

@@ -191,10 +191,7 @@ pub(super) fn origins_of_upserts(
 pub(super) fn spelling_of(table: &ReleasedTable) -> IdSpelling {
     use ColumnType::{Int16, Int32, Int64, Uint64, Uuid};
     let kind = match &table.schema.key {
-        TableKey::Column(name) => {
-            let column = table.schema.columns.iter().find(|it| it.name == *name);
-            column.map(|it| it.kind)
-        }
+        TableKey::Column(name) => table.schema.column(name).map(|column| column.kind),
         TableKey::Whole(_) => Some(Int64),
         TableKey::Text => None,
     };

@@ -136,7 +136,7 @@ impl<'a> StatisticsCollector<'a> {
 
     /// Adds the ids of typed rows.
     pub(super) fn add_ids(&mut self, rows: &Rows) {
-        let column = rows.columns.iter().position(|it| it.name == self.id_column);
+        let column = rows.position_of(self.id_column);
         let mut writer = JsonWriter::new(self.source.spelling);
         for row in 0..rows.len() {
             let id = rows.id(row);

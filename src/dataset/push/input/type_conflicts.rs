@@ -73,11 +73,7 @@ impl TypeConflicts {
         let columns = before.columns.iter();
         let columns = columns.filter(|old| self.0.contains_key(&old.name));
         let all = Vec::from_iter(columns.filter_map(|old| {
-            let new = table
-                .schema
-                .columns
-                .iter()
-                .find(|new| new.name == old.name)?;
+            let new = table.schema.column(&old.name)?;
             Some(self.describe(old, new))
         }));
         let notes = InputNotes::default();
@@ -89,7 +85,7 @@ impl TypeConflicts {
 }
 
 fn first_conflict(rows: &Rows, old: &SchemaColumn, is_csv: bool) -> Option<String> {
-    let column = rows.columns.iter().position(|it| it.name == old.name)?;
+    let column = rows.position_of(&old.name)?;
     (0..rows.len()).find_map(|row| {
         let value = match FieldValue::at(rows, column, row) {
             FieldValue::Null => return None,

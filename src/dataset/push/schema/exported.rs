@@ -22,7 +22,7 @@ pub(crate) fn own_layer(dataset: &str, table: &ReleasedTable) -> WrittenLayer {
 /// Gives the shape of an export the details of the one `before`, as far as its rows allow that.
 pub(super) fn continue_shape(shape: &mut TableShape, before: &TableShape, stats: &RowStatistics) {
     for column in &mut shape.columns {
-        let Some(old) = before.columns.iter().find(|old| old.name == column.name) else {
+        let Some(old) = before.column(&column.name) else {
             continue;
         };
         // An export writes a column without a type as text.

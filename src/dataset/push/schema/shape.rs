@@ -219,7 +219,7 @@ pub(crate) fn breaks(
     for old @ SchemaColumn { name, .. } in &before.columns {
         let is_respelled =
             |new: &SchemaColumn| differ_in_case(&new.name, name) && !before.columns.contains(new);
-        match now.columns.iter().find(|it| it.name == *name) {
+        match now.column(name) {
             None if old.kind == ColumnType::Null && now.columns.iter().any(is_respelled) => {}
             None if table.rules.withholds(name) => found.push(format!(
                 "the column {name:?} is left out by the choice of columns"
