@@ -2,21 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, store::open_source};
+use geoclaim_common::{Fault, FaultKind};
 
 use super::{PullJob, group::HeldLayer, note::CopyNote, plan::PullPlan, run::leading};
 use crate::{
     JobFuture, TableDiff,
-    base::{
-        address::check_name,
-        selection::{TableChoice, TableSelection, in_table},
-    },
+    base::selection::{TableChoice, TableSelection, in_table},
     dataset::diff::{DiffDetail, TableSide, compare, compare_table},
     read::RowReading,
-    release::{
-        InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, awaiting_mirror,
-        no_dataset,
-    },
+    release::{InputRules, Release, ReleaseFiles, ReleasePointer, ReleasedTable, awaiting_mirror},
 };
 
 /// A layer as it is, and as the pull would make it. At least one of both exists.
@@ -67,19 +61,12 @@ impl PullJob {
             let job = self.of_one_layer().await?;
             let held = job.held().await?;
             let note = job.wanted(leading(&held).cloned()).await?;
-            let url = job.store.clone().unwrap_or_else(|| note.store.clone());
-            let topic = job.topic.clone().unwrap_or_else(|| note.topic.clone());
-            check_name(&topic)?;
-            let (store, traffic) = open_source(&url, job.memory.clone())?;
-            let files = ReleaseFiles::of(&store, &topic);
-            let offered = files.pointer().await;
-            let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
-            let offered = offered.map_err(|fault| note.advise(&url, fault))?;
+            let source = job.open_source(&note).await?;
             let mut diff = tokio::select! {
-                diff = job.compare_layers(&held, note, (&files, &offered), &shown, detail) => diff?,
-                outage = traffic.outage() => return Err(outage),
+                diff = job.compare_layers(&held, note, (&source.files, &source.offered), &shown, detail) => diff?,
+                outage = source.traffic.outage() => return Err(outage),
             };
-            diff.topic = Some(topic);
+            diff.topic = Some(source.topic);
             Ok(diff)
         })
     }
@@ -157,7 +144,7 @@ impl PullJob {
         let mut gone = Vec::new();
         // A pull drops a column without counting its rows as changed.
         if let (Some(before), Some(now), None) = (before, now, &reading.choice.columns) {
-            let names = Vec::from_iter(now.schema.columns.iter().map(|it| it.name.clone()));
+            let names = now.column_names();
             gone.extend(
                 before
                     .schema

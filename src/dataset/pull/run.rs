@@ -78,6 +78,15 @@ pub(super) fn leading(held: &[HeldLayer]) -> Option<&CopyNote> {
     held.iter().map(|it| &it.note).max_by_key(|it| it.number)
 }
 
+/// The dataset that a pull reads.
+pub(super) struct PullSource {
+    url: String,
+    pub(super) topic: String,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) files: ReleaseFiles,
+    pub(super) offered: ReleasePointer,
+}
+
 impl PullJob {
     /// Runs the job on its layer. With [`RowScope::Changes`], it does as little as makes the layer right.
     pub(super) async fn run(&self, scope: RowScope) -> Result<PullOutcome, Fault> {
@@ -142,15 +151,14 @@ impl PullJob {
             return Err(Fault::new(FaultKind::Missing, detail));
         }
         let mut note = self.wanted(leading(&held).cloned()).await?;
-        let url = self.store.clone().unwrap_or_else(|| note.store.clone());
-        let topic = self.topic.clone().unwrap_or_else(|| note.topic.clone());
-        check_name(&topic)?;
-        let (store, traffic) = open_source(&url, self.memory.clone())?;
+        let PullSource {
+            url,
+            topic,
+            traffic,
+            files,
+            offered,
+        } = self.open_source(&note).await?;
         all_traffic.push(Arc::clone(&traffic));
-        let files = ReleaseFiles::of(&store, &topic);
-        let offered = files.pointer().await;
-        let offered = offered.and_then(|it| it.ok_or_else(|| no_dataset(&url, Some(&topic))));
-        let offered = offered.map_err(|fault| note.advise(&url, fault))?;
         tracing::info!(
             dataset = topic,
             release = offered.number,
@@ -182,6 +190,28 @@ impl PullJob {
             Err(fault) if scope != RowScope::Check => Err(awaiting_mirror(fault)),
             done => Ok(done?.map(|(layers, note)| PullOutcome::of(layers, &note, &topic))),
         }
+    }
+
+    /// Opens the dataset of the job, or else that of the note, and finds its latest release.
+    pub(super) async fn open_source(&self, note: &CopyNote) -> Result<PullSource, Fault> {
+        let url = self.store.as_ref().unwrap_or(&note.store).clone();
+        let topic = self.topic.as_ref().unwrap_or(&note.topic).clone();
+        check_name(&topic)?;
+
+        let (store, traffic) = open_source(&url, self.memory.clone())?;
+        let files = ReleaseFiles::of(&store, &topic);
+        let offered = files
+            .pointer()
+            .await
+            .and_then(|pointer| pointer.ok_or_else(|| no_dataset(&url, Some(&topic))))
+            .map_err(|fault| note.advise(&url, fault))?;
+        Ok(PullSource {
+            url,
+            topic,
+            traffic,
+            files,
+            offered,
+        })
     }
 
     /// Brings the layers to their release, or compares them with it. Also returns the note that they share then.
