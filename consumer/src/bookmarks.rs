@@ -229,9 +229,10 @@ impl Bookmarks {
             offset: committed,
             timestamp: None,
         };
-        match committed < self.log_start(partition) || self.begin_after(&at) {
-            true => self.reached(partition),
-            false => self.reached(partition).min(committed),
+        if committed < self.log_start(partition) || self.begin_after(&at) {
+            self.reached(partition)
+        } else {
+            self.reached(partition).min(committed)
         }
     }
 

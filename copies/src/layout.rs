@@ -169,11 +169,12 @@ impl TableLayout {
         let at = own.unwrap_or(0);
         let is_whole = columns[at].is_whole();
         // Programs do not show the key of a GeoPackage among its fields, so a column stays a field.
-        let key = match !is_sqlite
+        let key = if !is_sqlite
             || (is_whole && (own.is_none() || columns[at].name.eq_ignore_ascii_case("fid")))
         {
-            true => (columns[at].name.clone(), Some(at)),
-            false => (column("fid", ColumnType::Int64).name, None),
+            (columns[at].name.clone(), Some(at))
+        } else {
+            (column("fid", ColumnType::Int64).name, None)
         };
         if is_sqlite && key.1.is_some() {
             "INTEGER".clone_into(&mut columns[at].declared);

@@ -129,8 +129,10 @@ async fn missed_by_a_region(
     let mut missed = HashSet::new();
     for ids in Vec::from_iter(events.sent.keys().cloned()).chunks(PAGE as usize) {
         let entries = ledger.events("", ids).await?;
-        let recorded = entries.iter().map(|it| (&*it.event_id, &*it.consumer));
-        let recorded: HashSet<(&str, &str)> = recorded.collect();
+        let recorded: HashSet<(&str, &str)> = entries
+            .iter()
+            .map(|it| (&*it.event_id, &*it.consumer))
+            .collect();
         for id in ids {
             let mut regions = events.sent[id].planned.regions.iter();
             if !regions.all(|region| recorded.contains(&(id.as_str(), &**region))) {

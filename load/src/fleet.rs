@@ -23,9 +23,12 @@ pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
             &"it crosses the antimeridian; hint: give another box",
         ));
     }
-    let between = |from: f64, to: f64, step: u16, steps: u16| match step == steps {
-        true => to,
-        false => from + (to - from) * f64::from(step) / f64::from(steps),
+    let between = |from: f64, to: f64, step: u16, steps: u16| {
+        if step == steps {
+            to
+        } else {
+            from + (to - from) * f64::from(step) / f64::from(steps)
+        }
     };
     let (rows, mut regions) = (count.isqrt(), Vec::new());
     for row in 0..rows {

@@ -46,8 +46,8 @@ pub fn plot(seconds: &[SecondOfRun]) -> String {
         .flat_map(|(_, _, values)| values.iter().flatten())
         .fold(1.0, |a: f64, b| a.max(*b));
     let step = round_step(most / 4.0);
-    let ticks = (0..=4).map(|n| n as f64 * step);
-    let ticks: Vec<(f64, String)> = ticks
+    let ticks: Vec<(f64, String)> = (0..=4)
+        .map(|n| n as f64 * step)
         .map(|tick| (tick / (4.0 * step), tick.to_string()))
         .collect();
     panel(

@@ -271,8 +271,9 @@ fn rows<'a>(old: Option<&'a DiffSide>, side: &'a DiffSide) -> Vec<Vec<Option<Str
     let old_values = || old.into_iter().flat_map(|old| &old.values).map(pair);
     let before: HashMap<&str, Option<&str>> = old_values().collect();
     let names: HashSet<&str> = side.values.iter().map(|value| pair(value).0).collect();
-    let dropped = old_values().filter(|(name, _)| !names.contains(name));
-    let dropped = dropped.map(|(name, _)| (name, None));
+    let dropped = old_values()
+        .filter(|(name, _)| !names.contains(name))
+        .map(|(name, _)| (name, None));
     let row = |(name, value): (&'a str, Option<&'a str>)| {
         let earlier = before.get(name).copied().flatten();
         let name = Some(name.to_owned());

@@ -21,8 +21,10 @@ pub(crate) struct AreaOutline {
 
 impl From<&Area> for AreaOutline {
     fn from(area: &Area) -> Self {
-        let polygons = area.polygons.iter();
-        let polygons = polygons.map(|polygon| polygon.orient(Direction::Default));
+        let polygons = area
+            .polygons
+            .iter()
+            .map(|polygon| polygon.orient(Direction::Default));
         let mut union = geo::MultiPolygon::from_iter(polygons);
         if union.0.len() > 1 {
             // The buffer of a line consists of polygons that overlap.

@@ -150,8 +150,9 @@ impl Connection {
 
     /// Returns the name of the topic for dead letters.
     pub fn dead_letter_topic_name(&self) -> String {
-        let named = self.dead_letter_topic.clone();
-        named.unwrap_or_else(|| default_dead_letters(&self.topic))
+        self.dead_letter_topic
+            .clone()
+            .unwrap_or_else(|| default_dead_letters(&self.topic))
     }
 
     /// Returns a resolver that fetches and verifies the bodies of the store.
@@ -245,9 +246,10 @@ impl Connection {
             return Err(Fault::configuration(detail).about(Setting::Store));
         }
         let store = open(&self.store)?;
-        Ok(match self.store.starts_with("memory://") {
-            true => Arc::clone(self.memory.get_or_init(|| store)),
-            false => store,
+        Ok(if self.store.starts_with("memory://") {
+            Arc::clone(self.memory.get_or_init(|| store))
+        } else {
+            store
         })
     }
 

@@ -82,9 +82,10 @@ impl LayerOwners {
             is_read_only: true,
             ..self.options.clone()
         };
-        match self.url.keeps_state() {
-            true => self.url.open(&options, SinkContext::quiet("")).await,
-            false => Err(no_owners()),
+        if self.url.keeps_state() {
+            self.url.open(&options, SinkContext::quiet("")).await
+        } else {
+            Err(no_owners())
         }
     }
 

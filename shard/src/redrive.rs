@@ -30,9 +30,12 @@ impl Connection {
         let facts = blocking(move || facts_of_existing(&asked.0, &asked.1)).await?;
         // If the limit is unknown, the broker decides.
         let bytes = facts.max_message_bytes.unwrap_or(kafka.receive_bytes());
-        let open = |topic: &str| match sends {
-            true => KafkaWriter::open(kafka, topic, bytes).map(|sink| Some(Arc::new(sink) as _)),
-            false => Ok(None),
+        let open = |topic: &str| {
+            if sends {
+                KafkaWriter::open(kafka, topic, bytes).map(|sink| Some(Arc::new(sink) as _))
+            } else {
+                Ok(None)
+            }
         };
         let redrive = Redrive {
             resolver,

@@ -106,9 +106,10 @@ pub(crate) async fn clean_local(
         return Ok(());
     };
     let lock = PublisherLock::take(directory)?.filter(|_| directory.owns(connection.store_url()));
-    let (mut unused, old_patches) = match directory.owns(connection.store_url()) {
-        true => stored_bodies(&store).await?,
-        false => Default::default(),
+    let (mut unused, old_patches) = if directory.owns(connection.store_url()) {
+        stored_bodies(&store).await?
+    } else {
+        Default::default()
     };
     // Beside a publisher, only old patches go.
     unused.retain(|_| lock.is_some());
@@ -310,9 +311,10 @@ async fn unreferenced(
         let snapshots = Snapshots::of(store, &name, Some(&span(&of_topic).await?.id));
         other_states.retain(|folder| Some(&**folder) != snapshots.folder.filename());
         let is_own = name == connection.topic_name();
-        let kept = match is_own {
-            true => None,
-            false => KeptSnapshots::find(&snapshots, KeepRule::All).await?,
+        let kept = if is_own {
+            None
+        } else {
+            KeptSnapshots::find(&snapshots, KeepRule::All).await?
         };
         if let Some(kept) = &kept {
             drop_claims(kept, &mut unused).await?;

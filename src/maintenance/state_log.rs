@@ -147,8 +147,10 @@ impl StateLog {
 
 /// Returns whether a snapshot has records that a group has not read.
 fn is_behind(offsets: &BTreeMap<i32, CommittedOffset>, manifest: &Manifest) -> bool {
-    let mut ends = manifest.offsets.iter();
-    ends.any(|(id, end)| offsets.get(id).map_or(0, |offset| offset.next) < *end)
+    manifest
+        .offsets
+        .iter()
+        .any(|(id, end)| offsets.get(id).map_or(0, |offset| offset.next) < *end)
 }
 
 impl ReferenceLog for StateLog {

@@ -80,13 +80,14 @@ impl FeatureReceiver {
         if self.system.is_none()
             && let Some(plain) = PlainFeature::of(&row.envelope, areas)
         {
-            return Ok(Some(match areas.admits(plain.id, || plain.properties) {
-                true => RegionFeature::of_plain(plain),
-                false => RegionFeature::bare(plain.id.to_owned(), FeatureChange::Left),
+            return Ok(Some(if areas.admits(plain.id, || plain.properties) {
+                RegionFeature::of_plain(plain)
+            } else {
+                RegionFeature::bare(plain.id.to_owned(), FeatureChange::Left)
             }));
         }
-        let change = StateRow::examine(&row.envelope, row.entry.position, areas);
-        let change = change.filter(|it| it.state().is_none_or(|it| selection.leaves_whole(it)));
+        let change = StateRow::examine(&row.envelope, row.entry.position, areas)
+            .filter(|it| it.state().is_none_or(|it| selection.leaves_whole(it)));
         change.map(|it| self.feature_of(&it)).transpose()
     }
 

@@ -66,9 +66,10 @@ impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
         let (rows, bytes) = &mut self.batch;
         *bytes += row.envelope.len();
         rows.push(row);
-        match rows.len() < BATCH.0 && *bytes < BATCH.1 {
-            true => Ok(()),
-            false => self.end_batch(),
+        if rows.len() < BATCH.0 && *bytes < BATCH.1 {
+            Ok(())
+        } else {
+            self.end_batch()
         }
     }
 

@@ -40,8 +40,11 @@ fn not_found(name: &str) -> String {
 /// Returns the name of the folder with the snapshots: `TOPIC`, or `TOPIC.ID` for a local topic.
 async fn folder(store: &Store, topic: Option<&str>) -> Result<String, Fault> {
     let listed = store.list_with_delimiter(Some(&Path::from(STATE))).await?;
-    let all = listed.common_prefixes.iter().filter_map(Path::filename);
-    let all: Vec<&str> = all.collect();
+    let all: Vec<&str> = listed
+        .common_prefixes
+        .iter()
+        .filter_map(Path::filename)
+        .collect();
     if let Some(exact) = topic.filter(|topic| all.contains(topic)) {
         return Ok(exact.to_owned());
     }

@@ -170,8 +170,8 @@ impl DatasetSite {
             return Ok(Vec::new());
         };
         let folder = directory.join(RELEASES).join(self.name());
-        let found = store::staging_files(&folder, &|_| true);
-        let found = found.map_err(|error| cannot_clean(&folder, &error))?;
+        let found = store::staging_files(&folder, &|_| true)
+            .map_err(|error| cannot_clean(&folder, &error))?;
         let unfinished = |(file, bytes): (PathBuf, u64)| {
             let (name, _) = file
                 .strip_prefix(&folder)

@@ -183,9 +183,10 @@ impl ConnectionArgs {
 
     /// Returns the connection to a dataset, which can have a store alone.
     pub(crate) fn connect_to_dataset(&self) -> Result<Connection, Failure> {
-        match self.is_empty() {
-            true => Ok(Connection::dataset(self.store()?, self.topic()?).on_notice(output::notice)),
-            false => self.connect(),
+        if self.is_empty() {
+            Ok(Connection::dataset(self.store()?, self.topic()?).on_notice(output::notice))
+        } else {
+            self.connect()
         }
     }
 

@@ -32,9 +32,10 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
         previous = text;
 
         if has_password(text) {
-            let advice = match text.contains("http://") || text.contains("https://") {
-                true => "write the password of a web server into ~/.netrc",
-                false => "set the password in PGPASSWORD, or the URL of a sink in geoclaim.env",
+            let advice = if text.contains("http://") || text.contains("https://") {
+                "write the password of a web server into ~/.netrc"
+            } else {
+                "set the password in PGPASSWORD, or the URL of a sink in geoclaim.env"
             };
             return Err(Failure::misuse(format!(
                 "cannot take a URL with a password from the command line, where other users can see it; hint: {advice}"

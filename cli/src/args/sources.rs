@@ -96,9 +96,10 @@ fn with_stdin(file: &Path) -> String {
             continue;
         }
         command.push(' ');
-        command += &match argument == file {
-            true => "-".to_owned(),
-            false => shell_word(argument.as_ref()),
+        command += &if argument == file {
+            "-".to_owned()
+        } else {
+            shell_word(argument.as_ref())
         };
     }
     command

@@ -121,13 +121,15 @@ pub(super) fn of_source(copy: SinkUrl, store: Option<String>, topic: Option<&str
     let job = PullJob::of_copy(copy);
     // The variable takes the place of the store in a directory.
     let is_of_directory = is_typed("--local") && std::env::var_os("GEOCLAIM_STORE").is_none();
-    let job = match is_typed("--store") || is_of_directory {
-        true => job.given(store, PullJob::store),
-        false => job.given(store, PullJob::store_once),
+    let job = if is_typed("--store") || is_of_directory {
+        job.given(store, PullJob::store)
+    } else {
+        job.given(store, PullJob::store_once)
     };
-    match is_typed("--topic") || is_typed("--dataset") {
-        true => job.given(topic, PullJob::topic),
-        false => job.given(topic, PullJob::topic_once),
+    if is_typed("--topic") || is_typed("--dataset") {
+        job.given(topic, PullJob::topic)
+    } else {
+        job.given(topic, PullJob::topic_once)
     }
 }
 

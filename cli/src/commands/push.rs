@@ -314,9 +314,10 @@ async fn finish(
 ) -> Result<ExitCode, Failure> {
     let mut pushed = watched(line, job.progress(), job).await?;
     pushed.seconds = output::seconds_waited();
-    match report.is_json() {
-        true => output::json(&pushed)?,
-        false => print(&pushed, is_dry_run),
+    if report.is_json() {
+        output::json(&pushed)?;
+    } else {
+        print(&pushed, is_dry_run);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -391,9 +392,10 @@ fn print(pushed: &Pushed, is_dry_run: bool) {
     });
     for table in pushed.tables.iter().filter(|it| it.is_new) {
         let name = output::one_line(table.table.as_deref().unwrap_or_default());
-        output::line(&match table.is_dropped {
-            true => format!("  {name}: no longer in the dataset"),
-            false => format!("  {name}: {}", counts(table)),
+        output::line(&if table.is_dropped {
+            format!("  {name}: no longer in the dataset")
+        } else {
+            format!("  {name}: {}", counts(table))
         });
     }
     if let Some(count) = pushed.unknown_deletions.filter(|count| *count > 0) {

@@ -43,9 +43,10 @@ fn describe_all(args: &SchemaArgs) -> Result<ExitCode, Failure> {
             source: source.name().to_owned(),
             schema: source.schema(args.input.read_options()?, &notes)?,
         };
-        match args.report.is_json() {
-            true => output::json(&described)?,
-            false => output::out(&text_of(&described))?,
+        if args.report.is_json() {
+            output::json(&described)?;
+        } else {
+            output::out(&text_of(&described))?;
         }
     }
     print_notes(&notes);

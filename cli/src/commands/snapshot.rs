@@ -39,9 +39,10 @@ pub(crate) async fn run(args: SnapshotArgs) -> Result<ExitCode, Failure> {
         .when(args.declare_complete, SnapshotJob::declare_complete);
     let mut report = ProgressLine::of_state(job.progress(), job).await?;
     report.seconds = output::seconds_waited();
-    match args.report.is_json() {
-        true => output::json(&report)?,
-        false => print(&report),
+    if args.report.is_json() {
+        output::json(&report)?;
+    } else {
+        print(&report);
     }
     if !report.complete && report.manifest.is_some() {
         output::warning(
@@ -57,11 +58,12 @@ fn print(report: &SnapshotReport) {
     };
     let features = output::strong(output::counted(report.features, "feature", "features"));
     let size = output::bytes(report.bytes);
-    output::line(&match report.written {
-        true => format!(
+    output::line(&if report.written {
+        format!(
             "wrote {manifest}: {features} ({size}) in {:.1} s",
             report.seconds
-        ),
-        false => format!("no new snapshot is needed: {manifest} has {features} ({size})"),
+        )
+    } else {
+        format!("no new snapshot is needed: {manifest} has {features} ({size})")
     });
 }

@@ -208,9 +208,10 @@ async fn tail(
         if let Some(record) = record {
             take(record);
         }
-        match is_stopped.load(Ordering::Relaxed) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        if is_stopped.load(Ordering::Relaxed) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
         }
     };
     let reading = tokio::task::spawn_blocking(move || {

@@ -48,9 +48,10 @@ pub(super) async fn serve(listener: TcpListener, recorder: PrometheusHandle, hea
         let recorder = recorder.clone();
         let health = Arc::clone(&health);
         let answer = service_fn(move |request| {
-            let answer = match is_local && !is_from_this_machine(&request) {
-                true => refused(),
-                false => respond(&request, &recorder, &health),
+            let answer = if is_local && !is_from_this_machine(&request) {
+                refused()
+            } else {
+                respond(&request, &recorder, &health)
             };
             async { Ok::<_, Infallible>(answer) }
         });

@@ -61,8 +61,9 @@ impl SettingsFile {
     /// Reads the file that `args` or the environment names, or `geoclaim.toml` in the current
     /// directory.
     pub(crate) fn load(args: &[OsString]) -> Result<Option<Self>, Failure> {
-        let named = super::env::option(args.iter().cloned(), "--config");
-        let named = named.or_else(|| env::var_os(VARIABLE)).map(PathBuf::from);
+        let named = super::env::option(args.iter().cloned(), "--config")
+            .or_else(|| env::var_os(VARIABLE))
+            .map(PathBuf::from);
         let found = || Some(PathBuf::from(NAME)).filter(|path| path.is_file());
         named
             .or_else(found)
@@ -116,8 +117,11 @@ impl SettingsFile {
         let typed: Vec<&str> = args.iter().skip(1).filter_map(|arg| arg.to_str()).collect();
         let is_typed = |argument: &Arg| {
             let aliases = argument.get_all_aliases().unwrap_or_default();
-            let names = aliases.into_iter().chain(argument.get_long());
-            let names: Vec<String> = names.map(|name| format!("--{name}")).collect();
+            let names: Vec<String> = aliases
+                .into_iter()
+                .chain(argument.get_long())
+                .map(|name| format!("--{name}"))
+                .collect();
             let short = argument.get_short().map(|name| format!("-{name}"));
             let is_named = |arg: &&str| {
                 let name = arg.split('=').next().unwrap_or(arg);

@@ -173,8 +173,11 @@ pub(super) fn known_by_brokers(
         Err(Code::UnknownTopicOrPartition | Code::UnknownTopic) => Some(false),
         Err(_) => None,
     };
-    let brokers = metadata.brokers().iter();
-    brokers.filter_map(|broker| knows(broker.id())).collect()
+    metadata
+        .brokers()
+        .iter()
+        .filter_map(|broker| knows(broker.id()))
+        .collect()
 }
 
 /// Waits until a new client gets metadata, or until it is clear why it gets none.

@@ -84,8 +84,9 @@ pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut
 
 /// Returns a token for a client with this `sasl.oauthbearer.config`. Blocks.
 pub(super) fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-    let region = config.and_then(|config| config.strip_prefix(REGION));
-    let region = region.ok_or("sasl.oauthbearer.method is not oidc")?;
+    let region = config
+        .and_then(|config| config.strip_prefix(REGION))
+        .ok_or("sasl.oauthbearer.method is not oidc")?;
     signed(region).map_err(|fault| match fault.kind {
         FaultKind::Unavailable => format!("{UNAVAILABLE}{fault}").into(),
         _ => format!("{REFUSED}{fault}").into(),

@@ -59,8 +59,9 @@ fn credentials() -> Result<Credentials, Fault> {
         runtime.block_on(aws_credential())
     };
     // The calling thread can belong to a runtime, in which no other may block.
-    let found = std::thread::spawn(find).join();
-    let found = found.map_err(|_| cannot("the search for credentials has failed"))??;
+    let found = std::thread::spawn(find)
+        .join()
+        .map_err(|_| cannot("the search for credentials has failed"))??;
     let (id, secret, session) = (&found.key_id, &found.secret_key, found.token.clone());
     let found = Credentials::new(id, secret, session, None, "geoclaim");
     *latest = Some((Stopwatch::start(), found.clone()));

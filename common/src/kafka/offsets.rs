@@ -125,8 +125,10 @@ pub(super) fn partition_count<C: ConsumerContext>(
 ) -> Result<usize, Fault> {
     ask(client, TopicAccess::to("Describe", topic), || {
         let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
-        let found = metadata.topics().first();
-        let found = found.ok_or(KafkaError::MetadataFetch(Code::UnknownTopic))?;
+        let found = metadata
+            .topics()
+            .first()
+            .ok_or(KafkaError::MetadataFetch(Code::UnknownTopic))?;
         match found.error() {
             Some(code) => Err(KafkaError::MetadataFetch(code.into())),
             None => Ok(found.partitions().len()),

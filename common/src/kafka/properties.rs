@@ -184,15 +184,17 @@ impl KafkaProperties {
 
     /// Returns all names and values, in the order of the names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let pairs = self.0.iter();
-        pairs.map(|(name, value)| (&**name, value.expose_secret()))
+        self.0
+            .iter()
+            .map(|(name, value)| (&**name, value.expose_secret()))
     }
 
     /// Checks that no property is refused, and that none is for Java clients.
     pub(super) fn validate(&self) -> Result<(), Fault> {
         let found = |list: &[(&'static str, &'static str)]| {
-            let mut list = list.iter();
-            list.find(|(name, _)| self.0.contains_key(*name)).copied()
+            list.iter()
+                .find(|(name, _)| self.0.contains_key(*name))
+                .copied()
         };
         if let Some((name, why)) = found(REFUSED_PROPERTIES) {
             return Err(Fault::configuration(format!(

@@ -55,9 +55,10 @@ pub fn commit_offsets(
     offsets: &BTreeMap<i32, i64>,
 ) -> Result<(), Fault> {
     settings.validate()?;
-    match offsets.is_empty() {
-        true => Ok(()),
-        false => commit(&client_of(settings, group)?, topic, group, offsets),
+    if offsets.is_empty() {
+        Ok(())
+    } else {
+        commit(&client_of(settings, group)?, topic, group, offsets)
     }
 }
 

@@ -202,9 +202,10 @@ pub(super) fn address_of(broker: &str) -> String {
     let has_port = address
         .rsplit_once(':')
         .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    match has_port {
-        true => address.to_owned(),
-        false => format!("{address}:{PORT}"),
+    if has_port {
+        address.to_owned()
+    } else {
+        format!("{address}:{PORT}")
     }
 }
 

@@ -321,8 +321,10 @@ impl KafkaSettings {
     /// batch again with the next fetch. If one partition may fill a fetch, that happens only once.
     pub(super) fn range_reader(&self) -> ClientConfig {
         // The client refuses a fetch size below its size of a message.
-        let message_bytes = self.properties.get("message.max.bytes");
-        let message_bytes = message_bytes.and_then(|text| text.trim().parse().ok());
+        let message_bytes = self
+            .properties
+            .get("message.max.bytes")
+            .and_then(|text| text.trim().parse().ok());
         let fetch_bytes = RANGE_FETCH_BYTES.max(message_bytes.unwrap_or(0));
         let mut config = self.reader_without_group();
         config

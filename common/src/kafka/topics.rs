@@ -179,8 +179,11 @@ pub(super) fn ask_in_turn<C: ConsumerContext, T>(
 ) -> Result<T, Fault> {
     let partitions = metadata.topics().iter().flat_map(MetadataTopic::partitions);
     let leader = partitions.map(|of| of.leader()).find(|id| *id >= 0);
-    let others = metadata.brokers().iter().map(|broker| broker.id());
-    let others = others.filter(|id| Some(*id) != leader);
+    let others = metadata
+        .brokers()
+        .iter()
+        .map(|broker| broker.id())
+        .filter(|id| Some(*id) != leader);
     let mut brokers = leader.into_iter().chain(others).cycle();
     ask(client, TopicAccess::to("Describe", topic), || {
         let broker = brokers.next().ok_or(Code::BrokerNotAvailable);

@@ -73,9 +73,10 @@ pub(super) fn pass_over<C: ConsumerContext>(
         let next = next.map_or(start, |next| next.max(start));
         // Skip a partition that is read to its end. The broker would answer only after the maximum
         // wait of a fetch.
-        let found = match next < end {
-            true => finder.find(partition, next..end)?,
-            false => None,
+        let found = if next < end {
+            finder.find(partition, next..end)?
+        } else {
+            None
         };
         let Some(records) = found else {
             return Ok(None);
@@ -135,9 +136,10 @@ impl Finder {
             return Ok(None);
         };
         let is_same = |offset| {
-            let found = match offset < end {
-                true => self.find_batch(partition, offset)?,
-                false => None,
+            let found = if offset < end {
+                self.find_batch(partition, offset)?
+            } else {
+                None
             };
             Ok::<_, Fault>(found.is_some_and(|batch| batch.base == base))
         };

@@ -92,8 +92,9 @@ fn is_interrupted(error: &Error) -> bool {
     use std::io::ErrorKind::{
         BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut, UnexpectedEof,
     };
-    let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
-    let mut causes = causes.filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    let mut causes =
+        std::iter::successors(std::error::Error::source(error), |cause| cause.source())
+            .filter_map(|cause| cause.downcast_ref::<std::io::Error>());
     causes.any(|cause| {
         matches!(
             cause.kind(),

@@ -36,8 +36,9 @@ pub(super) fn config_of(parameters: &ConnectionParameters) -> Result<Config, Fau
     if let Some(options) = parameters.text("options") {
         config.options(options);
     }
-    let name = parameters.text("application_name");
-    let name = name.or_else(|| parameters.text("fallback_application_name"));
+    let name = parameters
+        .text("application_name")
+        .or_else(|| parameters.text("fallback_application_name"));
     config.application_name(name.as_deref().unwrap_or("geoclaim"));
     config.channel_binding(channel_binding(parameters)?);
     set_timeouts(parameters, &mut config)?;

@@ -124,8 +124,10 @@ pub(super) fn identity(
     }
     };
     let key = private_key(&key_file).map_err(unusable)?;
-    let key = provider.key_provider.load_private_key(key);
-    let key = key.map_err(|error| unusable(error.to_string()))?;
+    let key = provider
+        .key_provider
+        .load_private_key(key)
+        .map_err(|error| unusable(error.to_string()))?;
     // rustls would compare them too, but cannot parse a certificate of version 1.
     let certified = chain
         .first()

@@ -65,7 +65,7 @@ impl PublishedRetention {
             .validate()
             .map_err(|fault| invalid(fault.detail))?;
         // A publisher rewrites a body at half the boundary and may then wait for the settle time.
-        match found.boundary.as_secs()
+        if found.boundary.as_secs()
             < found
                 .timing
                 .settle_time
@@ -73,11 +73,12 @@ impl PublishedRetention {
                 .saturating_mul(2)
                 .saturating_add(4)
         {
-            true => Err(invalid(format!(
+            Err(invalid(format!(
                 "its boundary of {} s is too short to rewrite a body in time",
                 found.boundary.as_secs()
-            ))),
-            false => Ok(Some(found)),
+            )))
+        } else {
+            Ok(Some(found))
         }
     }
 }

@@ -115,8 +115,9 @@ pub(super) fn unknown_login(answer: &Response) -> Option<String> {
         _ => return None,
     };
     let lines = answer.headers().get_all(name).iter();
-    let offers = lines.filter_map(|line| line.to_str().ok());
-    let offers = offers.flat_map(|line| line.split(','));
+    let offers = lines
+        .filter_map(|line| line.to_str().ok())
+        .flat_map(|line| line.split(','));
     let schemes = Vec::from_iter(offers.filter_map(|offer| offer.split_whitespace().next()));
     let is_offered = |name: &&str| {
         schemes

@@ -203,8 +203,10 @@ fn proxy_variables() -> Vec<&'static str> {
 pub(super) fn explained(error: &ClientText) -> String {
     let text = &*error.whole;
     let words = server_words(text);
-    let in_brackets = words.as_ref().map(|words| format!(" ({words})"));
-    let in_brackets = in_brackets.unwrap_or_default();
+    let in_brackets = words
+        .as_ref()
+        .map(|words| format!(" ({words})"))
+        .unwrap_or_default();
     let request = error.request().map(Setting::inert);
     let request = request.as_deref().unwrap_or("this request");
     if error.is_about_key() {

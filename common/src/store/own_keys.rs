@@ -119,8 +119,10 @@ pub fn is_own_key(key: &str) -> bool {
 
 /// Returns whether a file below the directory of a store has [such a key](is_own_key), or is the staging file of one.
 pub fn is_own_path(root: &Path, file: &Path) -> bool {
-    let key = file.strip_prefix(root).ok().and_then(Path::to_str);
-    let key = key
+    let key = file
+        .strip_prefix(root)
+        .ok()
+        .and_then(Path::to_str)
         .unwrap_or_default()
         .replace(std::path::is_separator, "/");
     let staged = key.rsplit_once('#').filter(|(_, number)| is_count(number));

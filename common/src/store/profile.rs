@@ -161,9 +161,10 @@ impl CredentialProvider for ProfileKeys {
             // Credentials that have worked have expired, and someone can renew them.
             let can_pass =
                 cached.is_some() || error.is_retryable() || error.kind() == ErrorKind::RateLimited;
-            let kind = match can_pass {
-                true => FaultKind::Unavailable,
-                false => FaultKind::Configuration,
+            let kind = if can_pass {
+                FaultKind::Unavailable
+            } else {
+                FaultKind::Configuration
             };
             let (name, cause) = (self.profile.name(), with_sources(&error));
             let detail = format!(
@@ -207,8 +208,10 @@ impl CommandExecute for Machine {
     async fn command_execute(&self, program: &str, args: &[&str]) -> Result<CommandOutput> {
         let mut command = std::process::Command::new(program);
         command.args(args);
-        let output = crate::task::spawn_blocking(move || command.output()).await;
-        let output = output.map_err(failed)?.map_err(failed)?;
+        let output = crate::task::spawn_blocking(move || command.output())
+            .await
+            .map_err(failed)?
+            .map_err(failed)?;
         Ok(CommandOutput {
             status: output.status.code().unwrap_or(-1),
             stdout: output.stdout,
@@ -223,8 +226,10 @@ impl HttpSend for Machine {
         let request = request.try_into().map_err(failed)?;
         let answer = client(false).map_err(failed)?.execute(request).await;
         let (head, body) = http::Response::from(answer.map_err(passing)?).into_parts();
-        let body = http_body_util::BodyExt::collect(body).await;
-        let body = body.map_err(passing)?.to_bytes();
+        let body = http_body_util::BodyExt::collect(body)
+            .await
+            .map_err(passing)?
+            .to_bytes();
         Ok(http::Response::from_parts(head, body))
     }
 }

@@ -39,9 +39,10 @@ async fn send<T, F: Future<Output = Result<T>>>(
     mut request: impl FnMut() -> F,
 ) -> Result<T> {
     let folder = path.and_then(|path| path.as_ref().split('/').next());
-    match folder.is_some_and(|folder| PATIENT.contains(&folder)) {
-        true => outlast_busy(request).await,
-        false => request().await,
+    if folder.is_some_and(|folder| PATIENT.contains(&folder)) {
+        outlast_busy(request).await
+    } else {
+        request().await
     }
 }
 

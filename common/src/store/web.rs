@@ -165,8 +165,8 @@ impl WebStore {
             ),
             _ => (FaultKind::Unavailable, "hint: check the server"),
         };
-        let target = header_of(&answer, header::LOCATION).and_then(|it| it.split('?').next());
-        let target = target
+        let target = header_of(&answer, header::LOCATION)
+            .and_then(|it| it.split('?').next())
             .map(|it| format!(" to {it:.200}"))
             .unwrap_or_default();
         let detail = format!("cannot read {url}: the server answers {status}{target}; {advice}");
@@ -281,14 +281,14 @@ impl ObjectStore for WebStore {
         let range = options
             .range
             .map_or(Ok(0..size), |it| it.as_range(size))
-            .ok();
-        let range = range
+            .ok()
             .filter(|it| sent.start <= it.start && it.end <= sent.end)
             .ok_or_else(unfit)?;
         Ok(GetResult {
-            payload: GetResultPayload::Stream(match range == sent {
-                true => pieces,
-                false => within(pieces, sent.start, range.clone()),
+            payload: GetResultPayload::Stream(if range == sent {
+                pieces
+            } else {
+                within(pieces, sent.start, range.clone())
             }),
             meta: ObjectMeta {
                 location: path.clone(),

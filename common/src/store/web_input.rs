@@ -260,8 +260,10 @@ impl WebInput {
             self.fault(FaultKind::Configuration, cause)
         };
         while chain.redirects <= REDIRECTS {
-            let answer = self.first_byte(self.request(chain).send()).await?;
-            let answer = answer.map_err(|error| self.broken(&chain.url, error))?;
+            let answer = self
+                .first_byte(self.request(chain).send())
+                .await?
+                .map_err(|error| self.broken(&chain.url, error))?;
             self.has_answered.store(true, Relaxed);
             chain.cookies.keep(&chain.url, answer.headers());
             let status = answer.status();

@@ -93,9 +93,10 @@ async fn answer(
             }
         };
         for (answer, was_applied) in answers.into_iter().zip(applied) {
-            match was_applied {
-                true => new_events.store(0, Ordering::Relaxed),
-                false => drop(new_events.fetch_add(1, Ordering::Relaxed)),
+            if was_applied {
+                new_events.store(0, Ordering::Relaxed);
+            } else {
+                new_events.fetch_add(1, Ordering::Relaxed);
             }
             // A sampled event does not wait for its answer.
             let _ = answer.send(was_applied);

@@ -134,9 +134,10 @@ async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
 /// Gives new assignments their bookmarks, before their first change.
 async fn claim(context: &EngineContext) -> Result<(), Fault> {
     let bookmarks = context.bookmarks.as_deref();
-    match bookmarks.is_some_and(|bookmarks| !bookmarks.are_claimed()) {
-        true => store_position(bookmarks, &context.sink, &context.features).await,
-        false => Ok(()),
+    if bookmarks.is_some_and(|bookmarks| !bookmarks.are_claimed()) {
+        store_position(bookmarks, &context.sink, &context.features).await
+    } else {
+        Ok(())
     }
 }
 

@@ -220,7 +220,8 @@ impl FeatureQueues {
     }
 
     fn is_after_drop(&self, assignment: &Arc<Assignment>, offset: i64) -> bool {
-        let dropped = self.dropped.as_ref();
-        dropped.is_some_and(|(of, first)| Arc::ptr_eq(of, assignment) && *first < offset)
+        self.dropped
+            .as_ref()
+            .is_some_and(|(of, first)| Arc::ptr_eq(of, assignment) && *first < offset)
     }
 }

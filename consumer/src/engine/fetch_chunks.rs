@@ -165,8 +165,9 @@ fn is_mostly_near(cover: &Cover, boxes: &[[f64; 4]]) -> bool {
     let cells = cover.boxes();
     if cells.len() <= 2 {
         let contain = |[west, south, east, north]: [f64; 4]| {
-            let mut boxes = boxes.iter();
-            boxes.any(|[w, s, e, n]| *w <= west && *s <= south && *e >= east && *n >= north)
+            boxes
+                .iter()
+                .any(|[w, s, e, n]| *w <= west && *s <= south && *e >= east && *n >= north)
         };
         return cells.into_iter().all(contain);
     }

@@ -56,8 +56,11 @@ impl EngineContext {
         reservation: &Arc<BodyReservation>,
     ) -> Option<FetchResult> {
         let (claim, ticket) = (request.claim, &request.in_flight.ticket);
-        let patch = self.resolver.wait_for_base(claim, patch).await;
-        let patch = patch.filter(|_| !ticket.is_fenced())?;
+        let patch = self
+            .resolver
+            .wait_for_base(claim, patch)
+            .await
+            .filter(|_| !ticket.is_fenced())?;
         if may_exceed_chunks(request, patch)
             && let ChunkResult::Checked(kind) = self
                 .fetch_chunks(request, reservation, Some(patch.length))

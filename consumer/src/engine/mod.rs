@@ -181,9 +181,10 @@ impl Consumer {
         // The sink closes last: the tasks may still write to it.
         stopped = stopped.or(tasks.finish().await);
         source.close(LAST_WORK).await;
-        let closed = match self.closes_sink {
-            true => self.sink.close().await,
-            false => Ok(()),
+        let closed = if self.closes_sink {
+            self.sink.close().await
+        } else {
+            Ok(())
         };
         let report = self.counters.report(started.elapsed().as_secs_f64());
         stopped.map_or(closed.map(|()| report), Err)

@@ -88,9 +88,10 @@ pub(super) fn has_mark(connection: LayerConnection<'_>) -> Result<bool> {
 
 /// Adds the tables of the standard that a file of another program can lack.
 pub(super) fn complete_file(connection: LayerConnection<'_>) -> Result<()> {
-    match connection.file.table_exists(None, "gpkg_contents")? {
-        true => connection.file.execute_batch(OPTIONAL_TABLES),
-        false => Ok(()),
+    if connection.file.table_exists(None, "gpkg_contents")? {
+        connection.file.execute_batch(OPTIONAL_TABLES)
+    } else {
+        Ok(())
     }
 }
 

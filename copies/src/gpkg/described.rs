@@ -210,8 +210,11 @@ fn write_columns(
     let mut changed = Vec::new();
     for (name, column) in all {
         let column = column.unwrap_or_default();
-        let domain = column.domain.map(|it| write_domain(connection, &it, merge));
-        let domain = domain.transpose()?.unwrap_or_default();
+        let domain = column
+            .domain
+            .map(|it| write_domain(connection, &it, merge))
+            .transpose()?
+            .unwrap_or_default();
         unused.remove(&domain);
         let wanted = [column.alias, column.title, column.comment, domain];
         let present =

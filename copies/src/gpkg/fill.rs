@@ -108,8 +108,10 @@ pub(super) fn fill(
     let insert = format!("INSERT INTO {table} ({key}{})", after_commas(&names));
     let mut features = BlockInserter::new(file, &insert, 1 + names.len())?;
     let insert = format!("INSERT OR REPLACE INTO {}", tables.table("geoclaim_rows"));
-    let notes = change.note.map(|_| BlockInserter::new(file, &insert, 3));
-    let mut notes = notes.transpose()?;
+    let mut notes = change
+        .note
+        .map(|_| BlockInserter::new(file, &insert, 3))
+        .transpose()?;
     let (missing, edges, cells) = std::thread::scope(|scope| {
         let (sender, blocks) = mpsc::sync_channel(1);
         let converter = scope.spawn(move || convert(layout, change, &sender));

@@ -403,11 +403,13 @@ fn write_all(
     }
     for ((layer, change), status) in group.changes.iter().zip(before.clone()) {
         let tables = tables_of(file, layer)?.among(Arc::clone(&peers));
-        let written =
-            write(file, tables, change, status).map_err(|failure| match failure.is_constraint() {
-                true => failure.breaking(layer, "constraint or trigger that you have added"),
-                false => failure,
-            });
+        let written = write(file, tables, change, status).map_err(|failure| {
+            if failure.is_constraint() {
+                failure.breaking(layer, "constraint or trigger that you have added")
+            } else {
+                failure
+            }
+        });
         outcome.differences.push(written?);
     }
     for (at, (layer, change)) in group.changes.iter().enumerate() {

@@ -88,8 +88,9 @@ pub(super) fn successors(
             conditions.push(format!("{} IS NOT NULL", of_layer(&column.name)));
         }
     }
-    let working = referrers::of(connection)?.into_iter();
-    let working = working.filter(|it| it.works(connection));
+    let working = referrers::of(connection)?
+        .into_iter()
+        .filter(|it| it.works(connection));
     conditions.extend(working.map(|it| it.condition()));
     let has_values = conditions.join(" OR ");
     let any = format!("SELECT 1 FROM {table} AS layer WHERE {has_values}");
@@ -102,9 +103,10 @@ pub(super) fn successors(
     let texts = compared
         .iter()
         .map(|it| format!(", CAST({} AS TEXT)", of_layer(it)));
-    let geometry = match layout.has_geometry && columns.has(&layout.geometry) {
-        true => of_layer(&layout.geometry),
-        false => "NULL".to_owned(),
+    let geometry = if layout.has_geometry && columns.has(&layout.geometry) {
+        of_layer(&layout.geometry)
+    } else {
+        "NULL".to_owned()
     };
     let mut all = file.prepare(&format!(
         "SELECT CAST(notes.id AS TEXT), ({has_values}) IS TRUE, {geometry}{} FROM {} AS notes JOIN {table} AS layer ON layer._rowid_ = notes.key",

@@ -98,12 +98,15 @@ pub(super) fn reshape(
     let stays = |name: &str| {
         own.iter().any(|it| it == name) || Dialect::Sqlite.has(&columns.wanted[1..], name)
     };
-    let staying = definition.columns.iter();
-    let staying = staying.filter(|it| !it.is_generated && stays(&it.name));
+    let staying = definition
+        .columns
+        .iter()
+        .filter(|it| !it.is_generated && stays(&it.name));
     let staying = String::from_iter(staying.map(|it| format!(", {}", quoted(&it.name))));
-    let key = match renumbered {
-        true => "(SELECT new FROM temp.geoclaim_keys WHERE old = layer._rowid_)",
-        false => "_rowid_",
+    let key = if renumbered {
+        "(SELECT new FROM temp.geoclaim_keys WHERE old = layer._rowid_)"
+    } else {
+        "_rowid_"
     };
     let last_key = last_key(connection)?;
     file.execute_batch(&format!(

@@ -123,8 +123,11 @@ pub(super) fn sql_value<'a>(value: &'a Cell<'_>) -> ValueRef<'a> {
 
 /// Returns the names of the geometry and of the columns apart from the key, for a statement.
 pub(super) fn value_names(layout: &TableLayout) -> Vec<String> {
-    let others = layout.columns.iter().filter(|it| it.name != layout.key.0);
-    let others = others.map(|it| quoted(&it.name));
+    let others = layout
+        .columns
+        .iter()
+        .filter(|it| it.name != layout.key.0)
+        .map(|it| quoted(&it.name));
     layout
         .geometry_name()
         .map(quoted)
@@ -210,8 +213,9 @@ impl<'a> BoundRow<'a> {
 
     fn params(&self) -> impl Params {
         let key = self.key.map_or(ValueRef::Null, ValueRef::Integer);
-        let all = std::iter::once(key).chain(self.geometry.as_ref().map(|it| it.as_deref().into()));
-        let all = all.chain(self.values.iter().map(sql_value));
+        let all = std::iter::once(key)
+            .chain(self.geometry.as_ref().map(|it| it.as_deref().into()))
+            .chain(self.values.iter().map(sql_value));
         rusqlite::params_from_iter(all.map(ToSqlOutput::Borrowed))
     }
 
@@ -333,9 +337,10 @@ pub(super) fn compare(
             differences.add(&row.id, RowDifference::Missing);
             continue;
         };
-        match is_equal {
-            true => differences.equal += 1,
-            false => differences.add(&row.id, RowDifference::Different),
+        if is_equal {
+            differences.equal += 1;
+        } else {
+            differences.add(&row.id, RowDifference::Different);
         }
         found.push(&key.to_be_bytes(), |_| {}).map_err(full)?;
     }

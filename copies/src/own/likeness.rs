@@ -22,8 +22,11 @@ const GEOMETRY: &str = "";
 
 /// Returns the columns that a likeness covers.
 pub(super) fn compared(layout: &TableLayout) -> Vec<String> {
-    let names = layout.columns.iter().map(|it| &*it.name);
-    let names = names.filter(|it| *it != layout.id_column().name);
+    let names = layout
+        .columns
+        .iter()
+        .map(|it| &*it.name)
+        .filter(|it| *it != layout.id_column().name);
     names
         .chain(layout.has_geometry.then_some(GEOMETRY))
         .map(str::to_owned)

@@ -42,14 +42,18 @@ pub(super) async fn follow<D: OwnDatabase>(
 
     let mut entries = entries(layer, scope).await?;
     entries.sort_unstable_by_key(|it| it.number);
-    let absent = entries
+    let mut absent: MarkedRows = entries
         .iter()
-        .filter(|it| !it.is_stale && !old.contains_key(&it.id));
-    let mut absent: MarkedRows = absent.map(|it| (it.id, it.row)).collect();
+        .filter(|it| !it.is_stale && !old.contains_key(&it.id))
+        .map(|it| (it.id, it.row))
+        .collect();
     marks::drop_shared(&mut absent);
     let known: HashSet<_> = old.keys().filter_map(|it| successor(*it)).collect();
-    let arrived = new.iter().filter(|it| !known.contains(it.0));
-    let arrived: MarkedRows = arrived.map(|(id, row)| (*id, *row)).collect();
+    let arrived: MarkedRows = new
+        .iter()
+        .filter(|it| !known.contains(it.0))
+        .map(|(id, row)| (*id, *row))
+        .collect();
     let returns = marks::renumbering(&absent, &arrived, has_gaps);
     let is_renumbered = moves.is_some() || returns.is_some();
     entries.retain(|it| it.is_stale || is_renumbered);

@@ -30,9 +30,10 @@ const USES: &str = "SELECT format('held.%I IS NOT NULL', attname) FROM pg_attrib
 
 /// Returns the expression for the id that a column has. A whole number of the type `numeric` can have decimals.
 pub(super) fn id_text(column: &str, kind: &str) -> String {
-    match kind.starts_with("numeric") {
-        true => format!(r"regexp_replace({}::text, '\.0+$', '')", quoted(column)),
-        false => format!("{}::text", quoted(column)),
+    if kind.starts_with("numeric") {
+        format!(r"regexp_replace({}::text, '\.0+$', '')", quoted(column))
+    } else {
+        format!("{}::text", quoted(column))
     }
 }
 
@@ -220,9 +221,10 @@ pub(super) async fn successors(
         return Err(super::create::lacks_key(tables, layout));
     };
     let id = held_id(layout, columns);
-    let geometry = match layout.has_geometry && columns.has(&layout.geometry) {
-        true => format!("ST_AsBinary({}::geometry, 'NDR')", quoted(&layout.geometry)),
-        false => "NULL::bytea".to_owned(),
+    let geometry = if layout.has_geometry && columns.has(&layout.geometry) {
+        format!("ST_AsBinary({}::geometry, 'NDR')", quoted(&layout.geometry))
+    } else {
+        "NULL::bytea".to_owned()
     };
     let compared = succession.columns();
     let texts = String::from_iter(compared.iter().map(|it| format!(", {}::text", quoted(it))));

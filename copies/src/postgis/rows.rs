@@ -308,9 +308,12 @@ pub(super) async fn compare(
         tables.table("features")
     );
     let mut differences = TableDifferences::default();
-    let add = |row: Row| match row.get(1) {
-        true => differences.add(row.get(0), RowDifference::Missing),
-        false => differences.add(row.get(0), RowDifference::Different),
+    let add = |row: Row| {
+        if row.get(1) {
+            differences.add(row.get(0), RowDifference::Missing)
+        } else {
+            differences.add(row.get(0), RowDifference::Different)
+        }
     };
     let all = in_batches(session, layout, change, &statement, None, add).await?;
     differences.equal = all.saturating_sub(differences.missing + differences.different);

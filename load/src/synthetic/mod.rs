@@ -157,13 +157,12 @@ impl EventStream {
         let size = size.unwrap_or_else(|| self.mix.sizes.draw(&mut self.random));
         let mut shape = Shape::of_size(size, self.random.u64(..));
         shape.crosses_itself = self.random.f64() < self.mix.dirty / 2.0;
-        let is_inside = match self.random.f64() < self.mix.wrapped {
-            true => self
-                .places
-                .across_antimeridian(&mut shape, &mut self.random),
-            false => self
-                .places
-                .place(&mut shape, self.mix.inside, &mut self.random),
+        let is_inside = if self.random.f64() < self.mix.wrapped {
+            self.places
+                .across_antimeridian(&mut shape, &mut self.random)
+        } else {
+            self.places
+                .place(&mut shape, self.mix.inside, &mut self.random)
         };
         (shape, is_inside)
     }

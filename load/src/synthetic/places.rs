@@ -47,9 +47,10 @@ impl Places {
         let wants_inside = random.f64() < inside;
         for wanted in [wants_inside, !wants_inside] {
             for _ in 0..TRIES {
-                let around = match wanted {
-                    true => self.boxes[random.usize(..self.boxes.len())],
-                    false => [-180.0, -NORTH, 180.0, NORTH],
+                let around = if wanted {
+                    self.boxes[random.usize(..self.boxes.len())]
+                } else {
+                    [-180.0, -NORTH, 180.0, NORTH]
                 };
                 let within = |from: f64, to: f64, random: &mut fastrand::Rng| {
                     from + random.f64() * (to - from)
@@ -58,9 +59,10 @@ impl Places {
                     within(around[0], around[2], random),
                     within(around[1], around[3], random),
                 );
-                let is_there = match wanted {
-                    true => self.holds(shape),
-                    false => self.is_far_from(shape),
+                let is_there = if wanted {
+                    self.holds(shape)
+                } else {
+                    self.is_far_from(shape)
                 };
                 if is_on_earth(shape) && is_there {
                     return wanted;

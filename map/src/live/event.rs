@@ -194,8 +194,12 @@ impl EventReader {
                 .take(MAX_AREAS_OF_EVENT);
             event.areas = near.map(|area| Arc::clone(&index.ids()[area])).collect();
             if envelope.cells.is_some() {
-                let cells = cover.boxes().into_iter().take(MAX_CELLS_OF_EVENT + 1);
-                let cells: Vec<[f64; 4]> = cells.map(|cell| cell.map(rounded)).collect();
+                let cells: Vec<[f64; 4]> = cover
+                    .boxes()
+                    .into_iter()
+                    .take(MAX_CELLS_OF_EVENT + 1)
+                    .map(|cell| cell.map(rounded))
+                    .collect();
                 event.cover = Some(cells).filter(|cells| cells.len() <= MAX_CELLS_OF_EVENT);
             }
         }

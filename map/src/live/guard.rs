@@ -126,9 +126,10 @@ fn refusal(token: &AccessToken, uri: &Uri, headers: &HeaderMap) -> Option<Respon
     let cookies = text(header::COOKIE).unwrap_or_default().split("; ");
     let mut cookies =
         cookies.filter_map(|cookie| cookie.strip_prefix(&token.cookie)?.strip_prefix('='));
-    match token.token.is_none() || cookies.any(|cookie| token.is(Some(cookie))) {
-        true => None,
-        false => refuse("open the map with the URL that geoclaim printed; it contains a token\n"),
+    if token.token.is_none() || cookies.any(|cookie| token.is(Some(cookie))) {
+        None
+    } else {
+        refuse("open the map with the URL that geoclaim printed; it contains a token\n")
     }
 }
 

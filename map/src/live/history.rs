@@ -49,8 +49,8 @@ impl History {
 
     /// Returns the time of each slot in milliseconds, and its number of envelopes.
     pub(super) fn slots(&self) -> Vec<(i64, u64)> {
-        let slots = self.slots.iter();
-        slots
+        self.slots
+            .iter()
             .map(|(slot, found)| (slot * SLOT, found.offered() as u64))
             .collect()
     }
@@ -62,16 +62,15 @@ impl History {
         let oldest = self.now - KEPT_SLOTS;
         self.slots.retain(|slot, _| *slot > oldest);
         let changed = std::mem::take(&mut self.changed);
-        let changed = changed.into_iter();
         changed
+            .into_iter()
             .filter_map(|slot| Some((slot * SLOT, self.slots.get(&slot)?.offered() as u64)))
             .collect()
     }
 
     /// Returns the envelopes that were kept, in the order of their slots.
     pub(super) fn events(&self) -> Vec<&MapEvent> {
-        let slots = self.slots.values();
-        slots.flat_map(EventSample::events).collect()
+        self.slots.values().flat_map(EventSample::events).collect()
     }
 }
 

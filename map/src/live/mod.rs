@@ -169,9 +169,10 @@ impl LiveMap {
 }
 
 fn reader(areas: &[Area]) -> EventReader {
-    EventReader::new(match areas.is_empty() {
-        true => AreaSet::world(),
-        false => AreaSet::new(areas.to_vec()),
+    EventReader::new(if areas.is_empty() {
+        AreaSet::world()
+    } else {
+        AreaSet::new(areas.to_vec())
     })
 }
 

@@ -98,9 +98,10 @@ impl UpdateSampler {
     pub(super) fn end_update(&mut self) -> (Vec<MapEvent>, bool) {
         let mut sample = std::mem::replace(&mut self.update, EventSample::new(OF_UPDATE));
         let (offered, was_batch) = (sample.offered(), self.until_end > 0);
-        self.until_end = match offered > sample.events().len() || (was_batch && offered >= FEW) {
-            true => CALM_UPDATES,
-            false => self.until_end.saturating_sub(1),
+        self.until_end = if offered > sample.events().len() || (was_batch && offered >= FEW) {
+            CALM_UPDATES
+        } else {
+            self.until_end.saturating_sub(1)
         };
         if self.until_end == 0 {
             // Outside a batch, it has the envelopes of this update.
@@ -109,9 +110,10 @@ impl UpdateSampler {
         let mut cells = 0;
         let events = sample.events().into_iter().map(|event| {
             cells += event.cover.as_ref().map_or(0, Vec::len);
-            match cells > MAX_CELLS {
-                true => event.without_cover(),
-                false => event.clone(),
+            if cells > MAX_CELLS {
+                event.without_cover()
+            } else {
+                event.clone()
             }
         });
         (events.collect(), was_batch && self.until_end == 0)

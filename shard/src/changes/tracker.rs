@@ -101,8 +101,12 @@ impl GroupTracker {
             self.notices = Some(context.notices.clone());
         }
         let file = self.file.insert(self.find_file(now).await?);
-        let stored = file.read().await?.intact().unwrap_or_default();
-        let stored = stored.filter(|it| now.span.has_id(&it.topic_id));
+        let stored = file
+            .read()
+            .await?
+            .intact()
+            .unwrap_or_default()
+            .filter(|it| now.span.has_id(&it.topic_id));
         let checkpoint = stored.unwrap_or_else(|| GroupCheckpoint::new(context, now));
         self.begin(checkpoint, now).await;
         // Such a sink saves its first batch in advance, and an empty topic has none.
@@ -164,8 +168,8 @@ impl GroupTracker {
             return Ok(());
         };
         // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
-        let group = positions(topic, &self.group).await;
-        let group = group
+        let group = positions(topic, &self.group)
+            .await
             .map_err(|it| Fault::unavailable(it.detail))?
             .into_iter();
         let offsets = GroupOffsets::from_iter(group.map(|(id, at)| (id, at.next - at.missed)));
@@ -205,8 +209,10 @@ impl GroupTracker {
     }
 
     pub(crate) fn past(&self) -> GroupPast {
-        let checkpoint = self.checkpoint.as_ref();
-        checkpoint.map(GroupCheckpoint::past).unwrap_or_default()
+        self.checkpoint
+            .as_ref()
+            .map(GroupCheckpoint::past)
+            .unwrap_or_default()
     }
 
     pub(crate) fn has_loss(&self) -> bool {

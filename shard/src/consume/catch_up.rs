@@ -72,8 +72,11 @@ async fn look(
     }
     let state = start.state.again().await?;
     let is_reached = |bookmarks: &Bookmarks| {
-        let mut ranges = state.span.offsets.iter();
-        ranges.all(|(id, range)| bookmarks.reached(*id) >= range.end)
+        state
+            .span
+            .offsets
+            .iter()
+            .all(|(id, range)| bookmarks.reached(*id) >= range.end)
     };
     while bookmarks.is_some_and(|it| it.have_other_areas() || !is_reached(it)) {
         tokio::time::sleep(BOOKMARK_INTERVAL).await;

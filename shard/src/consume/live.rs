@@ -102,9 +102,10 @@ impl LiveSelection {
         loop {
             let (change, wanted) = (self.handle.next_change(), self.handle.now());
             let filter = wanted.filter.unwrap_or_else(|| used.clone());
-            let fitted = match filter == used {
-                true => Ok(self.areas.now().filter().cloned()),
-                false => guard.adopt(filter.clone()).await,
+            let fitted = if filter == used {
+                Ok(self.areas.now().filter().cloned())
+            } else {
+                guard.adopt(filter.clone()).await
             };
             let refusal = fitted.as_ref().err().cloned();
             match fitted {

@@ -268,9 +268,10 @@ impl ConsumeJob {
                 ..source
             };
         }
-        let end = match self.until_end {
-            true => SourceEnd::EndOfTopic,
-            false => SourceEnd::Never,
+        let end = if self.until_end {
+            SourceEnd::EndOfTopic
+        } else {
+            SourceEnd::Never
         };
         SourceSettings { end, ..source }
     }

@@ -243,9 +243,10 @@ fn judge_copy(facts: &Facts, copy: CopyFacts, go_on: Step) -> NextStep {
         _ => Step::Load(kind).with(standing),
     };
     if copy.place == CopyPlace::Stranded && facts.moment == Occasion::Running {
-        let step = match can_load && copy.resting.is_none() {
-            true => Step::Load(LoadKind::Fill),
-            false => go_on,
+        let step = if can_load && copy.resting.is_none() {
+            Step::Load(LoadKind::Fill)
+        } else {
+            go_on
         };
         return NextStep {
             lowers: Some(CopyPhase::Doubtful),

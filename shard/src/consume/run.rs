@@ -270,11 +270,10 @@ impl SinkJob {
         let mut is_first = true;
         while is_open {
             let look = async {
-                let state = match std::mem::take(&mut is_first) {
-                    true => start.state.again().await?,
-                    false => {
-                        CurrentState::find(&parts.job.connection, &parts.context.store).await?
-                    }
+                let state = if std::mem::take(&mut is_first) {
+                    start.state.again().await?
+                } else {
+                    CurrentState::find(&parts.job.connection, &parts.context.store).await?
                 };
                 let state = parts.context.with_release(state).await?;
                 let facts = start.later_facts(parts, &state, None).await?;

@@ -86,9 +86,12 @@ impl RunStart {
         start.of_group.clone_from(&start.positions);
         let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
         let is_checked = parts.copy.is_some() && start.kind == StateKind::Complete;
-        let shared = |bookmarks: Bookmarks| match is_checked {
-            true => Arc::new(bookmarks.without_redrives()),
-            false => Arc::new(bookmarks),
+        let shared = |bookmarks: Bookmarks| {
+            if is_checked {
+                Arc::new(bookmarks.without_redrives())
+            } else {
+                Arc::new(bookmarks)
+            }
         };
         (start.bookmarks, start.cause) = opened.map(|(it, cause)| (shared(it), cause)).unzip();
         if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
@@ -130,9 +133,10 @@ impl RunStart {
         let (state, context) = (&self.state, &parts.context);
         // An empty sink that reads all records needs no comparison.
         let first = CopyStamp {
-            basis: match state.is_log_enough() && !state.span.is_trimmed() {
-                true => state.basis(),
-                false => "new".to_owned(),
+            basis: if state.is_log_enough() && !state.span.is_trimmed() {
+                state.basis()
+            } else {
+                "new".to_owned()
             },
             origin: copy.origin.clone(),
             compared: context.compared_with(state).await?,
@@ -167,21 +171,24 @@ impl RunStart {
     /// new group, and for a sink without a checkpoint of its group.
     pub(super) async fn earlier_offsets(&self, parts: &JobParts) -> Option<BTreeMap<i32, i64>> {
         let tracker = parts.tracker.as_ref().filter(|_| self.kind.is_kept())?;
-        match self.has_offsets() {
-            true => Some(
+        if self.has_offsets() {
+            Some(
                 self.of_group
                     .iter()
                     .map(|(id, at)| (*id, at.next - at.missed))
                     .collect(),
-            ),
-            false => tracker.lock().await.saved_offsets().cloned(),
+            )
+        } else {
+            tracker.lock().await.saved_offsets().cloned()
         }
     }
 
     /// Returns the offset at which the run starts in each partition.
     pub(super) fn next(&self) -> BTreeMap<i32, i64> {
-        let positions = self.positions.iter();
-        positions.map(|(id, at)| (*id, at.next)).collect()
+        self.positions
+            .iter()
+            .map(|(id, at)| (*id, at.next))
+            .collect()
     }
 
     /// Returns whether the copy records its runs and its failures, for a comparison with the state.
@@ -278,10 +285,11 @@ async fn open_bookmarks(
     let is_replay = job.replay.is_some();
     let ranges: Vec<_> = match cause {
         // The replay changes the sink with its own areas.
-        Shortfall::NewAreas if is_replay => {
-            let all = bookmarks.all().into_iter();
-            all.map(|mark| (mark.partition, mark.first..0)).collect()
-        }
+        Shortfall::NewAreas if is_replay => bookmarks
+            .all()
+            .into_iter()
+            .map(|mark| (mark.partition, mark.first..0))
+            .collect(),
         Shortfall::NewSink | Shortfall::NoBookmarks
             if (is_filled || job.trusts_group) && !is_replay =>
         {

@@ -164,9 +164,10 @@ async fn verify(
     }
     // The router can have changed the area during the repair.
     #[cfg(feature = "kafka")]
-    let route = match repairs {
-        true => checked_route(context, &state).await?,
-        false => route,
+    let route = if repairs {
+        checked_route(context, &state).await?
+    } else {
+        route
     };
     #[cfg(feature = "kafka")]
     if let Some(route) = route

@@ -174,8 +174,11 @@ impl CopyContext {
             bookkeeping.forget_removed(written).await?;
         }
         if jumps && let Some(bookmarks) = self.bookmarks(&state).await? {
-            let ends = state.span.offsets.iter();
-            let ends = ends.map(|(id, range)| (*id, range.end..range.end));
+            let ends = state
+                .span
+                .offsets
+                .iter()
+                .map(|(id, range)| (*id, range.end..range.end));
             bookmarks.set(ends.collect()).await?;
         }
         let after = self.counters.report(0.0);

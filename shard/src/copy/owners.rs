@@ -199,8 +199,10 @@ impl KnownOwner {
 
     /// Returns the names and ids of the topics of its bookmarks.
     fn topics(&self) -> impl Iterator<Item = (&str, &str)> {
-        let bookmarks = self.stored.bookmarks.iter();
-        bookmarks.filter_map(|(topic, _)| topic.rsplit_once('@'))
+        self.stored
+            .bookmarks
+            .iter()
+            .filter_map(|(topic, _)| topic.rsplit_once('@'))
     }
 
     /// Returns the name of its topic, if the layer has it.
@@ -284,9 +286,10 @@ fn without_passwords(url: &str) -> Option<String> {
 fn option(name: &str, value: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:,@".contains(letter);
     let separator = if value.starts_with('-') { '=' } else { ' ' };
-    match value.chars().all(is_plain) && !value.is_empty() {
-        true => format!(" --{name}{separator}{value}"),
-        false => format!(" --{name}{separator}'{}'", value.replace('\'', r"'\''")),
+    if value.chars().all(is_plain) && !value.is_empty() {
+        format!(" --{name}{separator}{value}")
+    } else {
+        format!(" --{name}{separator}'{}'", value.replace('\'', r"'\''"))
     }
 }
 

@@ -78,8 +78,10 @@ impl CopyContext {
                 resync.includes(entry.position) && (is_deletion || may_hold(&entry.feature_id))
             };
             let entries = removes.then(|| region.reader.entries(worker)).transpose()?;
-            let held = entries.into_iter().flatten();
-            let held = held.filter(|entry| entry.as_ref().map_or(true, matters));
+            let held = entries
+                .into_iter()
+                .flatten()
+                .filter(|entry| entry.as_ref().map_or(true, matters));
             for delta in difference(held, |it| &it.feature_id, region.rows()?) {
                 match worker.count().and(delta)? {
                     Delta::Wanted(row, _) if !resync.includes(row.entry.position) => {}

@@ -168,12 +168,13 @@ impl LoadTurn<'_> {
             change(status);
             status.token == self.token
         };
-        match self.copy.update(forgets, change).await? {
-            true => Ok(()),
-            false => Err(Fault::new(
+        if self.copy.update(forgets, change).await? {
+            Ok(())
+        } else {
+            Err(Fault::new(
                 FaultKind::Fenced,
                 "cannot finish the load: another consumer has taken it over",
-            )),
+            ))
         }
     }
 

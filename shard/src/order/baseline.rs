@@ -91,8 +91,9 @@ impl Baseline {
     /// Returns whether the log still has the records that lead to these offsets.
     pub(super) fn leads_to(&self, now: &CurrentState, ends: &Offsets) -> bool {
         let starts = now.span.starts();
-        let mut ranges = self.ranges_to(ends).into_iter();
-        ranges.all(|(id, range)| range.start >= offset_of(&starts, id))
+        self.ranges_to(ends)
+            .into_iter()
+            .all(|(id, range)| range.start >= offset_of(&starts, id))
     }
 
     /// Adds the records of the tail before these offsets.

@@ -36,8 +36,9 @@ impl GroupTopic {
 
     /// Returns whether the group has read all mixed records.
     pub(super) fn is_passed(&self, group: &GroupPositions) -> bool {
-        let mut positions = group.iter();
-        positions.all(|(id, at)| at.next >= at.end || !self.is_mixed(*id, at.next))
+        group
+            .iter()
+            .all(|(id, at)| at.next >= at.end || !self.is_mixed(*id, at.next))
     }
 
     pub(super) fn is_mixed(&self, partition: i32, offset: i64) -> bool {

@@ -301,8 +301,9 @@ impl HandlerResync {
     /// Returns the uncommitted records that the sink can have had under an earlier selection. There
     /// are none after a clean end.
     pub(super) fn uncommitted(&self) -> BTreeMap<i32, Range<i64>> {
-        let all = self.partitions.iter();
-        all.filter(|(_, it)| it.checkpoint.is_moving())
+        self.partitions
+            .iter()
+            .filter(|(_, it)| it.checkpoint.is_moving())
             .map(|(id, it)| (*id, it.done..it.checkpoint.selection.moved_before))
             .collect()
     }

@@ -120,8 +120,9 @@ impl OrderState {
     }
 
     pub(super) fn all_owned(&self) -> impl Iterator<Item = (i32, &OwnedPartition)> {
-        let partitions = self.partitions.iter();
-        partitions.filter_map(|(id, partition)| Some((*id, partition.owned()?)))
+        self.partitions
+            .iter()
+            .filter_map(|(id, partition)| Some((*id, partition.owned()?)))
     }
 
     /// Returns a partition whose takeover has ended.
@@ -147,8 +148,9 @@ impl OrderState {
 
     /// Returns whether the sink applies a change of a partition that is revoked or released.
     pub(super) fn has_revoked_call(&self) -> bool {
-        let mut calling = self.calling.iter();
-        calling.any(|id| self.is_revoked(*id) || self.releasing.contains_key(id))
+        self.calling
+            .iter()
+            .any(|id| self.is_revoked(*id) || self.releasing.contains_key(id))
     }
 
     /// Returns a released partition whose last checkpoint is not written.
@@ -169,8 +171,9 @@ impl OrderState {
 
     /// Returns whether only such a checkpoint can tell if the sink is right.
     pub(super) fn has_late_calls(&self) -> bool {
-        let mut releasing = self.releasing.values();
-        releasing.any(|partition| !partition.late.is_empty())
+        self.releasing
+            .values()
+            .any(|partition| !partition.late.is_empty())
     }
 
     pub(super) fn has_overwritten(&self) -> bool {

@@ -204,8 +204,11 @@ impl RouterRun {
     }
 
     pub(crate) fn topic_names(&self) -> Vec<String> {
-        let topics = self.regions.topics.iter();
-        topics.map(|topic| topic.name.clone()).collect()
+        self.regions
+            .topics
+            .iter()
+            .map(|topic| topic.name.clone())
+            .collect()
     }
 
     /// Commits records together with the offsets of the group. Blocks.

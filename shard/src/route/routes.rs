@@ -146,8 +146,11 @@ impl RouterRun {
         }
 
         // An open transaction has only changes that the source remembers, so nothing waits for it.
-        let reading = self.regions.topics.iter();
-        let reading = reading.map(|topic| self.router.source.state_again(topic));
+        let reading = self
+            .regions
+            .topics
+            .iter()
+            .map(|topic| self.router.source.state_again(topic));
         let states = for_topics(reading.collect()).await?;
         let states = self.regions.numbers().zip(states).collect();
         // After the regions, so that the source has each change that they have.

@@ -109,8 +109,10 @@ impl PullPlan {
         };
         match (scope, self.held.as_ref().filter(continues)) {
             (RowScope::Changes, Some(held)) => {
-                let sets = self.table.since(held.note.state(), self.note.state());
-                let sets = sets.filter(|_| held.note.has_selection_of(&self.note));
+                let sets = self
+                    .table
+                    .since(held.note.state(), self.note.state())
+                    .filter(|_| held.note.has_selection_of(&self.note));
                 (
                     sets.map_or(Way::Digests, |it| Way::Changes(it.to_vec())),
                     scope,

@@ -124,8 +124,9 @@ impl PullJob {
         let topic = &note.topic;
         let files = ReleaseFiles::of(&open_source(url, self.memory.clone())?.0, topic);
         let pointer = files.pointer().await;
-        let pointer = pointer.and_then(|it| it.ok_or_else(|| no_dataset(url, Some(topic))));
-        let pointer = pointer.map_err(|fault| note.advise(url, fault))?;
+        let pointer = pointer
+            .and_then(|it| it.ok_or_else(|| no_dataset(url, Some(topic))))
+            .map_err(|fault| note.advise(url, fault))?;
         let is_unknown = pointer.number <= note.number
             && pointer.sha256 != note.release
             && !files.is_stale(&pointer, &note.release).await?;

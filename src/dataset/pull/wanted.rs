@@ -285,9 +285,10 @@ impl PullJob {
             }
         })?;
         table.make_room_for_cuts(&mut shape);
-        let earlier = held.as_ref().map(|it| &it.status.shape);
-        let earlier =
-            earlier.filter(|it| self.crs != Some(TargetCrs::Source) && !it.lacks_geometry);
+        let earlier = held
+            .as_ref()
+            .map(|it| &it.status.shape)
+            .filter(|it| self.crs != Some(TargetCrs::Source) && !it.lacks_geometry);
         let wanted = shape.clone();
         let is_straight = earlier.is_some_and(|it| shape.stay_usable_as(it));
         note.keeps_geometry_column = shape != wanted;

@@ -164,9 +164,10 @@ impl Announcer {
             let state = CurrentState::find(self.connection(), &self.upkeep.store).await?;
             let note = self.files.announced().await?.unwrap_or_default();
             let is_sound = state.is_complete() || state.span.is_compacted;
-            let has = match state.is_empty() {
-                true => Some(ReleaseTally::default()),
-                false => note.tally.filter(|_| note.is_at(&state.span)),
+            let has = if state.is_empty() {
+                Some(ReleaseTally::default())
+            } else {
+                note.tally.filter(|_| note.is_at(&state.span))
             };
             let has = has.filter(|_| is_sound);
             let was_announced = release.first_table().has_tally(note.tally);

@@ -265,8 +265,9 @@ impl InventoryWalk<'_> {
     ) -> Result<BTreeSet<Path>, Fault> {
         let sound = parts
             .iter()
-            .filter(|(key, part)| part.has_claims && !self.found.damaged.contains_key(key));
-        let sound = sound.map(|it| it.1.clone()).collect();
+            .filter(|(key, part)| part.has_claims && !self.found.damaged.contains_key(key))
+            .map(|it| it.1.clone())
+            .collect();
         let mut claims = BTreeMap::<Path, (ClaimCheck, Bytes)>::new();
         let scan = self.files.scan(table, self.worker);
         scan.each_claim(sound, |envelope| {

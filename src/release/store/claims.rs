@@ -169,8 +169,9 @@ impl GeometryClaim {
         settings: &PublishSettings,
     ) -> Result<(Envelope, Body), String> {
         let level = settings.zstd_level.unwrap_or(GEOMETRY_LEVEL);
-        let body = Body::new(bytes::Bytes::copy_from_slice(wkb)).compressed(level, &settings.spool);
-        let body = body.map_err(|error| error.to_string())?;
+        let body = Body::new(bytes::Bytes::copy_from_slice(wkb))
+            .compressed(level, &settings.spool)
+            .map_err(|error| error.to_string())?;
         let mut envelope = Envelope::deleted("0", "0");
         envelope.content = Content::Claim(body.claim());
         envelope.crs = Epsg(table.schema.system.epsg).to_string();

@@ -153,8 +153,10 @@ impl Rewrite {
         let problem = |row: usize, why: &str| {
             RowProblem::Row(batch.problem(places[row] as usize, rows.id(row), why))
         };
-        let typed = self.fitter.typed(&rows);
-        let typed = typed.map_err(|unfit| problem(unfit.row, &unfit.why))?;
+        let typed = self
+            .fitter
+            .typed(&rows)
+            .map_err(|unfit| problem(unfit.row, &unfit.why))?;
         // Only a row with an earlier claim can lose its geometry. Otherwise, the geometries need no copy.
         let has_claims = known.iter().any(|it| it.claim.is_some());
         let mut heads = HeadBuilder::with_capacity(rows.len(), 0);
@@ -172,8 +174,10 @@ impl Rewrite {
             } else {
                 RowRole::Unchanged
             } as u8;
-            let wkb = head.geometry.map(|value| self.table.spill.wkb(value));
-            let wkb = wkb.transpose()?;
+            let wkb = head
+                .geometry
+                .map(|value| self.table.spill.wkb(value))
+                .transpose()?;
             if let Some(old) = old.filter(|it| self.has_geometry_of(it, wkb.as_deref(), head.claim))
             {
                 head.geometry = None;

@@ -83,8 +83,9 @@ fn line(
         (now.rejected - before.rejected, "refused"),
         (now.dead_lettered - before.dead_lettered, "dead-lettered"),
     ];
-    let others = others.iter().filter(|(count, _)| *count > 0);
     let others: String = others
+        .iter()
+        .filter(|(count, _)| *count > 0)
         .map(|(count, name)| format!(", {count} {name}"))
         .collect();
     format!(

@@ -201,17 +201,18 @@ fn print_differences(verified: &Verified) {
         Some(layer) => format!("the layer {}", output::one_line(layer)),
         None => "the copy".to_owned(),
     };
-    output::line(&match verified.is_equal() {
-        true => format!(
+    output::line(&if verified.is_equal() {
+        format!(
             "{copy} is {}: {}",
             output::strong("equal"),
             features(verified.equal)
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "{copy} is {}; {} right",
             output::strong("not equal"),
             features(verified.equal)
-        ),
+        )
     });
     for (count, kind, name) in [
         (verified.missing, RowDifference::Missing, "missing"),

@@ -105,9 +105,10 @@ impl DemoDirectory {
             )));
         }
         for entry in &entries {
-            let removed = match entry.is_dir() {
-                true => std::fs::remove_dir_all(entry),
-                false => std::fs::remove_file(entry),
+            let removed = if entry.is_dir() {
+                std::fs::remove_dir_all(entry)
+            } else {
+                std::fs::remove_file(entry)
             };
             removed.map_err(|error| cannot("replace the results in", &error))?;
         }

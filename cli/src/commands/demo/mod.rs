@@ -120,16 +120,18 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
     };
     directory.write_map(&page.html())?;
     // The demo changes no data of a user.
-    let update = match args.files.is_empty() {
-        true => Some(DemoUpdate::run(&areas, &directory, &stop).await?),
-        false => None,
+    let update = if args.files.is_empty() {
+        Some(DemoUpdate::run(&areas, &directory, &stop).await?)
+    } else {
+        None
     };
-    let releases = match args.files.is_empty() {
-        true => tokio::select! {
+    let releases = if args.files.is_empty() {
+        tokio::select! {
             done = Box::pin(DemoReleases::run(&areas, &directory)) => Some(done?),
             () = stop.requested() => return Err(Failure::interrupted(INTERRUPTED)),
-        },
-        false => None,
+        }
+    } else {
+        None
     };
     let is_different = update
         .as_ref()

@@ -142,9 +142,10 @@ fn next_steps(args: &DemoArgs, found: &Survey) {
     let files: Vec<String> = args.files.iter().map(|file| shell_word(file)).collect();
     let files = files.join(" ");
     output::line("\nKeep a regional copy up to date, without Kafka:");
-    let id = match found.has_ids {
-        true => "",
-        false => " --id-property NAME",
+    let id = if found.has_ids {
+        ""
+    } else {
+        " --id-property NAME"
     };
     let crs = match found.crs {
         BodyCrs::Epsg(epsg) => format!(" --crs {epsg}"),
@@ -170,9 +171,10 @@ fn next_steps(args: &DemoArgs, found: &Survey) {
 /// Prints a command to copy. Its end gets a line of its own if one would be too long.
 fn print_command(start: &str, end: &str) {
     let line = format!("  geoclaim {start} {end}");
-    output::line(&match line.chars().count() > LINE {
-        true => format!("  geoclaim {start} \\\n    {end}"),
-        false => line,
+    output::line(&if line.chars().count() > LINE {
+        format!("  geoclaim {start} \\\n    {end}")
+    } else {
+        line
     });
 }
 

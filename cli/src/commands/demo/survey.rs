@@ -230,9 +230,12 @@ fn feature(
     };
     let has_id = members.id.is_some();
     let feature = MapFeature {
-        name: name(&raw.bytes, &members).unwrap_or_else(|| match has_id {
-            true => id.clone(),
-            false => format!("feature {}", raw.place.index + 1),
+        name: name(&raw.bytes, &members).unwrap_or_else(|| {
+            if has_id {
+                id.clone()
+            } else {
+                format!("feature {}", raw.place.index + 1)
+            }
         }),
         bytes: raw.bytes.len() as u64,
         result,

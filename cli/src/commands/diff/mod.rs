@@ -111,11 +111,10 @@ fn extension(path: &Path) -> String {
 
 /// Parses the value of --output.
 pub(super) fn output_file(text: &str) -> Result<PathBuf, &'static str> {
-    match FORMATS.contains(&&*extension(Path::new(text))) {
-        true => Ok(text.into()),
-        false => {
-            Err("its format is unknown; hint: end the name with .csv, .geojson, .parquet or .html")
-        }
+    if FORMATS.contains(&&*extension(Path::new(text))) {
+        Ok(text.into())
+    } else {
+        Err("its format is unknown; hint: end the name with .csv, .geojson, .parquet or .html")
     }
 }
 

@@ -45,9 +45,10 @@ impl<T> Drop for NativeObject<T> {
 }
 
 pub(super) fn check(error: RDKafkaRespErr) -> Result<(), Code> {
-    match error.is_error() {
-        true => Err(error.into()),
-        false => Ok(()),
+    if error.is_error() {
+        Err(error.into())
+    } else {
+        Ok(())
     }
 }
 
@@ -295,8 +296,9 @@ pub(in crate::kafka) fn delete_records<C: ClientContext>(
         })?;
 
         let result = bindings::rd_kafka_event_DeleteRecords_result(event.get());
-        let found = bindings::rd_kafka_DeleteRecords_result_offsets(result).as_ref();
-        let found = found.ok_or(Code::BadMessage)?;
+        let found = bindings::rd_kafka_DeleteRecords_result_offsets(result)
+            .as_ref()
+            .ok_or(Code::BadMessage)?;
         (0..found.cnt as isize).try_for_each(|index| check((*found.elems.offset(index)).err))
     }
 }

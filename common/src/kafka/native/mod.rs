@@ -117,12 +117,11 @@ pub(super) fn poll<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duratio
             return Polled::Nothing;
         };
         let polled = if found.err.is_error() {
-            let detail = match found.payload.is_null() {
-                true => String::new(),
-                false => {
-                    String::from_utf8_lossy(slice::from_raw_parts(found.payload.cast(), found.len))
-                        .into_owned()
-                }
+            let detail = if found.payload.is_null() {
+                String::new()
+            } else {
+                String::from_utf8_lossy(slice::from_raw_parts(found.payload.cast(), found.len))
+                    .into_owned()
             };
             Polled::Failed {
                 code: found.err.into(),

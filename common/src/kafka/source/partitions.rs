@@ -351,8 +351,8 @@ impl PartitionTable {
     /// Returns the next offset after the finished records of each assigned partition, or `None`
     /// before the first one.
     pub(super) fn done_offsets(&self) -> Vec<(i32, Option<i64>)> {
-        let partitions = self.partitions.iter();
-        partitions
+        self.partitions
+            .iter()
             .map(|(id, partition)| (*id, partition.watermark.next()))
             .collect()
     }

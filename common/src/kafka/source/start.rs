@@ -59,10 +59,11 @@ pub(super) fn confirm_ends<C: ConsumerContext>(
 ) -> Result<(), Fault> {
     // A paused partition gets no further records.
     let is_short = |of: &Partition| of.signal.is_some() && !of.is_at_end() && !of.is_paused;
-    let short = table
+    let short: Vec<i32> = table
         .each_mut()
-        .filter(|(_, partition)| is_short(partition));
-    let short: Vec<i32> = short.map(|(id, _)| *id).collect();
+        .filter(|(_, partition)| is_short(partition))
+        .map(|(id, _)| *id)
+        .collect();
     note_ends(consumer, &short, table);
     let topic = table.topic.clone();
     for (id, partition) in table.each_mut().filter(|(_, of)| is_short(of)) {

@@ -43,18 +43,17 @@ impl PushJob {
             let dataset = self.connection.topic_name().to_owned();
             notices.give(Notice::BriefRetention { dataset, time });
         }
-        let pushed = match self.is_dry_run {
-            true => {
-                let job = Arc::new(self);
-                let mut tried = Box::pin(Arc::clone(&job).rehearse(&notices)).await;
-                if let Err(fault) = &tried
-                    && let Some(notices) = job.start_over(fault, &notices)
-                {
-                    tried = Box::pin(job.rehearse(&notices)).await;
-                }
-                tried?
+        let pushed = if self.is_dry_run {
+            let job = Arc::new(self);
+            let mut tried = Box::pin(Arc::clone(&job).rehearse(&notices)).await;
+            if let Err(fault) = &tried
+                && let Some(notices) = job.start_over(fault, &notices)
+            {
+                tried = Box::pin(job.rehearse(&notices)).await;
             }
-            false => self.push(&notices).await?,
+            tried?
+        } else {
+            self.push(&notices).await?
         };
         Ok(Pushed {
             notices: notices.all(),
@@ -371,8 +370,9 @@ impl PushJob {
                 by_key.entry(key.clone()).or_default().extend(name);
             }
         }
-        let numbered = by_key.into_iter();
-        let numbered = numbered.map(|(key, tables)| Notice::NumberedIds { key, tables });
+        let numbered = by_key
+            .into_iter()
+            .map(|(key, tables)| Notice::NumberedIds { key, tables });
         iter::once(Notice::NewDataset { name })
             .chain(numbered)
             .collect()

@@ -274,8 +274,10 @@ impl PushJob {
         });
         let mut refusals = candidate.refused_ids.clone();
         // With the wrong ids, the counts of a table mean nothing.
-        let tables = candidate.tables.iter();
-        let tables = tables.filter(|it| !refusals.concern(&it.table.name));
+        let tables = candidate
+            .tables
+            .iter()
+            .filter(|it| !refusals.concern(&it.table.name));
         let of_tables = tables.flat_map(|it| it.violations.clone());
         let violations = self
             .guards

@@ -49,8 +49,10 @@ fn fingerprint(essence: &str, release: &str) -> String {
 impl PushJob {
     fn essence(&self) -> Option<String> {
         let sources = self.sources.lock();
-        let sources = sources.iter().map(Source::web_essence);
-        let sources = sources.collect::<Option<Vec<_>>>();
+        let sources = sources
+            .iter()
+            .map(Source::web_essence)
+            .collect::<Option<Vec<_>>>();
         let sources = sources.filter(|it| !it.is_empty() && self.changes.is_none())?;
         let settings = &self.settings;
         let reading = (&settings.id_rule, settings.event_unit, &settings.measure);

@@ -214,8 +214,10 @@ impl<'a> Input<'a> {
             return Err(refusal(reader, first, *faulty, self.valid + faulty));
         }
         if let Some(cause) = reader.notes.missing_pages(0) {
-            let advice = reader.notes.advice_for_pages();
-            let advice = advice.unwrap_or_else(|| self.advice_for_collections(reader));
+            let advice = reader
+                .notes
+                .advice_for_pages()
+                .unwrap_or_else(|| self.advice_for_collections(reader));
             return Err(Fault::malformed(format!(
                 "cannot push the input: {cause}; hint: {advice}"
             )));
