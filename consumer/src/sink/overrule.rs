@@ -2,6 +2,9 @@
 
 use super::{Change, ChangeKind, Effect, OnLeft, RowDifference};
 
+/// Minimum number of events in a batch for the bulk path, whose fixed cost would delay fewer.
+const BULK_EVENTS: usize = 200;
+
 /// How a replica decides which changes take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteMode {
@@ -9,6 +12,27 @@ pub(super) enum WriteMode {
     Apply,
     /// By the rows.
     Overrule,
+}
+
+impl WriteMode {
+    /// Returns the indexes of the changes that take the bulk path if their feature is new, in the order
+    /// of the ids. Each is the only change of its feature, and has a body of at most `body_bytes`.
+    pub(super) fn bulk_candidates(self, batch: &[Change], body_bytes: u64) -> Vec<usize> {
+        if self == Self::Apply && batch.len() < BULK_EVENTS {
+            return Vec::new();
+        }
+
+        let id = |place: &usize| &batch[*place].feature_id;
+        let mut places: Vec<usize> = (0..batch.len()).collect();
+        places.sort_by_key(id);
+        places
+            .chunk_by(|one, next| id(one) == id(next))
+            .filter_map(|of_feature| match *of_feature {
+                [only] if batch[only].body_bytes() <= body_bytes => Some(only),
+                _ => None,
+            })
+            .collect()
+    }
 }
 
 /// What a replica has in the row of a feature, compared with a change.

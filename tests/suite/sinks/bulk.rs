@@ -18,6 +18,7 @@ use super::databases::{SinkDatabase, for_both};
 
 for_both!(
     a_load_leaves_the_rows_that_events_leave,
+    a_large_batch_leaves_what_small_ones_leave,
     a_loaded_event_stays_recorded_after_the_next_one,
     the_index_is_built_after_a_load_also_after_a_killed_one,
 );
@@ -133,6 +134,32 @@ async fn a_load_leaves_the_rows_that_events_leave(database: SinkDatabase) {
     }
     let again = overrule(&loaded, &batch).await;
     assert!(!again.contains(&Effect::Applied));
+}
+
+async fn a_large_batch_leaves_what_small_ones_leave(database: SinkDatabase) {
+    let mut batch = odd_features();
+    batch.insert(40, change("twice", "1", Some(2), 1));
+    batch.insert(80, change("twice", "2", Some(1), 2));
+    batch.push(batch[7].clone());
+
+    let mut results = Vec::new();
+    for (layer, size) in [("large", batch.len()), ("small", 50)] {
+        let sink = database.layer(layer).await.unwrap();
+        let mut effects = Vec::new();
+        for part in batch.chunks(size).chain(batch.chunks(size)) {
+            effects.extend(apply(&sink, part).await);
+        }
+        let rows = [
+            "SELECT feature_id, geom, properties, areas, event_id, version, occurred_at FROM LAYER ORDER BY 1",
+            "SELECT event_id, feature_id, outcome, consumer FROM geoclaim_LAYER_ledger ORDER BY 1",
+            "SELECT feature_id, event_id, version, versioned, held, record_offset, loaded_at, earlier
+             FROM geoclaim_LAYER_features WHERE event_id IS NOT NULL ORDER BY 1",
+        ]
+        .map(|query| database.query(&query.replace("LAYER", layer)));
+        assert!(rows.iter().all(|rows| rows.lines().count() > 200));
+        results.push((effects, rows));
+    }
+    assert_eq!(results[0], results[1]);
 }
 
 async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase) {

@@ -1,4 +1,4 @@
-//! Adds the new features of a load, many with each statement.
+//! Adds the new features of a load or a large batch, many with each statement.
 //!
 //! Another thread encodes the rows meanwhile, because SQLite has only one writer.
 
@@ -17,10 +17,11 @@ use super::{
 use crate::sink::{
     Change,
     attributes::{FeatureAttributes, attributes},
+    overrule::WriteMode,
 };
 
 /// Maximum length of a body, in bytes. SQLite copies the geometries of such a statement.
-const BODY_BYTES: u64 = 64 << 10;
+pub(super) const BODY_BYTES: u64 = 64 << 10;
 
 /// Maximum number of rows in a statement.
 const STATEMENT_ROWS: usize = 50;
@@ -39,16 +40,24 @@ struct NewRow<'a> {
     attributes: FeatureAttributes<'a>,
 }
 
-/// Adds the small features of a batch that have neither a row nor a last change. Returns for each
-/// change whether it has been applied.
+/// Adds the small features of a batch that have no row, no last change and no recorded event. Returns
+/// for each change whether it has been applied.
 pub(super) fn add_new(
     table: &mut FeatureTable<'_>,
     settings: &WriteSettings,
     dataset: Option<i64>,
     batch: &[Change],
+    mode: WriteMode,
 ) -> Result<Vec<bool>> {
-    let places = new_places(table.transaction(), batch)?;
+    let transaction = table.transaction();
+    let consumer = &settings.consumer;
     let mut is_added = vec![false; batch.len()];
+    let candidates = mode.bulk_candidates(batch, BODY_BYTES);
+    if candidates.is_empty() || (mode == WriteMode::Apply && has_user_trigger(transaction)?) {
+        return Ok(is_added);
+    }
+    let places = new_places(transaction, consumer, batch, candidates)?;
+
     let (sender, encoded) = mpsc::sync_channel(8);
     // The thread that has allocated the rows frees them faster.
     let (give_back, used) = mpsc::channel();
@@ -65,35 +74,61 @@ pub(super) fn add_new(
         };
         let thread = std::thread::Builder::new().name("geoclaim-encoder".into());
         thread.spawn_scoped(scope, encode).map_err(full)?;
+
+        let mut count = 0;
         for rows in encoded {
             let rows = rows?;
             insert(table, &rows)?;
             for rows in rows.chunks(STATEMENT_ROWS) {
                 let changes = Vec::from_iter(rows.iter().map(|row| &batch[row.place]));
-                ledger::store_loaded(table.transaction(), &settings.consumer, &changes, dataset)?;
+                ledger::store_first(transaction, consumer, &changes, dataset, mode)?;
             }
             rows.iter().for_each(|row| is_added[row.place] = true);
+            count += rows.len();
             let _ = give_back.send(rows);
+        }
+        if mode == WriteMode::Apply {
+            ledger::record_newest(transaction, count)?;
         }
         Ok(is_added)
     })
 }
 
-/// Returns the indexes of the small states of new features.
-fn new_places(transaction: LayerConnection<'_>, batch: &[Change]) -> Result<Vec<usize>> {
+/// Returns whether the layer has a trigger that can rely on the order of the events. Those of the spatial
+/// index and of GDAL's count do not.
+fn has_user_trigger(transaction: LayerConnection<'_>) -> Result<bool> {
+    const FIND: &str = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = {features_name} COLLATE NOCASE
+      AND name NOT GLOB 'rtree_*' AND name NOT GLOB 'trigger_*_feature_count_*'";
+    transaction.prepare_cached(FIND)?.exists([])
+}
+
+/// Returns the candidates that are states of new features.
+fn new_places(
+    transaction: LayerConnection<'_>,
+    consumer: &str,
+    batch: &[Change],
+    candidates: Vec<usize>,
+) -> Result<Vec<usize>> {
     const LAST: &str = "SELECT max(coalesce((SELECT max(feature_id) FROM {features}), ''),
-      coalesce((SELECT max(feature_id) FROM {geoclaim_features}), ''))";
-    const FIND: &str = "SELECT 1 FROM {geoclaim_features} WHERE feature_id = ?1
-      UNION ALL SELECT 1 FROM {features} WHERE feature_id = ?1";
+        coalesce((SELECT max(feature_id) FROM {geoclaim_features}), '')),
+      coalesce((SELECT max(event_id) FROM {geoclaim_ledger} WHERE consumer = ?1), '')";
+    const FIND: &str = "SELECT 1 FROM {geoclaim_features} WHERE feature_id = ?3
+      UNION ALL SELECT 1 FROM {features} WHERE feature_id = ?3
+      UNION ALL SELECT 1 FROM {geoclaim_ledger} WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
     // A load comes in the order of the ids, so most of them need no lookup. A row that was added by
     // hand can have an id that is no text.
-    let last: Option<String> = transaction.query_row(LAST, [], |row| Ok(row.get(0).ok()))?;
+    let last: Option<(String, String)> =
+        transaction.query_row(LAST, [consumer], |row| Ok(row.try_into().ok()))?;
     let mut find = transaction.prepare_cached(FIND)?;
+
     let mut places = Vec::new();
-    for (place, change) in batch.iter().enumerate() {
-        let is_later = last.as_ref().is_some_and(|last| change.feature_id > *last);
-        let is_small = change.state().is_some() && change.body_bytes() <= BODY_BYTES;
-        if is_small && (is_later || !find.exists([&change.feature_id])?) {
+    for place in candidates {
+        let change = &batch[place];
+        let is_later = last.as_ref().is_some_and(|(feature, event)| {
+            change.feature_id > *feature && change.event_id > *event
+        });
+        let key = [consumer, &change.event_id, &change.feature_id];
+        if change.state().is_some() && (is_later || !find.exists(key)?) {
             places.push(place);
         }
     }

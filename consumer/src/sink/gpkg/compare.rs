@@ -1,6 +1,5 @@
 //! Compares rows of the GeoPackage with those that the sink would write.
 
-use bytes::Bytes;
 use geoclaim_common::Spool;
 use rusqlite::{OptionalExtension as _, Result, params_from_iter};
 
@@ -17,23 +16,39 @@ use crate::sink::{
     overrule::StoredRow,
 };
 
-/// Returns what the table has of a feature. `row` is the row that the sink would write, if any.
+/// Returns the row of a feature before its values are compared, and the length of its geometry.
+pub(super) fn find_row(
+    connection: LayerConnection<'_>,
+    feature_id: &str,
+) -> Result<(StoredRow, Option<i64>)> {
+    let find = "SELECT left_at IS NOT NULL, length(geom) FROM {features} WHERE feature_id = ?1";
+    let (is_marked, length) = connection
+        .prepare_cached(find)?
+        .query_row([feature_id], |row| row.try_into())
+        .optional()?
+        .unwrap_or((None, None));
+    Ok((StoredRow::of(is_marked), length))
+}
+
+/// Returns what the table has of a feature. `query` is the [`query`] of these columns, and `row` is the
+/// row that the sink would write, if any.
 pub(super) fn stored_row(
     connection: LayerConnection<'_>,
     columns: &AttributeColumns,
+    query: &str,
     feature_id: &str,
     row: Option<&LayerRow<'_>>,
     spool: &Spool,
 ) -> Result<StoredRow> {
-    let find = "SELECT left_at IS NOT NULL, length(geom) FROM {features} WHERE feature_id = ?1";
-    let found: Option<(bool, Option<i64>)> = connection
-        .prepare_cached(find)?
-        .query_row([feature_id], |row| Ok((row.get(0)?, row.get(1)?)))
-        .optional()?;
-    let stored = StoredRow::of(found.map(|(is_marked, _)| is_marked));
-    let (StoredRow::Unmarked, Some(row), Some((_, length))) = (stored, row, found) else {
+    let (stored, length) = find_row(connection, feature_id)?;
+    let (StoredRow::Unmarked, Some(row)) = (stored, row) else {
         return Ok(stored);
     };
+    let attributes = attributes(row.properties);
+    if columns.would_add(&attributes, MAX_COLUMNS) {
+        return Ok(stored);
+    }
+
     // The layer can have had a multi type when the row was written.
     let geometry = match row.blob() {
         Some(blob) if length == i64::try_from(blob.len() + ADDED_BYTES).ok() => {
@@ -41,33 +56,16 @@ pub(super) fn stored_row(
         }
         _ => row.geometry(),
     };
-    Ok(match is_same(connection, columns, row, geometry)? {
-        true => StoredRow::Same,
-        false => stored,
-    })
-}
-
-fn is_same(
-    connection: LayerConnection<'_>,
-    columns: &AttributeColumns,
-    row: &LayerRow<'_>,
-    geometry: Option<Bytes>,
-) -> Result<bool> {
-    let attributes = attributes(row.properties);
-    if columns.would_add(&attributes, MAX_COLUMNS) {
-        return Ok(false);
-    }
     let values = row.fixed().into_iter().chain(values(columns, &attributes));
-    let mut statement = connection
-        .file
-        .prepare_cached(&statement(connection, columns))?;
-    with_geometry(geometry, || {
+    let mut statement = connection.file.prepare_cached(query)?;
+    let is_same = with_geometry(geometry, || {
         statement.query_row(params_from_iter(values), |row| row.get(0))
-    })
+    })?;
+    Ok(if is_same { StoredRow::Same } else { stored })
 }
 
 /// Returns the query whether a row has the given values. They are numbered as for a write.
-fn statement(connection: LayerConnection<'_>, columns: &AttributeColumns) -> String {
+pub(super) fn query(connection: LayerConnection<'_>, columns: &AttributeColumns) -> String {
     let fixed = FIXED.iter().zip(1..).map(|(name, at)| match *name {
         // A row keeps the highest version when a state has none.
         "version" => format!("version IS coalesce(?{at}, version)"),

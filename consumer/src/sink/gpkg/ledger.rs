@@ -20,6 +20,7 @@ use crate::{
     sink::{
         Change, Features, MatchedEnvelope,
         order::{LastChange, is_settled},
+        overrule::WriteMode,
         stored::{earlier_of, history_of},
     },
 };
@@ -142,31 +143,30 @@ const INSERT_LAST: &str = "INSERT INTO {geoclaim_features}
     earlier, written_by)
   VALUES";
 
-/// Stores the first changes of features that a load has added. Their events need no entry in the ledger.
-pub(super) fn store_loaded(
+/// Records the events of the `count` features that have got their first change last.
+pub(super) fn record_newest(connection: LayerConnection<'_>, count: usize) -> Result<()> {
+    const RECORD: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, feature_id, outcome)
+      SELECT *, 'applied' FROM (SELECT written_by, event_id, feature_id FROM {geoclaim_features} ORDER BY number DESC LIMIT ?1)
+      ORDER BY event_id";
+    connection.execute(RECORD, [count as i64]).map(drop)
+}
+
+/// Stores the first changes of new features. In a load, they stand for entries of the ledger.
+pub(super) fn store_first(
     connection: LayerConnection<'_>,
     consumer: &str,
     changes: &[&Change],
     dataset: Option<i64>,
+    mode: WriteMode,
 ) -> Result<()> {
-    // The sink may have rejected an event before.
-    const CORRECT: &str = "UPDATE {geoclaim_ledger} SET outcome = 'applied'
-      WHERE consumer = ?1 AND event_id = ?2 AND feature_id = ?3";
-    let mut entries = connection.prepare_cached("SELECT 1 FROM {geoclaim_ledger}")?;
-    if entries.exists([])? {
-        let mut correct = connection.prepare_cached(CORRECT)?;
-        for change in changes {
-            correct.execute([consumer, &change.event_id, &change.feature_id])?;
-        }
-    }
-    let now = Some(SystemClock.now().as_millis() / 1_000);
+    let loaded_at = (mode == WriteMode::Overrule).then(|| SystemClock.now().as_millis() / 1_000);
     let values = changes.iter().flat_map(|change| {
         last_values(
             consumer,
             change,
             &LastChange::after(change, None),
             dataset,
-            now,
+            loaded_at,
         )
     });
     let start = connection.tables.sql(INSERT_LAST);

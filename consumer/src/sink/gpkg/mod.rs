@@ -18,6 +18,7 @@ pub(crate) mod functions;
 mod geometry;
 #[allow(missing_docs, reason = "public only for the crate of the copies")]
 pub(crate) mod index;
+mod journal;
 mod layer;
 mod ledger;
 mod multi;
@@ -264,10 +265,15 @@ impl GeoPackageSink {
 
     async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
         let (settings, binding) = (self.settings.clone(), *self.binding.lock());
-        let applied = self
-            .with(move |connection| write::apply(connection, &settings, binding, &batch, mode))
-            .await;
-        applied?.ok_or_else(fenced)
+        let applied = self.with(move |connection| {
+            let apply = || write::apply(connection, &settings, binding, &batch, mode);
+            if write::has_small_statements(&settings, &batch) {
+                journal::in_memory(connection.file, apply)
+            } else {
+                apply()
+            }
+        });
+        applied.await?.ok_or_else(fenced)
     }
 }
 

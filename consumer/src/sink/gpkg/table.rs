@@ -9,6 +9,7 @@ use super::{
     boxes::{Edges, joined},
     connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
+    journal,
     layer::LayerType,
     row::{FIXED, LayerRow},
     values::{each_feature, type_of, value, values},
@@ -228,6 +229,10 @@ fn fit(
                 columns.accept(lost);
                 return fit(transaction, columns, attributes).map(|_| true);
             }
+        }
+        if change.before.is_some() {
+            // The journal of this attempt becomes as large as the table.
+            journal::require_file(transaction.file)?;
         }
         // A constraint of the user can refuse the new values.
         match transaction.attempt(|| apply(transaction, &change))? {

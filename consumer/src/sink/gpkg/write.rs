@@ -6,7 +6,7 @@ use rusqlite::{Result, params};
 
 use super::{
     bulk,
-    compare::stored_row,
+    compare::{self, find_row, stored_row},
     connection::LayerConnection,
     index, ledger, owners,
     row::{WantedRow, areas_of},
@@ -22,7 +22,17 @@ use crate::sink::{
     overrule::{StoredRow, WriteMode},
 };
 
-/// Applies a batch in order and records it in the ledger. Returns `None` if the sink is fenced. The
+/// Returns whether each statement of a batch is known to change only a few pages. Those of a hook are
+/// unknown, and a mark rewrites a row of any size.
+pub(super) fn has_small_statements(settings: &WriteSettings, batch: &[Change]) -> bool {
+    settings.statements.is_none()
+        && batch.iter().all(|change| match change.kind {
+            ChangeKind::Leave => settings.on_left == OnLeft::Remove,
+            _ => change.body_bytes() <= bulk::BODY_BYTES,
+        })
+}
+
+/// Applies a batch and records it in the ledger. Returns `None` if the sink is fenced. The
 /// transaction is immediate, because a deferred transaction that has already read cannot wait for
 /// another writer.
 pub(super) fn apply(
@@ -43,21 +53,13 @@ pub(super) fn apply(
     }
     let mut columns = settings.columns.lock();
     let mut table = FeatureTable::open(connection, &columns, &settings.spool)?;
-    let effects: Result<Vec<_>> = match mode {
-        WriteMode::Apply => {
-            let apply = |change| write_one(&mut table, settings, others, change, mode);
-            batch.iter().map(apply).collect()
+    let is_added = bulk::add_new(&mut table, settings, dataset, batch, mode)?;
+    let mut effects = vec![Effect::Applied; batch.len()];
+    for (place, change) in batch.iter().enumerate() {
+        if !is_added[place] {
+            effects[place] = write_one(&mut table, settings, others, change, mode)?;
         }
-        WriteMode::Overrule => {
-            let added = bulk::add_new(&mut table, settings, dataset, batch)?;
-            let overrule = |(change, is_added)| match is_added {
-                true => Ok(Effect::Applied),
-                false => write_one(&mut table, settings, others, change, mode),
-            };
-            batch.iter().zip(added).map(overrule).collect()
-        }
-    };
-    let effects = effects?;
+    }
     *columns = table.close()?;
     if let Some(statements) = &settings.statements {
         statements.run(&transaction, batch, &effects)?;
@@ -80,6 +82,7 @@ pub(super) fn differences(
 ) -> Result<Vec<Option<RowDifference>>> {
     let _transaction = connection.file.unchecked_transaction()?;
     let columns = table::load(connection)?.refusing_as(&settings.columns.lock());
+    let query = compare::query(connection, &columns);
     let difference = |change: &Change| {
         if owners::foreign_entry(connection, others, &change.feature_id)?.is_some() {
             return Ok(StoredRow::Absent.difference(change, settings.on_left));
@@ -88,6 +91,7 @@ pub(super) fn differences(
         let stored = stored_row(
             connection,
             &columns,
+            &query,
             &change.feature_id,
             wanted.row(),
             &settings.spool,
@@ -146,13 +150,7 @@ fn apply_one(
         ApplyDecision::Stale => Effect::Stale,
         ApplyDecision::Apply => {
             let wanted = WantedRow::of(change, after.history.versions.highest, &settings.spool)?;
-            let stored = stored_row(
-                transaction,
-                table.columns(),
-                feature_id,
-                None,
-                &settings.spool,
-            )?;
+            let (stored, _) = find_row(transaction, feature_id)?;
             take_effect(table, settings, change, wanted, stored)?
         }
     };
@@ -177,6 +175,7 @@ fn overrule_one(
     let stored = stored_row(
         transaction,
         columns,
+        &compare::query(transaction, columns),
         &change.feature_id,
         wanted.row(),
         &settings.spool,

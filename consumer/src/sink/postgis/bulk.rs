@@ -1,8 +1,8 @@
-//! Writes new features with `COPY`, for a load.
+//! Writes new features with `COPY`, for a load or a large batch.
 //!
-//! The rows are those that [`write`](super::write) would leave, except that an applied event needs
-//! [no row in the ledger](super::loaded). Nothing is locked beforehand: if another
-//! writer adds one of the features meanwhile, a unique index makes `COPY` fail.
+//! The rows are those that [`write`](super::write) would leave, except that a load needs
+//! [no row in the ledger](super::loaded) for an applied event. Nothing is locked beforehand: if another
+//! writer adds one of the features or events meanwhile, a unique index makes `COPY` fail.
 
 use std::{collections::HashSet, pin::pin};
 
@@ -22,43 +22,105 @@ use super::{
 use crate::sink::{
     Change, Effect, FeatureState,
     attributes::{AttributeColumns, attributes, quoted},
-    overrule::StoredRow,
-    tables::LayerTables,
+    overrule::{StoredRow, WriteMode},
     wkb,
 };
 
 /// Number of changes whose rows are sent at once. The server works on them while the next are encoded.
 const PART_CHANGES: usize = 128;
 
-/// Returns whether no feature of a batch has a row or a last change.
-pub(super) async fn is_new(
+/// Maximum length of a body, in bytes. Its geometry is in memory several times.
+pub(super) const BODY_BYTES: u64 = 512 << 10;
+
+/// Returns the candidates that have no row, no last change and no recorded event. Returns none if the sink
+/// is fenced, or if `COPY` cannot write the table.
+pub(super) async fn new_places(
     transaction: &Transaction<'_>,
-    tables: &LayerTables,
-    consumer: &str,
+    prepared: &PreparedStatements,
+    settings: &BatchSettings<'_>,
     batch: &[Change],
-) -> Result<bool, Error> {
-    // A load comes in the order of the ids, so most of them need no lookup.
-    let has = |table: &str| {
-        let table = tables.table(table);
-        format!(
-            "given.id <= (SELECT feature_id FROM {table} WHERE consumer = $1 ORDER BY feature_id DESC LIMIT 1)
-             AND (SELECT true FROM {table} WHERE consumer = $1 AND feature_id = given.id)"
-        )
-    };
-    let [row, last] = ["features", "geoclaim_features"].map(has);
-    let find =
-        format!("SELECT FROM unnest($2::text[]) AS given (id) WHERE {row} OR {last} LIMIT 1");
+    candidates: &[usize],
+) -> Result<Vec<usize>, Error> {
+    // The ids of a load rise, and so do those of most events. An id after the last needs no lookup.
+    const ARE_NEW: &str = "SELECT array_agg((
+        (SELECT row_security_active({features_name}))
+        OR given.feature <= (SELECT feature_id FROM {geoclaim_features} WHERE consumer = $1 ORDER BY 1 DESC LIMIT 1) IS TRUE
+          AND (SELECT true FROM {geoclaim_features} WHERE consumer = $1 AND feature_id = given.feature)
+        OR given.feature <= (SELECT feature_id FROM {features} WHERE consumer = $1 ORDER BY 1 DESC LIMIT 1) IS TRUE
+          AND (SELECT true FROM {features} WHERE consumer = $1 AND feature_id = given.feature)
+        OR given.event <= (SELECT event_id FROM {geoclaim_ledger} WHERE consumer = $1 ORDER BY 1 DESC LIMIT 1) IS TRUE
+          AND (SELECT true FROM {geoclaim_ledger} WHERE consumer = $1 AND event_id = given.event AND feature_id = given.feature)
+      ) IS NOT TRUE ORDER BY number)
+      FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS given (feature, event, number)";
+    let consumer = settings.consumer;
+    let pass = prepared.fence.pass(transaction, consumer, settings.binding);
+    if candidates.is_empty() || !pass.await? {
+        return Ok(Vec::new());
+    }
+
+    let (features, events): (Vec<_>, Vec<_>) = candidates
+        .iter()
+        .map(|place| (&batch[*place].feature_id, &batch[*place].event_id))
+        .unzip();
     // Without statistics, PostgreSQL would sort all rows to find the last id.
-    let by_index = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
-    transaction.batch_execute(by_index).await?;
-    let ids: Vec<&str> = batch.iter().map(|change| &*change.feature_id).collect();
-    let found = transaction.query(&find, &[&consumer, &ids]).await?;
-    let as_before = "SET LOCAL enable_sort TO DEFAULT; SET LOCAL jit TO DEFAULT";
-    transaction.batch_execute(as_before).await?;
-    Ok(found.is_empty())
+    transaction
+        .batch_execute("SET LOCAL enable_sort = off")
+        .await?;
+    let are_new: Vec<bool> = transaction
+        .query_one(
+            &*prepared.tables.sql(ARE_NEW),
+            &[&consumer, &features, &events],
+        )
+        .await?
+        .try_get(0)?;
+    transaction
+        .batch_execute("SET LOCAL enable_sort TO DEFAULT")
+        .await?;
+    if !are_new.contains(&true) || !has_own_types(transaction, prepared).await? {
+        return Ok(Vec::new());
+    }
+
+    let places = candidates.iter().zip(are_new);
+    Ok(places
+        .filter_map(|(place, is_new)| is_new.then_some(*place))
+        .collect())
 }
 
-/// Writes a batch for which [`is_new`] holds, and that has no large geometry. Returns its effects.
+/// Returns whether no user has changed the type of a column. PostgreSQL would read the bytes of a value as
+/// one of that type.
+async fn has_own_types(
+    transaction: &Transaction<'_>,
+    PreparedStatements {
+        tables, columns, ..
+    }: &PreparedStatements,
+) -> Result<bool, Error> {
+    let probe = format!(
+        "SELECT version, occurred_at, properties{} FROM {}",
+        names_of(columns),
+        tables.table("features")
+    );
+    let probe = transaction.prepare(&probe).await?;
+    let declared = probe.columns().iter().map(|column| column.type_().name());
+    let of_properties = columns.iter().map(|(_, column)| type_of(column.kind));
+    Ok(declared.eq(["int8", "timestamptz", "jsonb"]
+        .into_iter()
+        .chain(of_properties)))
+}
+
+/// Returns the names of the columns, each after a comma.
+fn names_of(columns: &AttributeColumns) -> String {
+    columns
+        .iter()
+        .map(|(_, column)| format!(", {}", quoted(&column.name)))
+        .collect()
+}
+
+/// Returns the changes at these indexes. They share their bodies with the batch.
+pub(super) fn changes_at(batch: &[Change], places: &[usize]) -> Vec<Change> {
+    places.iter().map(|place| batch[*place].clone()).collect()
+}
+
+/// Writes the changes at the [`new_places`], and returns their effects.
 pub(super) async fn write(
     transaction: &Transaction<'_>,
     PreparedStatements {
@@ -69,8 +131,15 @@ pub(super) async fn write(
     }: &PreparedStatements,
     settings: &BatchSettings<'_>,
     batch: &[Change],
+    places: &[usize],
+    mode: WriteMode,
 ) -> Result<Vec<Effect>, BulkError> {
-    let spares_ledger = record_loaded.is_some() && settings.binding.is_some();
+    // `COPY` does not keep the order of the usual locks. It gives way before the server sees a deadlock.
+    const START: &str = "SELECT (extract(epoch FROM now()) * 1000)::int8, set_config('lock_timeout', '200ms', true)";
+    let now = transaction.query_one(START, &[]).await?.try_get(0)?;
+
+    let spares_ledger =
+        mode == WriteMode::Overrule && record_loaded.is_some() && settings.binding.is_some();
     let changes = format!(
         "{} (consumer, feature_id, event_id, version, held, partition, record_offset, record_time, near_areas,
           versioned, dataset{})",
@@ -78,23 +147,8 @@ pub(super) async fn write(
         if spares_ledger { ", loaded_at" } else { "" }
     );
     let ledger = tables.table("geoclaim_ledger") + " (consumer, event_id, feature_id, outcome)";
-    let names = columns.iter().map(|(_, column)| quoted(&column.name));
-    let names = String::from_iter(names.map(|name| format!(", {name}")));
+    let names = names_of(columns);
     let features = tables.table("features");
-    let probe = format!(
-        "SELECT (extract(epoch FROM now()) * 1000)::int8, version, occurred_at, properties{names}
-         FROM (SELECT) AS one LEFT JOIN {features} ON false"
-    );
-    let probe = transaction.query_one(&probe, &[]).await?;
-    // PostgreSQL would read the bytes of a value as one of the type that a user has given the column.
-    let declared = probe.columns()[1..].iter().map(|it| it.type_().name());
-    let of_properties = columns.iter().map(|(_, column)| type_of(column.kind));
-    if !declared.eq(["int8", "timestamptz", "jsonb"]
-        .into_iter()
-        .chain(of_properties))
-    {
-        return Err(BulkError::OtherTypes);
-    }
     let features = format!(
         "{features} (consumer, feature_id, event_id, version, occurred_at, geom, geom_z, properties, areas,
           body_sha256, clipped_to{names})"
@@ -104,12 +158,12 @@ pub(super) async fn write(
         transaction.copy_in::<_, Bytes>(&statement).await
     };
     let mut rows = CopyRows {
-        loaded_at: spares_ledger.then_some(Timestamp::from_millis(probe.try_get(0)?)),
+        loaded_at: spares_ledger.then_some(Timestamp::from_millis(now)),
         ..CopyRows::default()
     };
     let mut sink = pin!(copy(&features).await?);
-    for part in batch.chunks(PART_CHANGES) {
-        rows.add(part, settings, columns)
+    for part in places.chunks(PART_CHANGES) {
+        rows.add(&changes_at(batch, part), settings, columns)
             .map_err(BulkError::Encoding)?;
         sink.send(rows.features.take()).await?;
     }
@@ -123,14 +177,15 @@ pub(super) async fn write(
         sink.send(rows.finish()).await?;
         sink.finish().await?;
     }
+    transaction
+        .batch_execute("SET LOCAL lock_timeout TO DEFAULT")
+        .await?;
     Ok(rows.effects)
 }
 
 pub(super) enum BulkError {
     Database(Error),
     Encoding(Fault),
-    /// A user has changed the type of a column.
-    OtherTypes,
 }
 
 impl From<Error> for BulkError {

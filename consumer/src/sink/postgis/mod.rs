@@ -246,18 +246,23 @@ impl PostgisSink {
     ) -> Result<Vec<Effect>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
+        let mut candidates = mode.bulk_candidates(batch, bulk::BODY_BYTES);
         // Ends, because consumers only add and widen a limited number of columns.
         let applied = loop {
             let missing = connection.fit(batch).await?;
             let (client, prepared) = (&mut connection.client, &connection.prepared);
             let settings = self.settings(refused);
-            let applied = write::apply(client, prepared, &settings, batch, mode).await;
+            let applied = write::apply(client, prepared, &settings, batch, mode, &candidates).await;
             if let Some(missing) = missing {
                 self.refill.wake(missing);
             }
             let fault = match applied {
                 Ok(effects) => break Ok(effects),
                 Err(write::WriteError::StaleColumns) => continue,
+                Err(write::WriteError::NotCopied) => {
+                    candidates.clear();
+                    continue;
+                }
                 Err(write::WriteError::Failed(fault)) => fault,
             };
             // A value can also fail because a repair has narrowed its column meanwhile.

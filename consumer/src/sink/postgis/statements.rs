@@ -31,6 +31,11 @@ impl PreparedConnection {
     pub(super) async fn ready(client: Client, tables: &Arc<LayerTables>) -> Result<Self, Fault> {
         let unusable = |error| schema::unusable(tables, &error);
         client.batch_execute(FIND_POSTGIS).await.map_err(unusable)?;
+        // The server would compile the statements of each large batch anew.
+        client
+            .batch_execute("SET jit = off")
+            .await
+            .map_err(unusable)?;
         let columns = columns::load(&client, tables).await.map_err(unusable)?;
         let prepared = PreparedStatements::on(&client, tables, columns).await;
         Ok(Self {

@@ -4,7 +4,8 @@
 //! [loaded](super::loaded) events of its features, and claims its own in the ledger, each in order.
 //! A duplicate on another connection waits there until this transaction ends,
 //! and then finds its event recorded. After that, the transaction locks the rows of the features,
-//! also in order, so that two batches cannot deadlock.
+//! also in order, so that two batches cannot deadlock. New features of a load or a large batch skip
+//! all that, and are [copied](super::bulk) at the end.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -34,13 +35,12 @@ use crate::{
     },
 };
 
-/// Maximum length of a body that is written with `COPY`, in bytes. Its geometry is in memory several times.
-const COPIED_BYTES: u64 = 512 << 10;
-
 /// Why a batch is not applied.
 pub(super) enum WriteError {
     /// Another session has changed the columns since the statements were prepared.
     StaleColumns,
+    /// The server has refused `COPY`, because of a row or another writer. The usual path handles both.
+    NotCopied,
     Failed(Fault),
 }
 
@@ -50,7 +50,7 @@ impl From<Fault> for WriteError {
     }
 }
 
-/// Applies a batch.
+/// Applies a batch. `candidates` has the indexes of the changes that may take the bulk path.
 ///
 /// # Errors
 /// Nothing was applied. If the connection ends before COMMIT is answered, the outcome is unknown.
@@ -60,32 +60,69 @@ pub(super) async fn apply(
     applying: &BatchSettings<'_>,
     batch: &[Change],
     mode: WriteMode,
+    candidates: &[usize],
 ) -> Result<Vec<Effect>, WriteError> {
+    if mode == WriteMode::Overrule {
+        index::defer(client, &prepared.tables).await?;
+    }
+    let transaction = client.transaction().await.map_err(fault_of)?;
+    let new = bulk::new_places(&transaction, prepared, applying, batch, candidates)
+        .await
+        .map_err(fault_of)?;
+    if new.is_empty() {
+        let effects = lock_and_write(&transaction, prepared, applying, batch, mode).await?;
+        return commit(transaction, prepared, applying, batch, effects).await;
+    }
+
+    // The others come first: a removal can free a value of a user's unique index.
+    let copied: HashSet<&usize> = new.iter().collect();
+    let others: Vec<usize> = (0..batch.len())
+        .filter(|place| !copied.contains(place))
+        .collect();
+    let changes = bulk::changes_at(batch, &others);
+    let mut written = lock_and_write(&transaction, prepared, applying, &changes, mode).await?;
+    match bulk::write(&transaction, prepared, applying, batch, &new, mode).await {
+        Ok(effects) => written.extend(effects),
+        Err(BulkError::Database(error)) if error.code().is_some() => {
+            return Err(WriteError::NotCopied);
+        }
+        Err(BulkError::Database(error)) => return Err(fault_of(error).into()),
+        Err(BulkError::Encoding(fault)) => return Err(fault.into()),
+    }
+
+    let mut effects = vec![Effect::Applied; batch.len()];
+    for (place, effect) in others.into_iter().chain(new).zip(written) {
+        effects[place] = effect;
+    }
+    commit(transaction, prepared, applying, batch, effects).await
+}
+
+/// Decides and writes changes of any features, and returns their effects. This is the usual path.
+async fn lock_and_write(
+    transaction: &Transaction<'_>,
+    prepared: &PreparedStatements,
+    applying: &BatchSettings<'_>,
+    batch: &[Change],
+    mode: WriteMode,
+) -> Result<Vec<Effect>, Fault> {
     let BatchSettings {
         consumer,
         on_left,
         binding,
         ..
     } = *applying;
-    if mode == WriteMode::Overrule {
-        index::defer(client, &prepared.tables).await?;
-        if let Some(effects) = add_new(client, prepared, applying, batch).await? {
-            return Ok(effects);
-        }
-    }
-    let transaction = client.transaction().await.map_err(fault_of)?;
     let ids: BTreeSet<&str> = batch.iter().map(|change| &*change.feature_id).collect();
     let ids: Vec<&str> = ids.into_iter().collect();
     let locking: [&(dyn ToSql + Sync); 2] = [&consumer, &ids];
-    let pass = prepared.fence.pass(&transaction, consumer, binding);
+    let pass = prepared.fence.pass(transaction, consumer, binding);
     let record_loaded = async {
         match &prepared.record_loaded {
             Some(record) => transaction.execute(record, &locking).await,
             None => Ok(0),
         }
     };
-    let claim = claim(&transaction, prepared, consumer, batch);
-    let foreign = owners::foreign_entries(&transaction, prepared, (consumer, binding), &ids);
+    let claim = claim(transaction, prepared, consumer, batch);
+    let foreign = owners::foreign_entries(transaction, prepared, (consumer, binding), &ids);
     let encode = |has_passed| match has_passed {
         true => EncodedBatch::prepare(batch, applying.spool, applying.refused),
         false => Err(fenced()),
@@ -107,11 +144,11 @@ pub(super) async fn apply(
         }
         WriteMode::Overrule => {
             let hold = transaction.execute(&prepared.hold, &locking);
-            let stored = compare::stored_rows(&transaction, prepared, consumer, batch);
+            let stored = compare::stored_rows(transaction, prepared, consumer, batch);
             let (has_passed, _, recorded, _, mut stored, foreign) =
                 pipelined!(pass, record_loaded, claim, hold, stored, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
-            compare::compare_values(&transaction, prepared, consumer, &written, &mut stored)
+            compare::compare_values(transaction, prepared, consumer, &written, &mut stored)
                 .await
                 .map_err(fault_of)?;
             let flaw = |place| written.flaw(place);
@@ -123,7 +160,7 @@ pub(super) async fn apply(
     };
     let dataset = binding.map(|binding| binding.dataset);
     write(
-        &transaction,
+        transaction,
         prepared,
         consumer,
         dataset,
@@ -132,39 +169,7 @@ pub(super) async fn apply(
     )
     .await
     .map_err(fault_of)?;
-    commit(transaction, prepared, applying, batch, decision.effects).await
-}
-
-/// Overrules a batch whose features are all new. Returns `None` if the batch needs the usual way, also
-/// if the server refuses `COPY`, as for a table with row security.
-async fn add_new(
-    client: &mut Client,
-    prepared: &PreparedStatements,
-    applying: &BatchSettings<'_>,
-    batch: &[Change],
-) -> Result<Option<Vec<Effect>>, WriteError> {
-    if batch.iter().any(|it| it.body_bytes() > COPIED_BYTES) {
-        return Ok(None);
-    }
-    let (consumer, binding) = (applying.consumer, applying.binding);
-    let transaction = client.transaction().await.map_err(fault_of)?;
-    let pass = prepared.fence.pass(&transaction, consumer, binding);
-    if !pass.await.map_err(fault_of)? {
-        return Err(fenced().into());
-    }
-    let is_new = bulk::is_new(&transaction, &prepared.tables, consumer, batch);
-    if !is_new.await.map_err(fault_of)? {
-        return Ok(None);
-    }
-    let effects = match bulk::write(&transaction, prepared, applying, batch).await {
-        Ok(effects) => effects,
-        Err(BulkError::OtherTypes) => return Ok(None),
-        Err(BulkError::Database(error)) if error.code().is_some() => return Ok(None),
-        Err(BulkError::Database(error)) => return Err(fault_of(error).into()),
-        Err(BulkError::Encoding(fault)) => return Err(fault.into()),
-    };
-    let effects = commit(transaction, prepared, applying, batch, effects);
-    effects.await.map(Some)
+    Ok(decision.effects)
 }
 
 /// Ends the transaction of a batch whose rows are written.
