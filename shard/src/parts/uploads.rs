@@ -20,6 +20,15 @@ const PARTS: u64 = 1_500;
 /// Least and most bytes of envelopes in a part.
 const PART_BYTES: (u64, u64) = (128 << 10, 8 << 20);
 
+/// Each part costs a request and a footer. So a snapshot gets more parts than this only once they
+/// have the usual size.
+const FEW_PARTS: u64 = 300;
+const USUAL_PART_BYTES: u64 = 512 << 10;
+
+/// The same for its index.
+const FEW_INDEX_PARTS: u64 = 125;
+const USUAL_INDEX_ROWS: u64 = 2_048;
+
 /// Least bytes of rows in a part of a base, and what each leaf column adds to that. Each column of
 /// each part costs a zstd context, an entry in the footer, and arrays.
 const BASE_PART_BYTES: u64 = 384 << 10;
@@ -33,7 +42,8 @@ const INDEX_ROWS: (u64, u64) = (1_024, 32_768);
 
 /// Returns the size of the envelopes in one part, from that of all.
 pub(crate) fn part_bytes(all: u64) -> u64 {
-    (all / PARTS).clamp(PART_BYTES.0, PART_BYTES.1)
+    let least = (all / FEW_PARTS).clamp(PART_BYTES.0, USUAL_PART_BYTES);
+    (all / PARTS).clamp(least, PART_BYTES.1)
 }
 
 /// Does the same for the rows of a base whose table has a number of leaf columns.
@@ -55,6 +65,13 @@ pub fn change_part_bytes(all: u64, leaves: u64) -> u64 {
 /// Returns the number of rows in one part of an index, from that of all.
 pub fn index_rows(all: u64) -> u64 {
     (all / INDEX_PARTS).clamp(INDEX_ROWS.0, INDEX_ROWS.1)
+}
+
+/// Does the same for a snapshot.
+pub(crate) fn snapshot_index_rows(all: u64) -> u64 {
+    (all / FEW_INDEX_PARTS)
+        .min(USUAL_INDEX_ROWS)
+        .max(index_rows(all))
 }
 
 /// Returns the key by which the parts with envelopes are sorted.
@@ -204,5 +221,30 @@ impl<'q, 'w> PartUploads<'q, 'w> {
             self.queued.push(about);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_of_250_000_buildings_has_at_most_600_objects() {
+        let rows: u64 = 250_000;
+        for envelope_bytes in [400, 736, 950] {
+            let bytes = rows * envelope_bytes;
+            let parts = bytes.div_ceil(part_bytes(bytes));
+            let index = rows.div_ceil(snapshot_index_rows(rows));
+            // The manifest is one more.
+            assert!(parts + index < 600, "{parts} and {index}");
+        }
+    }
+
+    #[test]
+    fn a_small_snapshot_has_small_parts_and_a_large_one_many() {
+        assert_eq!(part_bytes(30_000_000), 128 << 10);
+        assert_eq!(snapshot_index_rows(100_000), 1_024);
+        assert_eq!(part_bytes(7_500_000_000), 5_000_000);
+        assert_eq!(snapshot_index_rows(1_000_000), 4_000);
     }
 }

@@ -18,7 +18,7 @@ use crate::{
         manifest::PartFile,
         part,
         sorted::{RowCursor, RowSorter, SortedRows},
-        uploads::{PartUploads, PlaceCutter, index_rows, part_bytes, place_of},
+        uploads::{PartUploads, PlaceCutter, part_bytes, place_of, snapshot_index_rows},
     },
     topics::partitioning::partition_of_key,
 };
@@ -137,7 +137,7 @@ fn write_index(
     forgotten: &mut BTreeMap<i32, i64>,
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
     let (state, worker) = (&reader.state, files.worker());
-    let most = index_rows(state.manifest.features() + state.tail_records());
+    let most = snapshot_index_rows(state.manifest.features() + state.tail_records());
     let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(
