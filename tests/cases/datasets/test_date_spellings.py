@@ -23,7 +23,7 @@ def pulled(program, *options):
 
 
 @pytest.mark.parametrize(
-    "first, written, expected",
+    ("first", "written", "expected"),
     [
         ("1980-01-01", "1990-03-04Z", "1990-03-04"),
         ("1980-01-01", "1990-03-04+13:00", "1990-03-04"),
@@ -57,7 +57,7 @@ def test_a_compact_date_names_a_release(program):
 
 def test_a_replay_begins_at_a_date(program):
     program.run("publish", write(), "--local=feed")
-    program.run("consume", "--local=feed", "--sink=stdout:", "--until-end", "--aoi=7,46,9,48", "--from=20200101").says("1 applied")
+    program.run("consume", "--local=feed", "--sink=stdout:", "-e", "--aoi=7,46,9,48", "--from=20200101").says("1 applied")
 
 
 @pytest.mark.parametrize("time", [20260601120000, "19991231235959", 202606011200])
