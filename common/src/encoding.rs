@@ -12,7 +12,7 @@ use zstd::stream::write as stream;
 
 use crate::{
     Spool,
-    chunk_table::{ChunkTable, ChunkTableCheck, write_object},
+    chunk_table::{COORDINATES_LEVEL, ChunkTable, ChunkTableCheck, parameters_of, write_object},
     limits,
 };
 
@@ -46,7 +46,7 @@ impl Encoding {
 /// Allowed compression levels: 1 is the fastest, 19 produces the smallest output.
 pub const LEVELS: std::ops::RangeInclusive<i32> = 1..=19;
 
-/// Default compression level.
+/// Default compression level of Zstandard, for any content.
 pub const LEVEL: i32 = 3;
 
 /// Maximum window of a decoder, as a power of two (2^23 bytes, 8 MiB). No level of [`LEVELS`] needs
@@ -59,7 +59,7 @@ pub const DECODER_BYTES: u64 = 1 << WINDOW_LOG;
 /// Compresses bytes in memory, or into a file if `bytes` is long enough for the spool.
 ///
 /// # Errors
-/// Returns an error if the file cannot be written or the level is not in [`LEVELS`].
+/// Returns an error if the file cannot be written or the level is neither 0 nor in [`LEVELS`].
 pub fn compress(bytes: &[u8], level: i32, spool: &Spool) -> io::Result<Bytes> {
     check_level(level)?;
     if spool.takes(bytes.len() as u64) {
@@ -90,7 +90,7 @@ pub fn compress_in_chunks(
 }
 
 fn check_level(level: i32) -> io::Result<()> {
-    if LEVELS.contains(&level) {
+    if LEVELS.contains(&level) || level == COORDINATES_LEVEL {
         return Ok(());
     }
     let least = LEVELS.start();
@@ -101,6 +101,9 @@ fn check_level(level: i32) -> io::Result<()> {
 
 fn compress_into<W: Write>(out: W, bytes: &[u8], level: i32) -> io::Result<W> {
     let mut encoder = stream::Encoder::new(out, level)?;
+    for parameter in parameters_of(level) {
+        encoder.set_parameter(*parameter)?;
+    }
     encoder.set_pledged_src_size(Some(bytes.len() as u64))?;
     bytes
         .chunks(limits::PART_BYTES)

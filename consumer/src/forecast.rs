@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use geoclaim_common::{
     Spool,
-    chunk_table::{ChunkTable, ChunkTableCheck},
+    chunk_table::{COORDINATES_LEVEL, ChunkTable, ChunkTableCheck},
     encoding,
     fetch::bytes_to_fetch,
 };
@@ -239,9 +239,11 @@ impl StoredBody {
         let spool = Spool::default();
         let table = ChunkTable::of_body(body, extent, options);
         let object = match &table {
-            Some(table) => encoding::compress_in_chunks(body, table, encoding::LEVEL, &spool)
+            Some(table) => encoding::compress_in_chunks(body, table, COORDINATES_LEVEL, &spool)
                 .map(|(object, check)| (object, Some(check))),
-            None => encoding::compress(body, encoding::LEVEL, &spool).map(|object| (object, None)),
+            None => {
+                encoding::compress(body, COORDINATES_LEVEL, &spool).map(|object| (object, None))
+            }
         };
         // Without disk space for a large body, its full length counts.
         let (object, check) = object.unwrap_or_else(|_| (Bytes::copy_from_slice(body), None));

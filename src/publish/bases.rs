@@ -123,7 +123,7 @@ fn answer(
     worker: &Worker,
 ) -> Result<KnownFeatures, Fault> {
     let found = match &mut known {
-        Ok(known) => known.stored_body(&event, worker),
+        Ok(known) => known.stored_body(&event, false, worker),
         Err(fault) => Err(fault.clone()),
     };
     let _ = answer.send(found);

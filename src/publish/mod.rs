@@ -38,7 +38,8 @@ pub enum Compression {
     Auto,
     /// No compression.
     None,
-    /// Zstandard with this level, from 1 to 19.
+    /// Zstandard with this level, from 1 to 19. With 0, it has the settings of `Auto`, which suit
+    /// coordinates.
     Zstd(i32),
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
-    encoding::LEVEL,
+    chunk_table::COORDINATES_LEVEL,
     envelope::check_id,
     limits,
     retention::{add_topic, listed_name},
@@ -286,7 +286,10 @@ impl PublishJob {
         settings.version_property = self.version_property.clone().or(settings.version_property);
         let of_settings = settings.zstd_level.map(Compression::Zstd);
         settings.zstd_level = match self.compression.or(of_settings).unwrap_or_default() {
-            Compression::Auto => self.connection.has_remote_store()?.then_some(LEVEL),
+            Compression::Auto => self
+                .connection
+                .has_remote_store()?
+                .then_some(COORDINATES_LEVEL),
             Compression::None => None,
             Compression::Zstd(level) => Some(level),
         };

@@ -31,7 +31,8 @@ use geoclaim_geometry::{
 };
 
 use crate::Digest;
-pub use object::{FrameRanges, write_object};
+pub(crate) use object::parameters_of;
+pub use object::{COORDINATES_LEVEL, FrameRanges, write_object};
 
 /// Minimum length of a body with a chunk table, in bytes.
 pub const BODY_BYTES: usize = 1 << 20;

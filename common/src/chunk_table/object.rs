@@ -5,7 +5,7 @@ use std::{
     ops::Range,
 };
 
-use zstd::bulk::Compressor;
+use zstd::{bulk::Compressor, zstd_safe::CParameter};
 
 use super::{ChunkTable, ChunkTableCheck};
 use crate::Digest;
@@ -25,6 +25,24 @@ const FRAME_HEADER_BYTES: usize = 8;
 /// Length of the number of frames, the flags and the last magic number, in bytes.
 const FOOTER_BYTES: usize = 9;
 
+/// Stands for the default compression of a stream's bodies, which suits coordinates as text.
+#[doc(hidden)]
+pub const COORDINATES_LEVEL: i32 = 0;
+
+/// Returns the parameters that replace those of Zstandard's own level.
+pub(crate) fn parameters_of(level: i32) -> &'static [CParameter] {
+    if level != COORDINATES_LEVEL {
+        return &[];
+    }
+    // A small table finds the neighbouring position. A large one also finds accidental matches,
+    // which take more room than their digits.
+    &[
+        CParameter::CompressionLevel(1),
+        CParameter::HashLog(8),
+        CParameter::MinMatch(7),
+    ]
+}
+
 /// Writes the stored object of a body. Returns the check for the envelope.
 ///
 /// # Errors
@@ -36,6 +54,9 @@ pub fn write_object(
     level: i32,
 ) -> io::Result<ChunkTableCheck> {
     let mut compressor = Compressor::new(level)?;
+    for parameter in parameters_of(level) {
+        compressor.set_parameter(*parameter)?;
+    }
     let first = table.before.length as usize;
     let last = table.after.length as usize;
     let texts = [&body[..first], &body[body.len() - last..]];

@@ -36,7 +36,7 @@ enum BufferForm {
     Plain(Target),
     Zstd {
         decoder: Box<BodyDecoder<Target>>,
-        came: Digester,
+        came: Option<Digester>,
         claim: ClaimCheck,
     },
 }
@@ -59,7 +59,12 @@ enum BufferStorage {
 
 impl BodyBuffer {
     /// Creates a buffer. The caller must have checked the declared length against its limit.
-    pub(super) fn new(claim: ClaimCheck, keeping: BodyDestination<'_>) -> Result<Self, Fault> {
+    /// `came` gets the compressed bytes, to explain a failure.
+    pub(super) fn new(
+        claim: ClaimCheck,
+        keeping: BodyDestination<'_>,
+        came: Option<Digester>,
+    ) -> Result<Self, Fault> {
         let kept = match keeping {
             // A small compressed object can declare a huge length, so do not allocate it in
             // advance.
@@ -84,7 +89,7 @@ impl BodyBuffer {
                     Box::new(BodyDecoder::new(target).map_err(|error| unavailable(&error))?);
                 BufferForm::Zstd {
                     decoder,
-                    came: Digester::default(),
+                    came,
                     claim,
                 }
             }
@@ -104,7 +109,9 @@ impl BodyBuffer {
                 came,
                 claim,
             } => {
-                came.update(piece);
+                if let Some(came) = came {
+                    came.update(piece);
+                }
                 let taken = decoder.take(piece);
                 taken.map_err(|error| {
                     decoder
@@ -167,7 +174,8 @@ impl BodyBuffer {
                 // match, because another compression level produces other bytes for the same body.
                 target.finish().map_err(|fault| match claim.encoded {
                     Some(encoded)
-                        if fault.kind == FaultKind::Corrupt && came.finish() == encoded.digest =>
+                        if fault.kind == FaultKind::Corrupt
+                            && came.map(Digester::finish) == Some(encoded.digest) =>
                     {
                         let detail = format!(
                             "{}; the stored bytes are the declared ones, so the envelope is wrong",

@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use crate::{
     Body, ClaimCheck, Fault, FaultKind,
     clock::Stopwatch,
+    digest::Digester,
     limits,
     store::{
         Store,
@@ -41,7 +42,8 @@ type ByteStream<'a> = BoxStream<'a, object_store::Result<Bytes>>;
 /// Fetches and verifies a body, without retries. Returns `None` for [`BodyDestination::Nothing`].
 ///
 /// The length of the stored object is checked before memory is allocated. An uncompressed object
-/// must have the declared length. A compressed object must not be longer than the body.
+/// must have the declared length. A compressed object must not be longer than the body. If it
+/// is corrupt, a second fetch also hashes the stored bytes, to find whether the envelope is wrong.
 ///
 /// # Errors
 /// - The errors of the store, see [`crate::store::fault_of`].
@@ -53,11 +55,25 @@ pub async fn fetch(
     claim: ClaimCheck,
     keeping: BodyDestination<'_>,
 ) -> Result<Option<Body>, Fault> {
+    match fetch_once(store, claim, keeping, None).await {
+        Err(fault) if fault.kind == FaultKind::Corrupt && claim.encoded.is_some() => {
+            fetch_once(store, claim, keeping, Some(Digester::default())).await
+        }
+        fetched => fetched,
+    }
+}
+
+async fn fetch_once(
+    store: &Store,
+    claim: ClaimCheck,
+    keeping: BodyDestination<'_>,
+    of_stored: Option<Digester>,
+) -> Result<Option<Body>, Fault> {
     let (pace, key) = (&DownloadPace::default(), &claim.key());
     let got = pace.watch(key, SILENCE, async { Ok(store.get(key).await?) });
     let got = got.await?;
     check_length(&got, claim)?;
-    let mut room = BodyBuffer::new(claim, keeping)?;
+    let mut room = BodyBuffer::new(claim, keeping, of_stored)?;
     let length = got.meta.size;
     let e_tag = got.meta.e_tag.clone();
     match got.payload {

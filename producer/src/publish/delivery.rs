@@ -1,26 +1,35 @@
 //! Publishes the events of one run in their order, and waits for their deliveries.
+//!
+//! The events that are ready at one moment go to the writer together. None waits for further ones.
 
-use std::{collections::HashSet, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{HashSet, VecDeque},
+    future::Future,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use ::metrics::{counter, histogram};
-use futures_util::{
-    FutureExt as _, Stream, StreamExt, future::BoxFuture, stream::FuturesUnordered,
-};
+use futures_util::{Stream, StreamExt, future::BoxFuture};
 use geoclaim_common::{
     Body, Envelope, Fault, FaultKind, Setting,
+    budget::Reservation,
     clock::Stopwatch,
     limits,
-    task::spawned,
+    stream::{OutgoingRecord, PendingWrite},
+    task::in_task,
     telemetry::{metrics, trace},
 };
 use geoclaim_sources::read::SourceLocation;
 use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Span;
 
 use super::{
     DRAIN, EventOrder, GateDecision, Publisher,
     event::{PreparedEvent, UnpublishedEvent},
     feed::FeedInput,
-    input::InputItem,
+    input::{BATCH, InputItem},
     lanes::{FeatureLanes, ReleasedEvent},
     patch::stage::with_patches,
     prepare::record_of,
@@ -46,7 +55,11 @@ pub(super) struct PublishRun<'a> {
     /// Features with an event that was not published. Their later events are not sent.
     held_back: HashSet<String>,
     receipts: HeldReceipts,
-    deliveries: FuturesUnordered<BoxFuture<'static, Option<DeliveryOutcome>>>,
+    /// Events without a result, in their order: those of `deliveries`, and then those of `batch`.
+    in_flight: VecDeque<EventInFlight>,
+    deliveries: VecDeque<RecordDelivery>,
+    /// Records with inline bodies that the writer does not have yet.
+    batch: Vec<OutgoingRecord>,
     /// Time since the last acknowledgement of a record.
     unacknowledged: Stopwatch,
     stopped: Option<Fault>,
@@ -54,17 +67,28 @@ pub(super) struct PublishRun<'a> {
     is_stopping: watch::Receiver<bool>,
 }
 
-/// Result of a delivery.
-pub(super) struct DeliveryOutcome {
+/// Event that waits for the result of its record.
+struct EventInFlight {
     source: Arc<str>,
     place: SourceLocation,
     feature_id: String,
     is_stored: bool,
     reply: Option<FeedReply>,
-    /// The outer result shows whether the record was delivered. The inner result shows whether the
-    /// body was confirmed in the store afterwards.
-    outcome: Result<Result<(), Fault>, Fault>,
+    sent: Stopwatch,
+    sending: Span,
+    _share: Reservation,
 }
+
+/// Record that the writer has.
+enum RecordDelivery {
+    Inline(PendingWrite),
+    /// A task, which can look at the body again while the run waits for the writer or the store.
+    Stored(BoxFuture<'static, DeliveryOutcome>),
+}
+
+/// The outer result shows whether a record was delivered. The inner result shows whether its body
+/// was confirmed in the store afterwards.
+type DeliveryOutcome = Result<Result<(), Fault>, Fault>;
 
 /// Prepares the input concurrently, and returns the events in the order of sending. This is not a method,
 /// because the compiler then cannot prove that a run is `Send`.
@@ -103,18 +127,17 @@ impl<'a> PublishRun<'a> {
             Arc::clone(&publisher.store),
             publisher.settings.put(),
         ));
-        let held_back = HashSet::new();
-        let deliveries = FuturesUnordered::new();
-        let unacknowledged = Stopwatch::start();
         Self {
             publisher,
             putter,
             history,
             skipped: 0,
-            held_back,
+            held_back: HashSet::new(),
             receipts: HeldReceipts::default(),
-            deliveries,
-            unacknowledged,
+            in_flight: VecDeque::new(),
+            deliveries: VecDeque::new(),
+            batch: Vec::new(),
+            unacknowledged: Stopwatch::start(),
             stopped: None,
             is_stopping,
         }
@@ -156,22 +179,21 @@ impl<'a> PublishRun<'a> {
 
     async fn send_all(&mut self, ready: impl Stream<Item = ReleasedEvent>) {
         let ready = with_patches(ready, self.publisher, self.is_stopping.clone());
-        let mut ready = pin!(ready);
+        let mut ready = pin!(ready.ready_chunks(BATCH));
         while self.stopped.is_none() {
             tokio::select! {
                 biased;
-                Some(delivered) = self.deliveries.next(), if !self.deliveries.is_empty() => self.delivered(delivered),
+                Some((event, outcome)) = self.next_delivery() => self.delivered(event, outcome),
                 next = ready.next() => match next {
-                    Some((Ok(event), reply)) => self.send(event, reply).await,
-                    Some((Err(unready), reply)) => self.fail(*unready, reply),
+                    Some(events) => self.send_together(events).await,
                     None => break,
                 },
             }
         }
         let is_stopped = self.stopped.is_some();
         let settle = async {
-            while let Some(delivered) = self.deliveries.next().await {
-                self.delivered(delivered);
+            while let Some((event, outcome)) = self.next_delivery().await {
+                self.delivered(event, outcome);
             }
         };
         // After a fault, limit the wait for the records in flight: the broker may not come back.
@@ -185,27 +207,62 @@ impl<'a> PublishRun<'a> {
         (self.history, self.skipped, self.stopped)
     }
 
-    /// Sends the record of an event. First checks its body again if the last check expires before
-    /// the delivery can end.
-    async fn send(&mut self, event: Box<PreparedEvent>, mut reply: Option<FeedReply>) {
-        let PreparedEvent {
-            source,
-            place,
-            mut envelope,
-            is_named,
-            text,
-            mut stored,
-            draft: _,
-            share,
-            span,
-        } = *event;
+    /// Sends events, up to the one that stops the run.
+    async fn send_together(&mut self, events: Vec<ReleasedEvent>) {
+        for (event, reply) in events {
+            match event {
+                Ok(event) => {
+                    // Earlier records must neither follow this one, nor wait for the store.
+                    if event.text.is_some() {
+                        self.write_batch().await;
+                    }
+                    self.send(event, reply).await;
+                }
+                Err(unready) => self.fail(*unready, reply),
+            }
+            if self.stopped.is_some() {
+                break;
+            }
+        }
+        self.write_batch().await;
+    }
+
+    async fn write_batch(&mut self) {
+        if !self.batch.is_empty() {
+            let records = std::mem::take(&mut self.batch);
+            let pending = self.publisher.writer.send_together(records).await;
+            self.deliveries
+                .extend(pending.into_iter().map(RecordDelivery::Inline));
+        }
+    }
+
+    /// Waits for the oldest record in flight, if there is one. Can be cancelled.
+    async fn next_delivery(&mut self) -> Option<(EventInFlight, DeliveryOutcome)> {
+        let outcome = match self.deliveries.front_mut()? {
+            RecordDelivery::Inline(pending) => pending.settled().await.map(Ok),
+            RecordDelivery::Stored(task) => task.await,
+        };
+        self.deliveries.pop_front();
+        Some((self.in_flight.pop_front()?, outcome))
+    }
+
+    /// Adds the record of an event to the batch, or sends it at once if its body is stored. First
+    /// checks that body again if the last check expires before the delivery can end.
+    async fn send(&mut self, mut event: Box<PreparedEvent>, mut reply: Option<FeedReply>) {
         let publisher = self.publisher;
+        let is_named = event.is_named;
+        let envelope = &mut event.envelope;
         if self.held_back.contains(&envelope.feature_id) {
             let problem =
                 "cannot publish the event: an earlier event of the feature failed; hint: repeat the run"
                     .to_owned();
             return self.fail(
-                publisher.unready(&source, place, problem, Some(envelope.feature_id)),
+                publisher.unready(
+                    &event.source,
+                    event.place,
+                    problem,
+                    Some(event.envelope.feature_id),
+                ),
                 reply,
             );
         }
@@ -213,11 +270,11 @@ impl<'a> PublishRun<'a> {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
         let decided = match &publisher.gate {
-            Some(gate) => gate.decide_with_body(&mut envelope, text.as_ref()).await,
+            Some(gate) => gate.decide_with_body(envelope, event.text.as_ref()).await,
             None => Ok(GateDecision {
                 is_sent: true,
                 // An event of a feed has its id, and a history would grow without end.
-                is_repeated: reply.is_none() && self.identify(&mut envelope, is_named),
+                is_repeated: reply.is_none() && self.identify(envelope, is_named),
             }),
         };
         let decision = match decided {
@@ -232,12 +289,26 @@ impl<'a> PublishRun<'a> {
                 .get_or_init(|| envelope.feature_id.clone());
         }
         if !decision.is_sent {
-            publisher
-                .patcher
-                .iter()
-                .for_each(|it| it.skipped(&envelope));
+            publisher.patcher.iter().for_each(|it| it.skipped(envelope));
             return self.skipped += 1;
         }
+
+        if let Some(hashed) = event.unchanged.take() {
+            let stored = Box::pin(publisher.encode_and_put(event, *hashed, &self.putter)).await;
+            event = match stored {
+                Ok(event) => event,
+                Err(unready) => return self.fail(*unready, reply),
+            };
+        }
+        let PreparedEvent {
+            source,
+            place,
+            mut envelope,
+            mut stored,
+            share,
+            span,
+            ..
+        } = *event;
         if let Some((body, seen)) = stored.as_deref_mut()
             && let Err(fault) = Box::pin(self.see_again(body, seen)).await
         {
@@ -249,7 +320,7 @@ impl<'a> PublishRun<'a> {
         if let Some(patcher) = &publisher.patcher {
             patcher.finish(&mut envelope);
         }
-        add(&publisher.counters.long_edges, u64::from(envelope.suspect));
+        publisher.note_long_edges(&envelope);
         trace::identify(&span, &envelope);
         let sending = trace::send(&span, publisher.topic.as_deref());
         let mut record = record_of(&envelope, publisher.settings.form);
@@ -258,37 +329,24 @@ impl<'a> PublishRun<'a> {
             None => publisher.settings.inline_limit_bytes,
         };
         trace::inject(&sending, &mut record, max_bytes);
-        let pending = publisher.writer.send(record).await;
-        let putter = Arc::clone(&self.putter);
-        let feature_id = envelope.feature_id;
-        let sent = Stopwatch::start();
+
         let is_stored = stored.is_some();
-        let delivery = async move {
-            let outcome = match pending.acknowledged().await {
-                Ok(()) => {
-                    histogram!(metrics::DELIVERY_DURATION).record(sent.elapsed());
-                    Ok(look_again(&putter, stored.as_deref()).await)
-                }
-                Err(fault) => {
-                    trace::fail(&sending, &fault.detail);
-                    Err(fault)
-                }
-            };
-            drop((share, sending));
-            DeliveryOutcome {
-                source,
-                place,
-                feature_id,
-                is_stored,
-                reply,
-                outcome,
-            }
-        };
-        self.deliveries.push(if is_stored {
-            // A task goes on while the run waits for the writer or the store.
-            Box::pin(spawned(delivery).map(Result::ok))
+        if let Some(stored) = stored {
+            let pending = publisher.writer.send(record).await;
+            let task = in_task(deliver_stored(pending, Arc::clone(&self.putter), *stored));
+            self.deliveries.push_back(RecordDelivery::Stored(task));
         } else {
-            Box::pin(delivery.map(Some))
+            self.batch.push(record);
+        }
+        self.in_flight.push_back(EventInFlight {
+            source,
+            place,
+            feature_id: envelope.feature_id,
+            is_stored,
+            reply,
+            sent: Stopwatch::start(),
+            sending,
+            _share: share,
         });
     }
 
@@ -320,35 +378,32 @@ impl<'a> PublishRun<'a> {
         }
     }
 
-    fn delivered(&mut self, delivered: Option<DeliveryOutcome>) {
-        let Some(DeliveryOutcome {
-            source,
-            place,
-            feature_id,
-            is_stored,
-            reply,
-            outcome,
-        }) = delivered
-        else {
-            return;
-        };
+    fn delivered(&mut self, event: EventInFlight, outcome: DeliveryOutcome) {
+        if outcome.is_ok() {
+            histogram!(metrics::DELIVERY_DURATION).record(event.sent.elapsed());
+        }
+
         let counters = &self.publisher.counters;
         let (problem, fault, is_out) = match outcome {
             Ok(Ok(())) => {
                 self.unacknowledged = Stopwatch::start();
-                let (counter, outcome) = match is_stored {
+                let (counter, outcome) = match event.is_stored {
                     true => (&counters.stored, "stored"),
                     false => (&counters.inline, "inline"),
                 };
                 counter!(metrics::PUBLISHED, "outcome" => outcome).increment(1);
-                match reply.as_ref().and_then(|it| it.deleted.as_ref()) {
+                match event
+                    .reply
+                    .as_ref()
+                    .and_then(|reply| reply.deleted.as_ref())
+                {
                     Some(deleted) => add(deleted, 1),
                     None => {
                         add(&counters.published, 1);
                         add(counter, 1);
                     }
                 }
-                if let Some(reply) = reply {
+                if let Some(reply) = event.reply {
                     self.receipts.confirm(reply);
                 }
                 return;
@@ -360,19 +415,20 @@ impl<'a> PublishRun<'a> {
             }
             // Stop the run if the broker has acknowledged nothing for a whole delivery timeout.
             Err(fault) => {
+                trace::fail(&event.sending, &fault.detail);
                 let is_silent = self.unacknowledged.elapsed() >= self.publisher.settings.delivery();
                 let is_out = is_silent && fault.kind == FaultKind::Unavailable;
                 ("the record is not acknowledged", fault, is_out)
             }
         };
         let mut unready = self.publisher.unready(
-            &source,
-            place,
+            &event.source,
+            event.place,
             format!("{problem}: {}", fault.detail),
-            Some(feature_id),
+            Some(event.feature_id),
         );
         unready.stop = Some(fault).filter(|fault| fault.kind == FaultKind::Configuration || is_out);
-        self.fail(unready, reply);
+        self.fail(unready, event.reply);
     }
 
     /// Counts an event that is not published and reports its problem. After the run has stopped,
@@ -418,13 +474,16 @@ impl<'a> PublishRun<'a> {
     }
 }
 
-/// Stores the body again if the acknowledgement came after the publish deadline. A sweep may have
-/// deleted the body before it could see the record.
-async fn look_again(putter: &Putter, stored: Option<&(Body, PutReceipt)>) -> Result<(), Fault> {
-    match stored {
-        Some((body, seen)) if !seen.lasts(Duration::ZERO) => {
-            Box::pin(putter.put(body)).await.map(drop)
-        }
-        _ => Ok(()),
+/// Waits for a record, and stores its body again if the acknowledgement comes after the publish
+/// deadline. A sweep may have deleted the body before it could see the record.
+async fn deliver_stored(
+    pending: PendingWrite,
+    putter: Arc<Putter>,
+    (body, seen): (Body, PutReceipt),
+) -> DeliveryOutcome {
+    pending.acknowledged().await?;
+    if seen.lasts(Duration::ZERO) {
+        return Ok(Ok(()));
     }
+    Ok(Box::pin(putter.put(&body)).await.map(drop))
 }

@@ -7,7 +7,7 @@ use geoclaim_common::{Body, Envelope, Fault, budget::Reservation};
 use geoclaim_sources::read::SourceLocation;
 use tracing::Span;
 
-use super::{Problem, patch::PatchDraft};
+use super::{HashedBody, Problem, patch::PatchDraft};
 use crate::put::PutReceipt;
 
 /// Event that is ready to send. Its body is inline or in the store.
@@ -21,6 +21,8 @@ pub(super) struct PreparedEvent {
     pub(super) text: Option<Bytes>,
     /// Stored body, kept until the record is acknowledged. `None` for an inline body.
     pub(super) stored: Option<Box<(Body, PutReceipt)>>,
+    /// Body that the state and the store have already. It needs a put only if the event is sent.
+    pub(super) unchanged: Option<Box<HashedBody>>,
     /// Patch that was begun with the upload.
     pub(super) draft: Option<Box<PatchDraft>>,
     pub(super) share: Reservation,

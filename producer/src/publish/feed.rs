@@ -272,6 +272,7 @@ impl Publisher {
             }),
             text: None,
             stored: None,
+            unchanged: None,
             draft: None,
             share,
             span: trace::publish(SOURCE),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use geoclaim_common::{Envelope, Fault};
+use geoclaim_common::{ClaimCheck, Envelope, Fault};
 
 /// Decision about an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,16 @@ pub trait EventGate: Send + Sync {
         _body: Option<&'a Bytes>,
     ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
         self.decide(envelope)
+    }
+
+    /// Returns a claim check that the state has of the feature of an event, if the body may be the
+    /// same. The flag says whether the gate holds unchanged events back. An error stops the run.
+    #[doc(hidden)]
+    fn known_claim(
+        &self,
+        _event: Envelope,
+    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Returns whether the gate sends nothing, so that no body needs to be stored. Default: `false`.

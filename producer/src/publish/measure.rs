@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_common::{Body, budget::Reservation, task, telemetry::trace};
+use geoclaim_common::{budget::Reservation, task, telemetry::trace};
 use geoclaim_sources::read::{InputBody, NoteKind};
 use tokio::sync::mpsc;
 use tracing::Span;
@@ -16,7 +16,7 @@ use super::{
     input::{BATCH, InputItem},
     origin::EventOrigin,
     other_members::note_other_members,
-    prepare::prepare_with_facts,
+    prepare::{HashedBody, prepare_with_facts},
     report::add,
     room::BodyShare,
 };
@@ -40,7 +40,7 @@ pub(super) type UnmeasuredBody = (Arc<str>, InputBody, BodyShare);
 
 /// Event with the body that must be stored first, if any.
 pub(super) type MeasuredEvent =
-    Result<(Box<PreparedEvent>, Option<Box<Body>>), Box<UnpublishedEvent>>;
+    Result<(Box<PreparedEvent>, Option<Box<HashedBody>>), Box<UnpublishedEvent>>;
 
 impl Publisher {
     /// Returns the items in their order, until `shutdown` completes.
@@ -104,13 +104,14 @@ impl Publisher {
         };
         let measure = || {
             body.accept(&self.notes, |raw, crs| {
-                let (record, members, _) = prepare_with_facts(crs, raw, origin, &self.settings)?;
+                let (record, members, chunks) =
+                    prepare_with_facts(crs, raw, origin, &self.settings)?;
                 note_other_members(&raw.bytes, &members, &self.notes, |_| true);
-                Ok(record)
+                Ok((record, chunks))
             })
         };
         let record = trace::step(&span, "measure").in_scope(measure);
-        let record = record.map_err(|problem| {
+        let (record, chunks) = record.map_err(|problem| {
             let has_no_id = self
                 .missing_ids
                 .add_if_without_id(&body.raw, body.crs, &self.settings);
@@ -129,12 +130,15 @@ impl Publisher {
             is_named: origin.is_named(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
             stored: None,
+            unchanged: None,
             draft: None,
             share,
             span,
         });
-        let is_closed = || self.gate.as_ref().is_some_and(|gate| gate.is_closed());
-        Ok((event, record.body.filter(|_| !is_closed()).map(Box::new)))
+        let body = record
+            .body
+            .map(|body| Box::new(HashedBody { body, chunks }));
+        Ok((event, body))
     }
 }
 

@@ -2,11 +2,9 @@
 //!
 //! Does no I/O, except that the compressed form of a very large body is written to a file.
 
-use std::io;
-
 use bytes::Bytes;
 use geoclaim_common::{
-    Body, Envelope, Timestamp,
+    Body, ClaimCheck, Envelope, Timestamp,
     chunk_table::{self, ChunkTable},
     envelope::{Content, EnvelopeForm, InlineBody, InlineMember, cloud_event},
     limits,
@@ -18,7 +16,7 @@ use geoclaim_geometry::{
     extent::{Extent, measure, measure_in_chunks},
     geojson::{BodyCrs, MemberRanges},
 };
-use geoclaim_sources::read::{RawBody, ReadProblem};
+use geoclaim_sources::read::{RawBody, ReadProblem, SourceLocation};
 
 use super::{PublishSettings, origin::EventOrigin};
 
@@ -37,6 +35,20 @@ impl PreparedRecord {
     /// Returns the size of the record in bytes, as the broker counts them.
     pub fn record_bytes(&self) -> usize {
         record_of(&self.envelope, EnvelopeForm::default()).bytes()
+    }
+
+    /// Applies [`HashedBody::encode`] to a body that is not inline.
+    fn encoded(
+        mut self,
+        chunks: BodyChunks,
+        place: SourceLocation,
+        settings: &PublishSettings,
+    ) -> Result<Self, ReadProblem> {
+        if let Some(body) = self.body {
+            let hashed = HashedBody { body, chunks };
+            self.body = Some(hashed.encode(&mut self.envelope, place, settings)?);
+        }
+        Ok(self)
     }
 }
 
@@ -67,21 +79,18 @@ pub(super) fn prepare_in(
     occurred_at: Timestamp,
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
-    prepare_with_facts(crs, raw, EventOrigin::at(occurred_at), settings).map(|(record, ..)| record)
+    let (record, _, chunks) = prepare_with_facts(crs, raw, EventOrigin::at(occurred_at), settings)?;
+    record.encoded(chunks, raw.place, settings)
 }
 
-/// Does the same. Also returns the members of the body, and whether it has heights.
+/// Does the same, but leaves [`HashedBody::encode`] to the caller. Also returns the members and the
+/// chunks of the body.
 pub(super) fn prepare_with_facts(
     crs: BodyCrs,
     raw: &RawBody,
     origin: EventOrigin<'_>,
     settings: &PublishSettings,
-) -> Result<(PreparedRecord, MemberRanges, bool), ReadProblem> {
-    let finish = |hashed, extent: Extent, members: MemberRanges| {
-        let has_z = extent.has_z;
-        let record = record(crs, raw, hashed, extent, &members, origin, settings)?;
-        Ok((record, members, has_z))
-    };
+) -> Result<(PreparedRecord, MemberRanges, BodyChunks), ReadProblem> {
     let mut options = settings.measure;
     options.scan.crs = crs;
     if raw.bytes.len() < settings.inline_limit_bytes {
@@ -89,7 +98,8 @@ pub(super) fn prepare_with_facts(
         options.cover_bytes = 0;
         let measured = measure(&raw.bytes, &options);
         let (extent, members) = measured.map_err(|error| raw.problem(&error))?;
-        return finish(None, extent, members);
+        let record = record(crs, raw, None, &extent, &members, origin, settings)?;
+        return Ok((record, members, None));
     }
     let has_table = settings.zstd_level.is_some() && raw.bytes.len() >= chunk_table::BODY_BYTES;
     let chunk_bytes = if has_table {
@@ -102,14 +112,17 @@ pub(super) fn prepare_with_facts(
         measure_in_chunks(bytes, &options, chunk_bytes)
     });
     let (extent, members, chunks) = measured.map_err(|error| raw.problem(&error))?;
-    finish(Some(HashedBody { body, chunks }), extent, members)
+    let record = record(crs, raw, Some(body), &extent, &members, origin, settings)?;
+    Ok((record, members, chunks.zip(Some(extent))))
 }
+
+/// Chunks and extent of a body, if it gets a chunk table.
+type BodyChunks = Option<(Chunks, Extent)>;
 
 /// Body whose digest is known.
 pub struct HashedBody {
-    body: Body,
-    /// Chunks of the text, if the body gets a chunk table.
-    chunks: Option<Chunks>,
+    pub(super) body: Body,
+    pub(super) chunks: BodyChunks,
 }
 
 /// Prepares the record of a body like [`prepare`]. The body has been measured. `hashed` is `None`
@@ -127,14 +140,16 @@ pub fn prepare_measured(
 ) -> Result<PreparedRecord, ReadProblem> {
     let crs = settings.measure.scan.crs;
     let origin = EventOrigin::at(occurred_at);
-    record(crs, raw, hashed, extent, members, origin, settings)
+    let (body, chunks) = hashed.map(|hashed| (hashed.body, hashed.chunks)).unzip();
+    let record = record(crs, raw, body, &extent, members, origin, settings)?;
+    record.encoded(chunks.flatten(), raw.place, settings)
 }
 
 fn record(
     crs: BodyCrs,
     raw: &RawBody,
-    hashed: Option<HashedBody>,
-    extent: Extent,
+    hashed: Option<Body>,
+    extent: &Extent,
     members: &MemberRanges,
     origin: EventOrigin<'_>,
     settings: &PublishSettings,
@@ -181,38 +196,13 @@ fn record(
             });
         }
     }
-    let hashed = hashed.unwrap_or_else(|| HashedBody {
-        body: Body::new(raw.bytes.clone()),
-        chunks: None,
-    });
-    let body = hashed
-        .encoded(&extent, settings)
-        .map_err(|error| ReadProblem {
-            is_failure: true,
-            ..wrong(format!("cannot compress the body: {error}"))
-        })?;
+    let body = hashed.unwrap_or_else(|| Body::new(raw.bytes.clone()));
     envelope.content = Content::Claim(body.claim());
-    let mut bytes = record_of(&envelope, settings.form).bytes();
-    // Drop the cover if the record is too large with it. Consumers then use the bbox.
-    if bytes >= limits::CLAIM_RECORD_BYTES && envelope.cells.take().is_some() {
-        bytes = record_of(&envelope, settings.form).bytes();
-    }
-    if bytes >= limits::CLAIM_RECORD_BYTES {
-        let most = limits::CLAIM_RECORD_BYTES;
-        let problem = format!(
-            "the record would have {bytes} bytes, but a record with a claim check must have less \
-             than {most}; hint: use a shorter id"
-        );
-        return Err(wrong(problem));
-    }
     // With it, a later publisher sees changed properties without the body.
     let properties = members.properties.clone().map(|at| &raw.bytes[at]);
     envelope
         .others
         .insert(PROPERTIES_DIGEST.to_owned(), properties_digest(properties));
-    if record_of(&envelope, settings.form).bytes() >= limits::CLAIM_RECORD_BYTES {
-        envelope.others.clear();
-    }
     Ok(PreparedRecord {
         envelope,
         body: Some(body),
@@ -221,19 +211,67 @@ fn record(
 }
 
 impl HashedBody {
-    /// Compresses the body, if the settings say so.
-    fn encoded(self, extent: &Extent, settings: &PublishSettings) -> io::Result<Body> {
+    /// Compresses the body, if the settings say so, and gives the envelope its final claim check.
+    /// One that differs only in the compression stays, so that a repair does not change the feature.
+    pub(super) fn encode(
+        self,
+        envelope: &mut Envelope,
+        place: SourceLocation,
+        settings: &PublishSettings,
+    ) -> Result<Body, ReadProblem> {
         let Self { body, chunks } = self;
-        let Some(level) = settings.zstd_level else {
-            return Ok(body);
-        };
         let digest = body.claim().digest;
-        let table = chunks.and_then(|chunks| ChunkTable::new(body.bytes(), digest, extent, chunks));
-        match table {
-            Some(table) => body.compressed_in_chunks(&table, level, &settings.spool),
-            None => body.compressed(level, &settings.spool),
+        let table = chunks
+            .and_then(|(chunks, extent)| ChunkTable::new(body.bytes(), digest, &extent, chunks));
+        let body = match (settings.zstd_level, table) {
+            (Some(level), Some(table)) => body.compressed_in_chunks(&table, level, &settings.spool),
+            (Some(level), None) => body.compressed(level, &settings.spool),
+            (None, _) => Ok(body),
+        };
+        let body = body.map_err(|error| ReadProblem {
+            is_failure: true,
+            ..ReadProblem::new(place, format!("cannot compress the body: {error}"))
+        })?;
+
+        let layout = |claim: ClaimCheck| claim.encoded.map(|form| form.chunks);
+        if layout(claim_of(envelope, &body)) != layout(body.claim()) {
+            envelope.content = Content::Claim(body.claim());
         }
+        fit(envelope, settings.form).map_err(|problem| ReadProblem::new(place, problem))?;
+        Ok(body)
     }
+}
+
+/// Returns the claim check under which a body is published. It can name another compression than
+/// the body's own.
+pub(super) fn claim_of(envelope: &Envelope, body: &Body) -> ClaimCheck {
+    match envelope.content {
+        Content::Claim(claim) => claim,
+        _ => body.claim(),
+    }
+}
+
+/// Drops the optional members for which a record with a claim check has no room.
+pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), String> {
+    let most = limits::CLAIM_RECORD_BYTES;
+    let others = std::mem::take(&mut envelope.others);
+    // Without the cover, consumers use the bbox.
+    if record_of(envelope, form).bytes() >= most {
+        envelope.cells = None;
+    }
+    let bytes = record_of(envelope, form).bytes();
+    if bytes >= most {
+        return Err(format!(
+            "the record would have {bytes} bytes, but a record with a claim check must have less \
+             than {most}; hint: use a shorter id"
+        ));
+    }
+
+    envelope.others = others;
+    if record_of(envelope, form).bytes() >= most {
+        envelope.others.clear();
+    }
+    Ok(())
 }
 
 /// Returns the record of an envelope. Its key is the feature id.
@@ -266,7 +304,6 @@ fn inlineable(bytes: &Bytes) -> Option<Bytes> {
 mod tests {
     use super::*;
     use geoclaim_common::{Digest, envelope::record_bytes};
-    use geoclaim_sources::read::SourceLocation;
 
     const THEN: Timestamp = Timestamp::from_millis(0);
 

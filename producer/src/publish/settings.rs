@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault, Setting, Spool, encoding, envelope::EnvelopeForm, fault::RetrySettings, limits,
-    retention::ProtocolTiming,
+    Fault, Setting, Spool, chunk_table::COORDINATES_LEVEL, encoding, envelope::EnvelopeForm,
+    fault::RetrySettings, limits, retention::ProtocolTiming,
 };
 use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_sources::{
@@ -41,7 +41,8 @@ pub struct PublishSettings {
     pub inline_limit_bytes: usize,
     /// Maximum size of a body, in bytes. Default: 256 MiB.
     pub body_bytes: u64,
-    /// Zstandard compression level for stored bodies, 1 to 19. Default: `None`, no compression.
+    /// Zstandard compression level for stored bodies, 1 to 19, or 0 for settings that suit
+    /// coordinates. Default: `None`, no compression.
     pub zstd_level: Option<i32>,
     /// Maximum total size of the bodies in flight, in bytes. The body that is being read does not
     /// count. Default: 24 MiB.
@@ -124,7 +125,7 @@ impl PublishSettings {
         }
         if self
             .zstd_level
-            .is_some_and(|level| !encoding::LEVELS.contains(&level))
+            .is_some_and(|level| level != COORDINATES_LEVEL && !encoding::LEVELS.contains(&level))
         {
             return Err(Fault::configuration(format!(
                 "cannot compress bodies: zstd_level must be from {} to {}; hint: change it",

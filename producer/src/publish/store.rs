@@ -8,8 +8,9 @@ use std::{
 use ::metrics::{counter, histogram};
 use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
-    Body, Fault, FaultKind,
+    Body, ClaimCheck, Fault, FaultKind,
     clock::Stopwatch,
+    envelope::Content,
     task::in_task,
     telemetry::{metrics, trace},
 };
@@ -19,7 +20,8 @@ use tracing::{Instrument as _, Span};
 use super::{
     Problem, ProblemKind, Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
-    measure::MeasuredItem,
+    measure::{MeasuredItem, off_thread},
+    prepare::{HashedBody, fit},
     report::add,
 };
 use crate::put::{PutOutcome, PutReceipt, Putter};
@@ -75,12 +77,66 @@ impl Publisher {
         ))
     }
 
+    /// Stores a body, unless the state and the store have it already.
     pub(super) async fn store(
         &self,
         mut event: Box<PreparedEvent>,
-        body: Body,
+        hashed: HashedBody,
         putter: &Putter,
     ) -> Prepared {
+        if let Some(gate) = self.gate.clone()
+            && self.settings.zstd_level.is_some()
+        {
+            let envelope = event.envelope.clone();
+            // In a task, because the run does not poll this future while it waits for the gate.
+            let known = in_task(async move { gate.known_claim(envelope).await }).await;
+            let known = known.map_err(|fault| {
+                let id = Some(event.envelope.feature_id.clone());
+                let mut unready =
+                    self.unready(&event.source, event.place, fault.detail.clone(), id);
+                unready.stop = Some(fault);
+                unready
+            })?;
+
+            if let Some((claim, may_skip)) = known
+                && let Some(form) = claim.encoded
+                && ClaimCheck::new(claim.digest, claim.length) == hashed.body.claim()
+                && form.chunks.is_some() == hashed.chunks.is_some()
+            {
+                event.envelope.content = Content::Claim(claim);
+                if may_skip
+                    && putter.has(claim).await
+                    && fit(&mut event.envelope, self.settings.form).is_ok()
+                {
+                    event.unchanged = Some(Box::new(hashed));
+                    return Ok(event);
+                }
+            }
+        }
+        self.encode_and_put(event, hashed, putter).await
+    }
+
+    /// Compresses and stores a body, so that a new envelope can rely on it.
+    pub(super) async fn encode_and_put(
+        &self,
+        mut event: Box<PreparedEvent>,
+        hashed: HashedBody,
+        putter: &Putter,
+    ) -> Prepared {
+        let settings = self.settings.clone();
+        let encode = move || {
+            (
+                hashed.encode(&mut event.envelope, event.place, &settings),
+                event,
+            )
+        };
+        let (body, mut event) = off_thread(encode).await;
+        let body =
+            body.map_err(|problem| self.unpublishable(&event.source, &event.span, problem, false))?;
+        if self.gate.as_ref().is_some_and(|gate| gate.is_closed()) {
+            return Ok(event);
+        }
+
         if let Some(patcher) = &self.patcher {
             event.draft = patcher.draft(&event.envelope, &body).map(Box::new);
         }

@@ -8,7 +8,8 @@
 //!
 //! **Repair.** An object of another size is incomplete or wrong, and is overwritten with the right
 //! bytes. A compressed object can also differ in size because another library or compression level
-//! produced it. Overwriting it is harmless: consumers accept both forms.
+//! produced it. So it is first fetched and verified, and stays if it is intact: consumers accept
+//! each form.
 //!
 //! **Very large bodies.** These are uploaded in parts. Stores have no conditional create for parts,
 //! so the upload may overwrite an object that another publisher has created since the HEAD request.
@@ -35,10 +36,12 @@ use std::{
 };
 
 use damage_marks::DamageMarks;
+use futures_util::FutureExt as _;
 use geoclaim_common::{
-    Body, Fault, FaultKind, Timestamp,
+    Body, ClaimCheck, Fault, FaultKind, Timestamp,
     clock::{Moment, Stopwatch},
     fault::{RetrySettings, pause},
+    fetch::{BodyDestination, ChunkReader, fetch},
     limits,
     retention::ProtocolTiming,
     store::{Store, StoreClock, check, check_creates, fault_of, found},
@@ -47,7 +50,8 @@ use geoclaim_common::{
 use object_store::{Error, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload};
 use retention_cache::{RetentionCache, RetentionRules};
 
-/// Result of a successful put. In each case, a HEAD request has found the body with the right size.
+/// Result of a successful put. In each case, a HEAD request has found the body with the right
+/// size, or a fetch has verified it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     /// The body did not exist and was created.
@@ -204,6 +208,14 @@ impl Putter {
         }
     }
 
+    /// Returns whether the store has an object of the declared size that is not marked as damaged.
+    /// That does not protect it from a sweep. After an error, a put must tell.
+    pub(crate) async fn has(&self, claim: ClaimCheck) -> bool {
+        let found = self.store.head(&claim.key()).await;
+        found.is_ok_and(|meta| meta.size == claim.stored_length())
+            && !self.damaged.has(&self.store, claim).await
+    }
+
     /// Returns whether the store as a whole has failed, and not only the put of one body. A full
     /// store can still be read.
     pub async fn is_out(&self) -> bool {
@@ -293,7 +305,7 @@ impl Putter {
         // An object that this putter has just written is not damaged.
         let is_damaged =
             matches!(attempt.made, OwnWrite::Found) && self.damaged.has(&self.store, claim).await;
-        if meta.size != claim.stored_length() || is_damaged {
+        if is_damaged || (meta.size != claim.stored_length() && !self.is_intact(claim).await?) {
             telemetry::body_repaired(&claim.key(), meta.size, claim.stored_length());
             self.write(attempt.body, PutMode::Overwrite).await?;
             if is_damaged {
@@ -343,6 +355,25 @@ impl Putter {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Returns whether an object of another size has the body and its chunk table.
+    async fn is_intact(&self, claim: ClaimCheck) -> Result<bool, Fault> {
+        let Some(form) = claim.encoded else {
+            return Ok(false);
+        };
+        let verify = async {
+            // The body comes first, because a store can refuse any range of an empty object.
+            fetch(&self.store, claim, BodyDestination::Nothing).await?;
+            if form.chunks.is_some() {
+                ChunkReader::open(&self.store, claim).await?;
+            }
+            Ok::<_, Fault>(())
+        };
+        match verify.boxed().await {
+            Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
+            verified => Ok(verified.is_ok()),
+        }
     }
 
     async fn write(&self, body: &Body, mode: PutMode) -> object_store::Result<()> {

@@ -18,6 +18,7 @@ use crate::{
     base::worker::Worker,
     parts::{
         BodyDigests, FeatureRow, StateEntry, content_of,
+        digests::has_outline,
         sorted::{damaged, failed},
     },
 };
@@ -302,10 +303,11 @@ impl KnownFeatures {
     }
 
     /// Returns the stored body that the state has of the feature of an event, unless the event
-    /// changes nothing.
+    /// changes nothing. With `needs_outline`, reads no part if the index shows another body.
     pub fn stored_body(
         &mut self,
         event: &Envelope,
+        needs_outline: bool,
         worker: &Worker,
     ) -> Result<Option<ClaimCheck>, Fault> {
         let id = &event.feature_id;
@@ -315,8 +317,9 @@ impl KnownFeatures {
         let known = self.list.table.update(id, |_| Ok(None)).map_err(failed)?;
         let known = known.map(Encounter::of_value).unwrap_or_default();
         let is_changed = known.content.is_some() && known.content != content_of(event);
+        let is_wanted = |values| !needs_outline || has_outline(values, event, &[]);
         match (self.entry(&known)?, &self.reader) {
-            (Some(entry), Some(reader)) if is_changed => {
+            (Some(entry), Some(reader)) if is_changed && entry.values.is_none_or(is_wanted) => {
                 self.published.stored_body(reader, &entry, event, worker)
             }
             _ => Ok(None),

@@ -6,7 +6,9 @@ use std::{collections::HashSet, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use geoclaim_common::{Envelope, Fault, FaultKind, clock::Stopwatch, envelope::Content};
+use geoclaim_common::{
+    ClaimCheck, Envelope, Fault, FaultKind, clock::Stopwatch, envelope::Content,
+};
 use geoclaim_producer::{
     identity::EventIds,
     publish::{EventGate, GateDecision},
@@ -61,8 +63,9 @@ pub(super) struct ChangeGate {
 }
 
 struct GateState {
-    /// `None` before the state is read, and while another thread uses it.
-    known: Option<KnownFeatures>,
+    /// `None` before the state is read, and while another thread uses it. Without the box, the
+    /// future of each decision would have room for several copies.
+    known: Option<Box<KnownFeatures>>,
     /// Whether the job knows all of the state. Only then is a feature left out.
     is_sure: bool,
     /// Time since the last look at the topic, and the time until the next.
@@ -114,7 +117,7 @@ impl ChangeGate {
         let reader = known.reader();
         let is_complete = reader.is_none_or(|reader| reader.is_complete());
         inner.is_sure = is_complete && reader.is_some();
-        inner.known = Some(known);
+        inner.known = Some(Box::new(known));
         inner.look.0 = Stopwatch::start();
         Ok(is_complete)
     }
@@ -153,7 +156,7 @@ impl ChangeGate {
         let tallies = inner.with_known(move |known, on| known.tallies(&later, is_exempt, on));
         let [input, state] = tallies.await?;
         let why = if !is_complete {
-            "the state of the topic is not complete".to_owned()
+            "the state of the topic is incomplete".to_owned()
         } else if input.features != state.features {
             let (state, input) = (state.features, input.features);
             format!("the state of the topic has {state} features, and the input {input}")
@@ -190,11 +193,7 @@ impl ChangeGate {
     ) -> Result<Encounter, Fault> {
         if inner.known()?.lacks(id) {
             let id = id.to_owned();
-            match inner.with_known(move |known, on| known.load(&id, on)).await {
-                // From now on, everything is sent.
-                Err(fault) if fault.kind == FaultKind::Corrupt => inner.is_sure = false,
-                loaded => loaded?,
-            }
+            inner.look_up(move |known, on| known.load(&id, on)).await?;
         }
         let is_old = !self.mode.is_whole && inner.look.0.elapsed() > inner.look.1;
         if is_old && inner.is_sure {
@@ -214,7 +213,13 @@ impl ChangeGate {
         stored: Option<&Bytes>,
     ) -> Result<GateDecision, Fault> {
         let inner = &mut *self.inner.lock().await;
-        let (id, content) = (&envelope.feature_id, content_of(envelope));
+        let id = &envelope.feature_id;
+        let content = if self.mode.compares {
+            content_of(envelope)
+        } else {
+            // A feed only notes that it has had the feature.
+            Some(0)
+        };
         let met = self.meet(inner, id, content).await?;
         let is_repeated = met.is_repeated;
         if self.mode.keeps_ids {
@@ -287,7 +292,7 @@ impl ChangeGate {
 
 impl GateState {
     fn known(&mut self) -> Result<&mut KnownFeatures, Fault> {
-        self.known.as_mut().ok_or_else(stopped)
+        self.known.as_deref_mut().ok_or_else(stopped)
     }
 
     /// Returns whether an event has the values of an entry. `stored` is its body, unless that is inline.
@@ -305,16 +310,24 @@ impl GateState {
             (_, Some(body)) => body.clone(),
             (_, None) => return Ok(false),
         };
-        let (before, envelope) = (before.clone(), envelope.clone());
-        let compared =
-            self.with_known(move |known, on| known.is_equal(&before, (&envelope, &body), on));
-        match compared.await {
+        let before = Box::new(before.clone());
+        let envelope = Box::new(envelope.clone());
+        self.look_up(move |known, on| known.is_equal(&before, (&envelope, &body), on))
+            .await
+    }
+
+    /// Runs work that reads the snapshot. If that is damaged, returns the default.
+    async fn look_up<T: Default + Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        match self.with_known(work).await {
             // From now on, everything is sent.
             Err(fault) if fault.kind == FaultKind::Corrupt => {
                 self.is_sure = false;
-                Ok(false)
+                Ok(T::default())
             }
-            compared => compared,
+            found => found,
         }
     }
 
@@ -339,7 +352,7 @@ impl EventGate for ChangeGate {
         &'a self,
         envelope: &'a mut Envelope,
     ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        Box::pin(self.decide(envelope, None))
+        self.decide_with_body(envelope, None)
     }
 
     fn decide_with_body<'a>(
@@ -348,6 +361,19 @@ impl EventGate for ChangeGate {
         body: Option<&'a Bytes>,
     ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
         Box::pin(self.decide(envelope, body))
+    }
+
+    fn known_claim(
+        &self,
+        event: Envelope,
+    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
+        Box::pin(async move {
+            let mut inner = self.inner.lock().await;
+            let claim = inner
+                .look_up(move |known, on| known.stored_body(&event, true, on))
+                .await?;
+            Ok(claim.zip(Some(inner.is_sure && !self.mode.resends)))
+        })
     }
 
     fn is_closed(&self) -> bool {

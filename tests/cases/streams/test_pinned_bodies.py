@@ -64,3 +64,20 @@ def test_the_chunk_table_gives_the_part_near_an_area(program, texts):
     [row] = GeoPackage("copy.gpkg").read("features").rows
     expected = shapely.from_geojson(texts[1]) & shapely.box(4.99, 0.5, 5.01, 4)
     assert (row["geom"] ^ expected).area < 1e-9 < expected.area
+
+
+def objects_in(folder):
+    return {path.name: path.read_bytes() for path in Path(folder, "bodies/geom").rglob("*.zst")}
+
+
+def test_the_nightly_publish_sends_nothing_although_it_compresses_in_another_way(program, texts):
+    Path("comb.geojson").write_bytes(texts[1])
+    pinned = objects_in("packed")
+    for folder, encoding, is_same in [("named", "zstd:3", True), ("default", "zstd", False)]:
+        program.run("publish", "comb.geojson", f"--local={folder}", f"--encode={encoding}")
+        [(name, content)] = objects_in(folder).items()
+        assert (content == pinned[name]) == is_same
+
+    [report] = program.run("publish", "comb.geojson", "--encode=zstd", "--delete-missing", "--report=json").reports
+    assert (report["read"], report["published"]) == (1, 0)
+    assert objects_in("packed")[name] == pinned[name]

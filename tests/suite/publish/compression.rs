@@ -160,6 +160,20 @@ async fn a_damaged_compressed_body_is_rejected_and_a_bomb_is_stopped_at_the_decl
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn declared_bytes_that_decode_to_another_body_are_a_wrong_envelope() {
+    let other = Body::new(large("b").into());
+    let other = other.compressed(LEVEL, &Spool::default()).unwrap();
+    let mut claim = other.claim();
+    claim.digest = Digest::of(large("a").as_bytes());
+    let store = memory();
+    let object = other.stored().clone();
+    store.put(&claim.key(), object.into()).await.unwrap();
+
+    let fetched = fetch(&store, claim, BodyDestination::Memory).await;
+    assert_eq!(fetched.unwrap_err().kind, FaultKind::Mismatch);
+}
+
 #[tokio::test]
 async fn a_body_that_does_not_get_shorter_is_stored_as_it_is() {
     // Pseudo-random characters from a linear congruential generator, which zstd can hardly

@@ -1,6 +1,7 @@
 //! `geoclaim publish`.
 
 mod from_topic;
+mod ignored;
 mod report;
 
 use std::process::ExitCode;
@@ -11,10 +12,7 @@ use geoclaim::{
     Clock as _, Compression, DeleteLimit, EnvelopeForm, EventMetadata, EventOrder, OpenPublish,
     PublishJob, PublishSettings, Published, Timestamp,
     common::{
-        Encoding,
-        clock::SystemClock,
-        encoding::{LEVEL, LEVELS},
-        limits,
+        Encoding, chunk_table::COORDINATES_LEVEL, clock::SystemClock, encoding::LEVELS, limits,
         retention::ProtocolTiming,
     },
     geometry::{Bbox, extent::MeasureOptions},
@@ -192,7 +190,9 @@ fn encoding(text: &str) -> Result<Compression, String> {
     match (Encoding::of_name(name), level) {
         (None, Some(None)) if name == "auto" => Ok(Compression::Auto),
         (Some(Encoding::Identity), Some(None)) => Ok(Compression::None),
-        (Some(Encoding::Zstd), Some(level)) => Ok(Compression::Zstd(level.unwrap_or(LEVEL))),
+        (Some(Encoding::Zstd), Some(level)) => {
+            Ok(Compression::Zstd(level.unwrap_or(COORDINATES_LEVEL)))
+        }
         _ => Err(format!(
             "expected auto, identity, zstd or zstd:LEVEL with a level from {} to {}",
             LEVELS.start(),
@@ -206,7 +206,14 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
         args.report.answer_on_stdout();
     }
     let (job, size) = match args.from.topic() {
-        Some(topic) => (args.from.job(topic, &args.connection.connect()?)?, None),
+        Some(topic) => {
+            ignored::warn(&args, &[])?;
+            (
+                args.from
+                    .job(topic, &args.input, &args.connection.connect()?)?,
+                None,
+            )
+        }
         None => job_of_files(&args)?,
     };
     let job = job
@@ -275,10 +282,12 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         .given(*delete_version, EventMetadata::version)
         .given(*delete_time, EventMetadata::occurred_at);
     if !has_files && !delete.is_empty() {
+        ignored::warn(args, &[])?;
         let job = args.connection.connect()?.delete_with(delete, metadata);
         return Ok((job, None));
     }
     let sources = args.input.sources(args.bbox)?;
+    ignored::warn(args, &sources)?;
     let size = args.input.size(&sources, args.bbox);
     let job = args.connection.connect()?.publish(sources);
     let job = job

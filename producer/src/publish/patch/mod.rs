@@ -32,7 +32,10 @@ use tokio::{
     task::JoinError,
 };
 
-use super::{PublishSettings, prepare::record_of};
+use super::{
+    PublishSettings,
+    prepare::{claim_of, record_of},
+};
 use last::LastBodies;
 pub use report::{PatchCounters, PatchReport};
 
@@ -138,11 +141,11 @@ impl Patcher {
         draft: Option<PatchDraft>,
         mut is_stopping: watch::Receiver<bool>,
     ) -> BoxFuture<'static, Option<PatchCheck>> {
-        let last = self.last.lock().replace(&event.feature_id, body.claim());
+        let claim = claim_of(event, body);
+        let last = self.last.lock().replace(&event.feature_id, claim);
         let drafted = draft.filter(|it| it.last == last).map(|it| it.work);
         let (patcher, event, body) = (Arc::clone(self), event.clone(), body.clone());
         let work = async move {
-            let claim = body.claim();
             let storing = async {
                 let (patch, bytes) = match drafted {
                     Some(work) => work.await.map_err(|_| NoPatch::Needless)?,
@@ -229,7 +232,7 @@ impl Patcher {
             (None, Some(bases)) => bases.base_of(event.clone()).await?,
             _ => last,
         };
-        let claim = body.claim();
+        let claim = claim_of(&event, &body);
         // Anyone who can write to the topic can declare a length.
         let is_useful = |it: &ClaimCheck| it.digest != claim.digest && it.length <= self.body_bytes;
         let base = base.filter(is_useful).ok_or(NoPatch::Needless)?;

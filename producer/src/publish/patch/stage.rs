@@ -46,8 +46,10 @@ fn begin(
         Ok(event) => event,
         unready => return IdentifiedEvent::Ready(unready),
     };
-    let Some((body, _)) = event.stored.as_deref() else {
-        return IdentifiedEvent::Ready(Ok(event));
+    let body = match (event.stored.as_deref(), &event.unchanged) {
+        (Some((body, _)), _) => body,
+        (_, Some(hashed)) => &hashed.body,
+        _ => return IdentifiedEvent::Ready(Ok(event)),
     };
     let draft = event.draft.take().map(|draft| *draft);
     let patching = patcher.begin(&event.envelope, body, draft, is_stopping.clone());
