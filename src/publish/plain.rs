@@ -151,10 +151,16 @@ impl SentFeatures {
 #[async_trait]
 impl EnvelopeWriter for SentFeatures {
     async fn send(&self, record: OutgoingRecord) -> PendingWrite {
-        if let (Some(ids), Some(key)) = (&self.ids, &record.key) {
-            ids.lock().insert(String::from_utf8_lossy(key).into_owned());
+        self.send_together(vec![record]).await.remove(0)
+    }
+
+    async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
+        if let Some(ids) = &self.ids {
+            for key in records.iter().flat_map(|record| &record.key) {
+                ids.lock().insert(String::from_utf8_lossy(key).into_owned());
+            }
         }
-        self.writer.send(record).await
+        self.writer.send_together(records).await
     }
 
     async fn flush(&self, within: Duration) -> Result<(), Fault> {

@@ -9,6 +9,7 @@
 use std::{
     collections::VecDeque,
     fmt::Display,
+    panic::AssertUnwindSafe,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -17,12 +18,13 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
 use rdkafka::{
     error::KafkaError,
     producer::{Producer, PurgeConfig},
     types::RDKafkaErrorCode as Code,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::{
     KafkaSettings,
@@ -40,6 +42,9 @@ use crate::{
 /// Maximum records in flight. [`EnvelopeWriter::send`] waits for room.
 const IN_FLIGHT_RECORDS: usize = 10_000;
 
+/// Maximum records that wait for the task. A larger batch waits alone.
+const QUEUED_RECORDS: usize = 512;
+
 /// Maximum number of consecutive new clients without a delivery in between.
 const REBUILDS: u32 = 5;
 
@@ -50,13 +55,20 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct KafkaWriter {
     commands: mpsc::Sender<WriterCommand>,
+    /// The wrapper keeps the auto traits of the released type.
+    room: AssertUnwindSafe<Arc<Semaphore>>,
     rebuilt: Arc<AtomicU64>,
     topic: TopicProperties,
 }
 
 #[derive(Debug)]
 enum WriterCommand {
-    Send(OutgoingRecord, AcknowledgementSender),
+    /// Records with their senders, and their room in the queue.
+    Send(
+        Vec<OutgoingRecord>,
+        Vec<AcknowledgementSender>,
+        OwnedSemaphorePermit,
+    ),
     Flush(oneshot::Sender<()>),
 }
 
@@ -103,7 +115,7 @@ impl KafkaWriter {
             topic: topic.to_owned(),
         };
         let producer = client.build()?;
-        let (commands, received) = mpsc::channel(512);
+        let (commands, received) = mpsc::channel(QUEUED_RECORDS);
         let rebuilt = Arc::new(AtomicU64::new(0));
         let driver = ProducerTask {
             client,
@@ -124,6 +136,7 @@ impl KafkaWriter {
         };
         Ok(Self {
             commands,
+            room: AssertUnwindSafe(Arc::new(Semaphore::new(QUEUED_RECORDS))),
             rebuilt,
             topic,
         })
@@ -153,12 +166,19 @@ impl KafkaWriter {
 #[async_trait]
 impl EnvelopeWriter for KafkaWriter {
     async fn send(&self, record: OutgoingRecord) -> PendingWrite {
-        let (sender, pending) = PendingWrite::new();
-        // If the task has ended, the pending write returns an error.
-        let _ = self
-            .commands
-            .send(WriterCommand::Send(record, sender))
-            .await;
+        self.send_together(vec![record]).await.remove(0)
+    }
+
+    async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
+        let (senders, pending) = records.iter().map(|_| PendingWrite::new()).unzip();
+        let places = records.len().min(QUEUED_RECORDS) as u32;
+        if let Ok(room) = Arc::clone(&self.room.0).acquire_many_owned(places).await {
+            // If the task has ended, the pending writes return an error.
+            let _ = self
+                .commands
+                .send(WriterCommand::Send(records, senders, room))
+                .await;
+        }
         pending
     }
 
@@ -227,7 +247,12 @@ impl ProducerTask {
             tokio::select! {
                 biased;
                 command = commands.recv(), if has_room => match command {
-                    Some(WriterCommand::Send(record, sender)) => self.send(record, sender).await,
+                    Some(WriterCommand::Send(records, senders, room)) => {
+                        drop(room);
+                        for (record, sender) in records.into_iter().zip(senders) {
+                            self.send(record, sender).await;
+                        }
+                    }
                     Some(WriterCommand::Flush(done)) => {
                         while !self.in_flight.is_empty() {
                             self.settle_first().await;
@@ -329,6 +354,15 @@ impl ProducerTask {
             Ok(()) => {
                 self.rebuilds = 0;
                 let _ = first.sender.send(Ok(()));
+                // The broker acknowledges many records at once.
+                while let Some(next) = self.in_flight.pop_front_if(|next| {
+                    next.delivery
+                        .wait()
+                        .now_or_never()
+                        .is_some_and(Result::is_ok)
+                }) {
+                    let _ = next.sender.send(Ok(()));
+                }
             }
             Err(error) if self.needs_new_client(&error) => {
                 self.in_flight.push_front(first);
