@@ -86,23 +86,32 @@ pub(super) struct Wkb {
 
 /// Encodes the geometry of a state in WGS 84, after a header that `header` makes from the planar
 /// bounding box. The features of a collection become one geometry collection. Returns `None` if the
-/// state has no geometry. Long edges that are known to cross the antimeridian are cut there.
+/// state has no geometry. Edges that are known to cross the antimeridian are cut there.
 ///
 /// # Errors
 /// Returns an error if the temporary file of a large geometry cannot be written.
 pub(super) fn encode<const HEADER: usize>(
     state: &FeatureState,
     spool: &Spool,
-    header: impl FnOnce(Option<[f64; 4]>) -> [u8; HEADER],
+    header: impl Fn(Option<[f64; 4]>) -> [u8; HEADER],
 ) -> io::Result<Option<Wkb>> {
-    if state.extent.crossing_middle().is_none() {
-        return encode_in(state, None, spool, header);
-    }
-    let Some(mut wkb) = encode_in(state, None, spool, |_| [])? else {
+    let Some(mut wkb) = encode_in(state, None, spool, &header)? else {
         return Ok(None);
     };
+    // A geography continues beyond ±180. A border that ends there with a rounding error does not.
+    let continues = !matches!(state.crs, BodyCrs::Epsg(_))
+        && state
+            .extent
+            .bbox
+            .is_some_and(|bbox| bbox.crosses_antimeridian())
+        && wkb
+            .bounds
+            .is_some_and(|[west, _, east, _]| east.max(-west) > 180.0001);
+    if !continues && state.extent.crossing_middle().is_none() {
+        return Ok(Some(wkb));
+    }
 
-    let mut geometry = GeometryTree::read(&wkb.bytes).map_err(io::Error::other)?;
+    let mut geometry = GeometryTree::read(&wkb.bytes[HEADER..]).map_err(io::Error::other)?;
     cut_long_edges(&mut geometry);
     let cut = geometry.wkb();
     wkb.bounds = bounds(&cut).flatten();

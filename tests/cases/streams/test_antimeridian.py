@@ -181,7 +181,9 @@ def test_handlers_pulled_copies_and_unsettled_features_stay_as_written(program, 
 
     program.run("publish", write("other.geojson", [feature("suspect", written["strait"]), feature("beyond", STRAIT)]), LOCAL)
     found = consume(program, file, WORLD)
-    assert (found["suspect"], found["beyond"]) == (written["strait"], STRAIT)
+    assert found["suspect"] == written["strait"]
+    # A geography is published in this form, whose direction is not in doubt.
+    assert_cut({"beyond": found["beyond"]}, {"beyond": STRAIT})
 
 
 @pytest.mark.kafka

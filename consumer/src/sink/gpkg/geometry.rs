@@ -40,7 +40,9 @@ pub(super) fn encode(state: &FeatureState, spool: &Spool) -> io::Result<Option<W
 pub fn gpkg_geometry(
     body: &[u8],
 ) -> Result<Option<Vec<u8>>, geoclaim_geometry::geojson::ScanError> {
-    let (extent, members) = geoclaim_geometry::extent::measure(body, &Default::default())?;
+    let (mut extent, members) = geoclaim_geometry::extent::measure(body, &Default::default())?;
+    // Without a box, the geometry is not cut at the antimeridian.
+    extent.bbox = None;
     let state = FeatureState {
         areas: Vec::new(),
         areas_digest: Default::default(),
