@@ -5,7 +5,7 @@ use std::fmt;
 use geoclaim_geometry::geojson::Flaw;
 use serde::Serialize;
 
-use crate::{Setting, message::unmarked};
+use crate::{Setting, message::unmarked, text::counted};
 
 /// Kind of an [`InputNote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -82,6 +82,16 @@ pub enum NoteKind {
     UndeclaredHeights,
     /// ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
     CutCharacter,
+    /// Published features with an edge over 180 degrees of longitude, whose direction is unknown.
+    LongEdges,
+    /// Records of a topic that keep their own id, although the settings name a property.
+    IgnoredIdProperty,
+    /// Records of a topic that keep their own version, although the settings name a property.
+    IgnoredVersionProperty,
+    /// Rows of a topic that keep their SRID, although the settings declare another system.
+    IgnoredCrs,
+    /// Records of a topic that are no rows, although the settings name a geometry column.
+    IgnoredGeometryColumn,
 }
 
 impl From<Flaw> for NoteKind {
@@ -126,10 +136,7 @@ impl InputNote {
 impl fmt::Display for InputNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { count, detail, .. } = self;
-        let features = match count {
-            1 => "1 feature".to_owned(),
-            _ => format!("{count} features"),
-        };
+        let features = counted(count, "feature", "features");
         // Settings are recognised only at the end of a text.
         let (sentence, settings) = detail.split_at(Setting::split(detail).0.len());
         let first = match count {
@@ -169,6 +176,11 @@ impl fmt::Display for InputNote {
             NoteKind::MixedTypes => first,
             NoteKind::UndeclaredHeights => format!("the heights (Z) in {first} are left out, because the layer does not declare them; to keep them, push a file that its portal exports"),
             NoteKind::CutCharacter => format!("a text in {first} has half of a character, which is replaced by U+FFFD"),
+            NoteKind::LongEdges => Setting::LongEdges.after(format!("{features} with edges over 180 degrees of longitude, which count as inside every area at their latitudes; if they cross the antimeridian, say so")),
+            NoteKind::IgnoredIdProperty => Setting::IdRule.after("the choice of the id has no effect on rows of Debezium and notifications of WIS2, which keep their own ids; for another key, set message.key.columns in the connector"),
+            NoteKind::IgnoredVersionProperty => Setting::VersionProperty.after("the version property has no effect on change events, which keep their own versions; leave it out, because it can let the rows of a snapshot hide later changes"),
+            NoteKind::IgnoredCrs => Setting::IgnoreCrs.after(Setting::Crs.after("the declared CRS has no effect on rows with another SRID; declare none, or also ignore their SRID")),
+            NoteKind::IgnoredGeometryColumn => Setting::GeometryColumns.after("the geometry column has no effect on records that are no rows of Debezium"),
             NoteKind::Converter => format!("GDAL warns: {first}"),
         }))
     }

@@ -116,10 +116,12 @@ def _check_partitions(partitions: int) -> None:
         raise ConfigurationError(f"cannot create a topic with partitions={partitions}: give a number from 1 on")
 
 
-def _event_options(event_id: str | None, version: str | None, time: str | None, *, patches: bool) -> dict[str, object]:
+def _event_options(
+    event_id: str | None, version: str | None, time: str | None, edges: str, *, patches: bool
+) -> dict[str, object]:
     names = {"event_id": event_id, "version": version, "time": time}
     properties = {key: None if name is None else str(name) for key, name in names.items()}
-    return {**properties, "patches": bool(patches)}
+    return {**properties, "patches": bool(patches), "long_edges": edges}
 
 
 def _names_of(names: Columns) -> list[str]:
@@ -700,6 +702,7 @@ class Connection:
         version_property: str | None = None,
         time_property: str | None = None,
         patches: bool = False,
+        long_edges: Literal["suspect", "cross"] = "suspect",
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -735,6 +738,7 @@ class Connection:
             time_property: Column or property with the time of each event: a time with a zone, or Unix seconds or milliseconds.
             patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
                 only the patch.
+            long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
 
         Raises:
             InputError: If a row cannot be published, or missing features may not be deleted.
@@ -762,7 +766,7 @@ class Connection:
                 accept_page=accept_page,
             ),
         }
-        events = _event_options(event_id_property, version_property, time_property, patches=patches)
+        events = _event_options(event_id_property, version_property, time_property, long_edges, patches=patches)
         return self._run(self._topic.publish(source, arguments, order, events), Published)
 
     def feed(
@@ -776,6 +780,7 @@ class Connection:
         version_property: str | None = None,
         time_property: str | None = None,
         patches: bool = False,
+        long_edges: Literal["suspect", "cross"] = "suspect",
     ) -> Feed:
         """Starts a feed, which publishes events one by one. Use it in `with` or `async with`, and keep it open.
 
@@ -787,7 +792,7 @@ class Connection:
             "id": _names_of_key(id) or None,
             "partitions": partitions if create_topic else None,
             "order": order,
-            "events": _event_options(event_id_property, version_property, time_property, patches=patches),
+            "events": _event_options(event_id_property, version_property, time_property, long_edges, patches=patches),
         }
         return Feed(*self._topic.feed(arguments))
 

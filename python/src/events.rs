@@ -1,14 +1,16 @@
 //! Arguments about the events of a job.
 
 use geoclaim::{
-    Clock as _, EventMetadata, Fault, PublishJob,
+    Clock as _, EventMetadata, Fault, PublishJob, PublishSettings,
     common::clock::SystemClock,
     producer::event_time::{read_time, read_time_as_version, read_version},
 };
 use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
 
-/// Options of `Connection.publish` that `push` does not have.
+use crate::reading::long_edges;
+
+/// Options that `Connection.publish` and `Connection.feed` share.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct EventArguments {
@@ -16,16 +18,23 @@ pub(crate) struct EventArguments {
     version: Option<String>,
     time: Option<String>,
     patches: bool,
+    long_edges: String,
 }
 
 impl EventArguments {
-    pub(crate) fn apply_to(self, mut job: PublishJob) -> PublishJob {
+    pub(crate) fn apply_to(
+        self,
+        job: PublishJob,
+        mut settings: PublishSettings,
+    ) -> Result<PublishJob, Fault> {
+        settings.measure.long_edges = long_edges(&self.long_edges)?;
+        let mut job = job.settings(settings);
         if self.patches {
             job = job.patches();
         }
         job = job.given(self.event_id, PublishJob::event_id_property);
         job = job.given(self.version, PublishJob::version_property);
-        job.given(self.time, PublishJob::time_property)
+        Ok(job.given(self.time, PublishJob::time_property))
     }
 }
 

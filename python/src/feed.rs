@@ -68,7 +68,10 @@ impl PythonFeed {
         if let Some(partitions) = arguments.partitions {
             job = job.create_topic(partitions);
         }
-        job = arguments.events.apply_to(job.settings(settings(spool)));
+        job = arguments
+            .events
+            .apply_to(job, settings(spool))
+            .map_err(exception)?;
         // Each problem reaches Python through its receipt.
         job = job.on_problem(|_| {});
         let (answers, later) = mpsc::channel();

@@ -214,12 +214,9 @@ pub(crate) fn start(
                 .into_iter()
                 .map(|it| arguments.with_chosen_columns(it)),
         );
-        let mut job = connection
-            .publish(sources)
-            .settings(settings(spool))
-            .order(order);
+        let mut job = connection.publish(sources).order(order);
         job = job.given(arguments.id, PublishJob::id_columns);
-        job = events.apply_to(job);
+        job = events.apply_to(job, settings(spool)).map_err(exception)?;
         job = job.given(limit, PublishJob::max_delete);
         job = job.given(arguments.partitions, PublishJob::create_topic);
         if arguments.delete_missing {
@@ -258,7 +255,7 @@ pub(crate) async fn run(
     if let Some(id) = &report.repeated_id {
         let count = report.repeated_ids;
         tracing::warn!(
-            "{count} features had the id of an earlier one, such as {id:?}; the last one counts, unless versions or event ids decide"
+            "{count} of the features had the id of an earlier one, such as {id:?}; the last one counts, unless versions or event ids decide"
         );
     }
     let is_of_input = ended

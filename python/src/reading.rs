@@ -54,6 +54,11 @@ fn id_rule(argument: &str, name: &str) -> Result<IdRule, Fault> {
     chosen(argument, name, &all)
 }
 
+pub(crate) fn long_edges(name: &str) -> Result<LongEdges, Fault> {
+    let all = [("suspect", LongEdges::Suspect), ("cross", LongEdges::Cross)];
+    chosen("long_edges", name, &all)
+}
+
 impl ReadingArguments {
     fn crs(&self) -> Result<Option<BodyCrs>, Fault> {
         let crs = self.crs.as_deref().map(declared_crs).transpose();
@@ -77,7 +82,6 @@ impl ReadingArguments {
     }
 
     pub(crate) fn complete_settings(&self, settings: &mut PublishSettings) -> Result<(), Fault> {
-        let edges = [("suspect", LongEdges::Suspect), ("cross", LongEdges::Cross)];
         let forms = [
             ("geoclaim", EnvelopeForm::Geoclaim),
             ("cloudevents", EnvelopeForm::CloudEvents),
@@ -89,7 +93,7 @@ impl ReadingArguments {
         if self.strict {
             settings.measure.scan.validity = Validity::Strict;
         }
-        settings.measure.long_edges = chosen("long_edges", &self.long_edges, &edges)?;
+        settings.measure.long_edges = long_edges(&self.long_edges)?;
         settings.form = chosen("envelope", &self.envelope, &forms)?;
         settings.body_bytes = self.max_body.unwrap_or(settings.body_bytes);
         settings.inline_limit_bytes = self.inline_limit.unwrap_or(settings.inline_limit_bytes);

@@ -1,11 +1,14 @@
 //! Run of a publish job, its progress and its result.
 
 use std::{
+    collections::BTreeSet,
+    convert::Infallible,
     fmt,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use futures_util::{FutureExt as _, future::Shared};
@@ -30,6 +33,9 @@ use crate::{
     base::{ProblemHandler, input_sameness::InputSameness, turn::Turn},
     maintenance::Upkeep,
 };
+
+/// Time between two looks for new notes about an input that may never end.
+const NOTE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Opened input of a job.
 pub(super) enum PublishWork {
@@ -98,6 +104,21 @@ struct PublishState {
     gate: Option<Arc<ChangeGate>>,
     progress: StateProgress,
     notices: NoticeList,
+}
+
+impl PublishState {
+    /// Gives a notice for each kind of note when it first arises.
+    async fn give_new_notes(&self) -> Infallible {
+        let mut given = BTreeSet::new();
+        loop {
+            tokio::time::sleep(NOTE_INTERVAL).await;
+            for note in self.input_notes.all() {
+                if given.insert(note.kind) {
+                    self.notices.give(Notice::Input(note));
+                }
+            }
+        }
+    }
 }
 
 impl PublishStatus {
@@ -234,6 +255,7 @@ impl OpenPublish {
             "reading the input"
         );
         let upkeep = parts.upkeep();
+        let is_live = !matches!(self.work, PublishWork::Sources(_));
         let publishing = async {
             #[cfg(feature = "gpkg")]
             let _bodies = match parts.deletions.is_dry_run {
@@ -270,6 +292,7 @@ impl OpenPublish {
         let report = tokio::select! {
             report = publishing => report,
             never = regular => match never {},
+            never = status.give_new_notes(), if is_live => match never {},
         };
         drop(finding);
         let counts = parts.gate.as_ref().and_then(|gate| gate.counts());
@@ -280,7 +303,10 @@ impl OpenPublish {
             features: is_same,
             missing_geometries: is_same,
         };
-        same.give_notes(status.input_notes.all(), &status.notices);
+        same.give_notes(
+            status.input_notes.all(),
+            &status.notices.without_repetitions(),
+        );
         let report = report?;
         tracing::info!(
             target: "geoclaim::stream::publish::run",

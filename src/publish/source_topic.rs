@@ -5,7 +5,8 @@ use geoclaim_common::{
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
 };
 use geoclaim_producer::{
-    EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,
+    EventOrder, IdRule, PublishReport, Publisher,
+    publish::from_topic::{FeatureTopic, RecordOptions},
 };
 use geoclaim_shard::{
     Connection,
@@ -28,14 +29,14 @@ pub struct SourceTopic {
     transactional_id: Option<String>,
     until_end: bool,
     allowed_urls: Vec<String>,
-    id_prefix: String,
+    options: RecordOptions,
 }
 
 /// Source topic, and the writer that commits its offsets.
 pub(super) struct OpenSourceTopic {
     input: FeatureTopic,
     output: TransactionalWriter,
-    id_prefix: String,
+    options: RecordOptions,
     /// Whether the topic is read until its end.
     until_end: bool,
 }
@@ -55,7 +56,7 @@ impl OpenSourceTopic {
             () = shutdown.clone(), if self.until_end => None,
             else => None,
         };
-        let publisher = publisher.with_id_prefix(&self.id_prefix);
+        let publisher = publisher.with_record_options(self.options);
         let report = publisher
             .run_topic(self.input, self.output, shutdown)
             .await?;
@@ -78,7 +79,7 @@ impl SourceTopic {
             transactional_id: None,
             until_end: false,
             allowed_urls: Vec::new(),
-            id_prefix: String::new(),
+            options: RecordOptions::default(),
         }
     }
 
@@ -111,39 +112,53 @@ impl SourceTopic {
     /// Sets a text that is put before the id of each feature, so that several tables can share a
     /// topic. `{table}` in it stands for the table of a Debezium change event. Default: none.
     pub fn id_prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.id_prefix = prefix.into();
+        self.options.id_prefix = prefix.into();
+        self
+    }
+
+    /// Sets the column with the geometry of a Debezium change event. A row without that column is
+    /// skipped. Default: the first geometry column.
+    pub fn geometry_column(mut self, name: impl Into<String>) -> Self {
+        self.options.geometry_column = Some(name.into());
+        self
+    }
+
+    /// Ignores the SRID or the `crs` of each record, because it is wrong. The coordinates are then in
+    /// the system of the settings.
+    pub fn ignoring_crs(mut self) -> Self {
+        self.options.ignores_crs = true;
         self
     }
 
     /// Checks that the settings of a job fit a source topic.
     pub(super) fn check(&self, job: &PublishJob) -> Result<(), Fault> {
         job.connection.place().kafka_to(ACTION)?;
-        let cannot = |why: &str, setting| {
-            let detail = format!("cannot publish from topic {}{why}", self.name);
-            Err(Fault::configuration(detail).about(setting))
+        let cannot = |why: &str| {
+            Fault::configuration(format!("cannot publish from topic {}{why}", self.name))
         };
         if self.name == job.connection.topic_name() {
-            return cannot(" to itself; hint: choose another target", Setting::Topic);
+            return Err(cannot(" to itself; hint: choose another target").about(Setting::Topic));
         }
-        if *job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) == IdRule::Index {
+        let id_rule = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule);
+        if *id_rule == IdRule::Index {
             let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
-            return cannot(why, Setting::IdRule);
+            return Err(cannot(why).about(Setting::IdRule));
         }
-        if let IdRule::Properties(_) = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule) {
+        if let IdRule::Properties(_) = id_rule {
             let why = " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property";
-            return cannot(why, Setting::IdRule);
+            return Err(cannot(why).about(Setting::IdRule));
         }
         if job.order != EventOrder::Input {
             let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input";
-            return cannot(why, Setting::Topic);
+            return Err(cannot(why));
         }
         if job.is_dry_run {
             let why = " as a dry run: a topic is a feed, which is not compared with the state; hint: publish files instead";
-            return cannot(why, Setting::Topic);
+            return Err(cannot(why));
         }
         if job.deletes_missing {
             let why = " and delete missing features: a topic is not a whole dataset; hint: publish files instead";
-            return cannot(why, Setting::DeleteMissing);
+            return Err(cannot(why).about(Setting::DeleteMissing));
         }
         Ok(())
     }
@@ -181,7 +196,7 @@ impl SourceTopic {
         Ok(OpenSourceTopic {
             input,
             output,
-            id_prefix: self.id_prefix,
+            options: self.options,
             until_end: self.until_end,
         })
     }

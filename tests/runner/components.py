@@ -35,6 +35,15 @@ def with_duckdb() -> dict[str, str]:
     return {"TEST_DUCKDB": str(program)}
 
 
+def with_debezium() -> dict[str, str]:
+    """Returns TEST_DEBEZIUM, the folder with the jars of the connector."""
+    require_program("javac")
+    jars = cache_folder() / "debezium"
+    if not jars.exists():
+        raise UnavailableError(f"debezium: {jars} does not exist; run tests/setup")
+    return {"TEST_DEBEZIUM": str(jars)}
+
+
 def with_newest_gdal() -> dict[str, str]:
     """Returns a `PATH` that begins with the GDAL of conda-forge. Without it, that of the system stands in."""
     programs = cache_folder() / "gdal/bin"

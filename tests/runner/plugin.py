@@ -9,6 +9,7 @@
 | `countries`     | TEST_COUNTRIES, the path of the 250 countries                                         |
 | `program(NAME)` | nothing; the case runs that program                                                   |
 | `duckdb`        | TEST_DUCKDB, the program of DuckDB with its client of HTTP                            |
+| `debezium`      | TEST_DEBEZIUM, the folder with the jars of that connector                             |
 | `newest_gdal`   | the GDAL of conda-forge first in PATH, unless GEOCLAIM_TEST_GDAL is `system`          |
 
 The first four marks name servers, so `tests/run --quick` leaves their cases out.
@@ -21,7 +22,15 @@ from collections.abc import Generator
 
 import pytest
 
-from .components import UnavailableError, note_unavailable, require_program, variables_of, with_duckdb, with_newest_gdal
+from .components import (
+    UnavailableError,
+    note_unavailable,
+    require_program,
+    variables_of,
+    with_debezium,
+    with_duckdb,
+    with_newest_gdal,
+)
 from .filters import ROOT, Filters, name_of
 
 COMPONENTS = {
@@ -38,7 +47,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for mark in [*COMPONENTS, "nginx", "program", "duckdb", "newest_gdal"]:
+    for mark in [*COMPONENTS, "nginx", "program", "debezium", "duckdb", "newest_gdal"]:
         config.addinivalue_line("markers", mark)
 
 
@@ -64,6 +73,8 @@ def variables_for(item: pytest.Item) -> dict[str, str]:
             require_program("nginx")
         if mark.name == "program":
             require_program(*mark.args)
+        if mark.name == "debezium":
+            variables.update(with_debezium())
         if mark.name == "duckdb":
             variables.update(with_duckdb())
         if mark.name == "newest_gdal" and os.environ.get("GEOCLAIM_TEST_GDAL") != "system":

@@ -90,7 +90,7 @@ pub(crate) struct InputArgs {
     strict: bool,
     /// Ignore the CRS that the input declares, and use that of --crs, or else WGS 84
     #[arg(long)]
-    ignore_crs: bool,
+    pub(crate) ignore_crs: bool,
     /// Coordinate reference system (CRS) of the input [default: the one that it declares, or else
     /// WGS 84]
     #[arg(long, value_name = "EPSG:n", value_parser = parse_any_crs)]
@@ -252,6 +252,14 @@ impl InputArgs {
 
     pub(crate) fn id_property(&self) -> Option<&str> {
         self.id_property.last().map(String::as_str)
+    }
+
+    /// Returns the value of --geometry-columns if it is one name.
+    pub(crate) fn geometry_column(&self) -> Option<&str> {
+        match &self.geometry_columns[..] {
+            [name] => Some(name),
+            _ => None,
+        }
     }
 
     pub(crate) fn measure(&self) -> MeasureOptions {

@@ -1,13 +1,17 @@
 //! Change events of Debezium, from tables with geometries of PostGIS.
 //!
-//! A row becomes a GeoJSON feature: the first column with a geometry is its geometry, and all
+//! A row becomes a GeoJSON feature: the named or the first geometry column is its geometry, and all
 //! others are its properties. The key of the row is the id of the feature.
 
 use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use geoclaim_common::{Setting, Timestamp};
-use geoclaim_geometry::{geojson::Epsg, wkb};
+use geoclaim_geometry::{
+    geojson::Epsg,
+    wkb::{self, GeodesicEdges},
+};
+use geoclaim_sources::read::{InputNotes, NoteKind};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::{Map, Value, json};
 
@@ -26,18 +30,7 @@ const EXACT_DIGITS: usize = 15;
 
 /// Returns the members of the event in a record with a schema.
 fn payload<'a>(members: &Members<'a>) -> Option<Members<'a>> {
-    let payload = members.raw("payload").filter(|_| members.has("schema"))?;
-    Members::of(payload.as_bytes())
-}
-
-/// Returns the name of the table of an event.
-#[cfg(feature = "kafka")]
-pub(super) fn table(members: &Members<'_>) -> Option<String> {
-    let source = payload(members)
-        .as_ref()
-        .unwrap_or(members)
-        .object("source");
-    scalar(source?.get("table")?)
+    Members::of(members.payload()?.as_bytes())
 }
 
 fn is_event(event: &Members<'_>) -> bool {
@@ -48,10 +41,17 @@ fn is_event(event: &Members<'_>) -> bool {
 #[cfg(feature = "kafka")]
 #[derive(Debug, Default)]
 pub(crate) struct RowOutline {
-    pub(crate) is_deletion: bool,
+    /// The member `op`.
+    pub(crate) operation: String,
     /// Database, schema and name of the table.
     pub(crate) table: String,
-    /// Columns that have a geometry, in an event without a schema.
+    /// Name of the table alone.
+    pub(crate) name: Option<String>,
+    /// All columns of the new row.
+    pub(crate) columns: Vec<String>,
+    /// The first of them that the schema, or the old or the new value, shows to be a geometry column.
+    pub(crate) first_geometry: Option<String>,
+    /// Columns that have a geometry of PostGIS.
     pub(crate) geometries: Vec<String>,
     /// Columns that are null, in an update with neither a schema nor the old row.
     pub(crate) doubtful: Vec<String>,
@@ -62,29 +62,50 @@ pub(crate) struct RowOutline {
 pub(super) fn outline(members: &Members<'_>) -> Option<RowOutline> {
     let inner = payload(members);
     let event = Some(inner.as_ref().unwrap_or(members)).filter(|event| is_event(event))?;
-    let operation = event.text("op")?;
+    let source = event.object("source").unwrap_or_default();
     let mut outline = RowOutline {
-        is_deletion: operation == "d",
-        table: qualified_table(&event.object("source").unwrap_or_default()),
+        operation: event.text("op")?,
+        table: qualified_table(&source),
+        name: source.get("table").and_then(scalar),
         ..RowOutline::default()
     };
-    let is_partial = operation == "u" && event.raw("before").is_none();
-    let row = event
-        .raw("after")
-        .filter(|_| members.raw("schema").is_none());
-    let row = row.and_then(|row| Members::of(row.as_bytes()));
-    for (name, value) in row.into_iter().flat_map(|row| row.0) {
-        let value = value.get();
-        if is_partial && value == "null" {
-            outline.doubtful.push(name.into());
-        } else if value.starts_with('{')
-            && Members::of(value.as_bytes())
-                .is_some_and(|value| value.has("wkb") && !value.has("x"))
-        {
-            outline.geometries.push(name.into());
+    let Some(Ok(Columns(row))) = event.raw("after").map(serde_json::from_str) else {
+        return Some(outline);
+    };
+
+    let schema = schema_of(members);
+    let fields = fields(&schema);
+    let before = event.object("before").unwrap_or_default();
+    let is_partial = outline.operation == "u" && before.is_empty() && schema.is_null();
+    for (name, value) in row {
+        if is_partial && value.is_null() {
+            outline.doubtful.push(name.clone());
+        } else if is_geometry(&value) && value["x"].is_null() {
+            outline.geometries.push(name.clone());
         }
+        if is_geometry(&value)
+            || before.get(&name).is_some_and(is_geometry)
+            || spatial_type(&fields, &name).is_some()
+        {
+            outline.first_geometry.get_or_insert_with(|| name.clone());
+        }
+        outline.columns.push(name);
     }
     Some(outline)
+}
+
+/// Returns the schema of the new row of an event; null if it has none.
+fn schema_of(members: &Members<'_>) -> Value {
+    let schema = members.object("schema").into();
+    fields(&schema).remove("after").cloned().unwrap_or_default()
+}
+
+/// Returns `Geometry`, `Geography` or `Point` for a column with such a schema.
+fn spatial_type<'a>(fields: &BTreeMap<&str, &'a Value>, column: &str) -> Option<&'a str> {
+    let schema = *fields.get(column)?;
+    schema["name"]
+        .as_str()?
+        .strip_prefix("io.debezium.data.geometry.")
 }
 
 /// Returns the database, the schema and the name of the table in the `source` of an event.
@@ -97,10 +118,15 @@ fn qualified_table(source: &Map<String, Value>) -> String {
 pub(super) fn convert(
     members: &Members<'_>,
     record: &ForeignRecord<'_>,
+    column: Option<&str>,
+    notes: &InputNotes,
 ) -> Result<Option<ForeignEvent>, String> {
     let inner = payload(members);
     let event = inner.as_ref().unwrap_or(members);
     if !is_event(event) {
+        if is_flattened(event) {
+            return Err("cannot publish the row: it has no \"op\" and \"after\"; hint: remove the transform ExtractNewRecordState from the connector".into());
+        }
         return Ok(None);
     }
     let before = event.object("before");
@@ -110,9 +136,7 @@ pub(super) fn convert(
         (Some("d"), _) => ForeignChange::Deleted(id()?),
         (Some(operation @ ("c" | "u" | "r")), Some(after)) => {
             let row = event.raw("after").unwrap_or_default();
-            let schema = members.raw("schema").map(serde_json::from_str);
-            let schema = schema.and_then(Result::ok).unwrap_or_default();
-            let schema = field(&schema, "after");
+            let schema = &schema_of(members);
             let may_be_partial = match operation {
                 "u" => before
                     .as_ref()
@@ -126,7 +150,13 @@ pub(super) fn convert(
             if operation == "u" && before.is_none() && !has_geometry(after) {
                 return Err(toast::lacking_column("with the geometry"));
             }
-            ForeignChange::Feature(feature(&id()?, row, schema)?)
+            if let Some(name) = column
+                && may_be_partial
+                && after.get(name) == Some(&Value::Null)
+            {
+                return Err(toast::lacking_column(name));
+            }
+            ForeignChange::Feature(feature(&id()?, row, schema, column, notes)?)
         }
         (Some("m"), _) => ForeignChange::Nothing,
         (Some("t"), _) => {
@@ -154,8 +184,25 @@ pub(super) fn convert(
     }))
 }
 
+/// Returns whether a record is a row with a geometry, without its change event.
+fn is_flattened(record: &Members<'_>) -> bool {
+    // A table can have a column "type".
+    let is_geojson = record
+        .text("type")
+        .is_some_and(|kind| kind.starts_with("Feature"));
+    let mut objects = record
+        .0
+        .values()
+        .filter_map(|value| Members::of(value.get().as_bytes()));
+    !is_geojson && objects.any(|object| object.has("wkb"))
+}
+
+fn is_geometry(value: &Value) -> bool {
+    value["wkb"].is_string()
+}
+
 fn has_geometry(row: &Map<String, Value>) -> bool {
-    row.values().any(|value| value.get("wkb").is_some())
+    row.values().any(is_geometry)
 }
 
 /// Returns an error if a row has a placeholder. If the row `may_be_partial`, null counts as one in types that have no other.
@@ -249,13 +296,6 @@ impl<'de> Deserialize<'de> for Columns {
     }
 }
 
-/// Returns the schema of a member of a struct; null if it is unknown.
-fn field<'a>(schema: &'a Value, name: &str) -> &'a Value {
-    let mut fields = schema["fields"].as_array().into_iter().flatten();
-    let found = fields.find(|field| field["field"] == name);
-    found.unwrap_or(&Value::Null)
-}
-
 /// Returns the schemas of the members of a struct, by name.
 fn fields(schema: &Value) -> BTreeMap<&str, &Value> {
     let fields = schema["fields"].as_array().into_iter().flatten();
@@ -265,28 +305,35 @@ fn fields(schema: &Value) -> BTreeMap<&str, &Value> {
 }
 
 /// Converts a row in JSON to a feature. `schema` describes the row, or is null.
-fn feature(id: &str, row: &str, schema: &Value) -> Result<ForeignFeature, String> {
+fn feature(
+    id: &str,
+    row: &str,
+    schema: &Value,
+    column: Option<&str>,
+    notes: &InputNotes,
+) -> Result<ForeignFeature, String> {
     let Columns(row) = serde_json::from_str(row).map_err(|error| error.to_string())?;
     let mut geometry = None;
-    let mut crs = None;
     let mut properties = BTreeMap::new();
     let fields = fields(schema);
     for (name, value) in row {
-        let kind = fields.get(&*name).and_then(|field| field["name"].as_str());
-        let is_spatial = kind.is_some_and(|it| it.starts_with("io.debezium.data.geometry."));
-        let null = || (is_spatial && value.is_null()).then(|| Ok(("null".to_owned(), None)));
-        match shape(&value).or_else(null) {
-            Some(found) if geometry.is_none() => {
-                let (text, epsg) = found.map_err(|why| format!("column {name}: {why}"))?;
-                (geometry, crs) = (Some(text), epsg);
-            }
-            _ => {
-                let text = connect::decoded(&value, fields.get(&*name).unwrap_or(&&Value::Null));
-                properties.insert(name, text);
-            }
+        let kind = spatial_type(&fields, &name);
+        let is_spatial = is_geometry(&value) || value.is_null() && kind.or(column).is_some();
+        if is_spatial && column.map_or(geometry.is_none(), |column| column == name) {
+            let found = shape(&value, kind, notes);
+            geometry = Some(found.map_err(|why| format!("column {name}: {why}"))?);
+        } else {
+            let text = connect::decoded(&value, fields.get(&*name).unwrap_or(&&Value::Null));
+            properties.insert(name, text);
         }
     }
-    let geometry = geometry.unwrap_or_else(|| "null".into());
+    if let (Some(name), None) = (column, &geometry) {
+        return Err(Setting::GeometryColumns.after(format!(
+            "cannot publish the row: the event has no geometry column {name:?}; hint: if that column is generated, make it an ordinary one, and update the row again; hint: if the name is wrong, correct it, and repeat with a new group"
+        )));
+    }
+
+    let (geometry, crs) = geometry.flatten().unwrap_or_else(|| ("null".into(), None));
     let json_id = json!(id);
     let member = |(name, value): (&String, &String)| format!("{}:{value}", json!(name));
     let properties = properties.iter().map(member).collect::<Vec<_>>().join(",");
@@ -300,18 +347,35 @@ fn feature(id: &str, row: &str, schema: &Value) -> Result<ForeignFeature, String
     })
 }
 
-/// Converts a column of the type `io.debezium.data.geometry.Geometry`. Returns `None` for another
-/// column.
-fn shape(value: &Value) -> Option<Result<(String, Option<Epsg>), String>> {
-    let value = value.as_object()?;
-    let encoded = value.get("wkb")?.as_str()?;
-    let srid = value.get("srid").and_then(Value::as_u64).unwrap_or(0);
-    let converted = || {
-        let bytes = BASE64_STANDARD.decode(encoded);
-        let bytes = bytes.map_err(|error| format!("cannot decode the geometry: {error}"))?;
-        let converted = wkb::to_geojson(&bytes)?;
-        let named = wkb::epsg_of_srid(u32::try_from(srid).unwrap_or(u32::MAX))?;
-        Ok((converted.geojson, converted.crs.or(named)))
+/// Converts a value with this [`spatial_type`], as the reader of a table does. Returns `None` for null.
+fn shape(
+    value: &Value,
+    kind: Option<&str>,
+    notes: &InputNotes,
+) -> Result<Option<(String, Option<Epsg>)>, String> {
+    let Some(encoded) = value["wkb"].as_str() else {
+        return Ok(None);
     };
-    Some(converted())
+    let bytes = BASE64_STANDARD
+        .decode(encoded)
+        .map_err(|error| format!("cannot decode the geometry: {error}"))?;
+    let edges = if kind == Some("Geography") {
+        GeodesicEdges::named("spherical")
+    } else {
+        None
+    };
+    let converted = wkb::to_straight_geojson(&bytes, edges.as_ref(), wkb::to_geojson)?;
+    for (has_happened, note) in [
+        (converted.has_curves, NoteKind::Curves),
+        (converted.has_measures, NoteKind::Measures),
+        (converted.lacks_height, NoteKind::MissingOrdinate),
+    ] {
+        if has_happened {
+            notes.add(note, "a change event");
+        }
+    }
+
+    let srid = value["srid"].as_u64().unwrap_or(0);
+    let named = wkb::epsg_of_srid(u32::try_from(srid).unwrap_or(u32::MAX))?;
+    Ok(Some((converted.geojson, converted.crs.or(named))))
 }

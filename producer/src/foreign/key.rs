@@ -16,6 +16,9 @@ fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {
         [] => return Err("is empty"),
         // The JSON Schema serializer of Confluent writes a zero and the id of the schema first.
         [0, _, _, _, _, json @ ..] if is_json(json, b"{\"") => json,
+        // `large-message-serde` writes a zero before a key, and a one before the URI of a stored key.
+        [0, text @ ..] if text.iter().min() >= Some(&b' ') => text,
+        [1, ..] => return Err("is neither text nor JSON"),
         _ => key,
     };
     let text = str::from_utf8(key).ok().filter(|text| !text.contains('\0'));
@@ -24,8 +27,9 @@ fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {
     if !is_json(key, b"{[\"") {
         return Ok(text.to_owned());
     }
-    let wrapper = Members::of(key).filter(|key| key.has("schema"));
-    let json = wrapper.and_then(|key| key.raw("payload")).unwrap_or(text);
+    let json = Members::of(key)
+        .and_then(|key| key.payload())
+        .unwrap_or(text);
     let Some(members) = Members::of(json.as_bytes()) else {
         return simple_id(json.trim_ascii());
     };
@@ -63,6 +67,8 @@ mod tests {
     fn the_id_is_found_in_text_and_in_json() {
         for (key, id) in [
             ("1.0", "1.0"),
+            ("\0Zürich", "Zürich"),
+            ("\0{\"id\":5}", "5"),
             ("{0A-1B}", "{0A-1B}"),
             (r#" "Z\u00fcrich" "#, "Zürich"),
             (r#"{"fid": 7.0}"#, "7"),
@@ -83,6 +89,8 @@ mod tests {
         assert_eq!(other, Err("lacks the property with the id"));
         for (key, cause) in [
             ("", "empty"),
+            ("\0", "nor JSON"),
+            ("\u{1}s3://bucket/keys/1", "nor JSON"),
             (r#"{"id":1,"town":2}"#, "one member"),
             (r#"{"id":null}"#, "nor a number"),
             ("[1,2]", "nor a number"),

@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use geoclaim_common::{Timestamp, stream::Header};
 use geoclaim_geometry::geojson::Epsg;
-use geoclaim_sources::identity::number_id;
+use geoclaim_sources::{identity::number_id, read::InputNotes};
 use serde_json::{Map, Value, value::RawValue};
 
 use pointer::{Flagged, Pointer};
@@ -108,6 +108,15 @@ impl From<ForeignChange> for ForeignEvent {
 /// Returns a description of the problem if the record has a known form and wrong content. Other
 /// records are passed on as GeoJSON, which the publisher checks.
 pub fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
+    convert_with(record, None, &InputNotes::default())
+}
+
+/// Does the same. The geometry of a row is in `column`, or else in its first geometry column.
+pub(crate) fn convert_with(
+    record: &ForeignRecord<'_>,
+    column: Option<&str>,
+    notes: &InputNotes,
+) -> Result<ForeignEvent, String> {
     let empty = Bytes::new();
     if let Some(event) = cloud_event::binary(record.value.unwrap_or(&empty), record.headers)? {
         return Ok(event);
@@ -133,19 +142,17 @@ pub fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
     };
     if members.has("specversion") {
         cloud_event::structured(&members)
-    } else if let Some(event) = debezium::convert(&members, record)? {
+    } else if let Some(event) = debezium::convert(&members, record, column, notes)? {
         Ok(event)
     } else if let Some(event) = wis2::convert(value, &members)? {
         Ok(event)
     } else {
-        Ok(ForeignChange::Feature(value.clone().into()).into())
+        let body = match members.payload() {
+            Some(payload) if !members.has("type") => unquoted(&value.slice_ref(payload.as_bytes())),
+            _ => value.clone(),
+        };
+        Ok(ForeignChange::Feature(body.into()).into())
     }
-}
-
-/// Returns the name of the table in a change event of Debezium; `None` for another record.
-#[cfg(feature = "kafka")]
-pub(crate) fn table_of(value: &Bytes) -> Option<String> {
-    debezium::table(&Members::of(&unquoted(value))?)
 }
 
 /// Returns the outline of a change event of Debezium; `None` for another record.
@@ -197,6 +204,15 @@ impl<'a> Members<'a> {
     fn raw(&self, name: &str) -> Option<&'a str> {
         let found = self.0.get(name).map(|raw| raw.get());
         found.filter(|text| *text != "null")
+    }
+
+    /// Returns the value that Kafka Connect has written beside its schema.
+    fn payload(&self) -> Option<&'a str> {
+        if self.has("schema") {
+            self.raw("payload")
+        } else {
+            None
+        }
     }
 
     /// Returns a member that is a string or a number, as text.

@@ -39,9 +39,7 @@ impl PublisherBuilder {
             missing_ids: Arc::default(),
             notes: Default::default(),
             #[cfg(feature = "kafka")]
-            id_prefix: Arc::default(),
-            #[cfg(feature = "kafka")]
-            unnamed_deletion: Arc::new(std::sync::Once::new()),
+            record_options: Default::default(),
         };
         Self {
             publisher,

@@ -105,12 +105,9 @@ pub struct Publisher {
     on_problem: Arc<dyn Fn(&Problem) + Send + Sync>,
     missing_ids: Arc<MissingIds>,
     notes: InputNotes,
-    /// Text before the id of each feature from a topic.
+    /// How the records of a topic are read.
     #[cfg(feature = "kafka")]
-    id_prefix: Arc<str>,
-    /// Warning that a topic has a deletion without an id among named events.
-    #[cfg(feature = "kafka")]
-    unnamed_deletion: Arc<std::sync::Once>,
+    record_options: from_topic::RecordOptions,
 }
 
 impl Publisher {
@@ -138,6 +135,14 @@ impl Publisher {
     /// publisher runs.
     pub fn notes(&self) -> InputNotes {
         self.notes.clone()
+    }
+
+    /// Counts and notes an event whose long edges have an unknown direction.
+    fn note_long_edges(&self, envelope: &geoclaim_common::Envelope) {
+        if envelope.suspect {
+            report::add(&self.counters.long_edges, 1);
+            self.notes.add(geoclaim_common::NoteKind::LongEdges, "");
+        }
     }
 
     /// Publishes all sources.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_geometry::{
-    geojson::{BodyCrs, Mending, ScanError, check_crs, crs_name, member, scalar_text},
+    geojson::{BodyCrs, Mending, ScanError, check_crs, member, scalar_text},
     system::ReferenceSystem,
 };
 
@@ -157,7 +157,8 @@ impl InputBody {
     fn own_crs(&self, mending: &mut Mending) -> Result<BodyCrs, ReadProblem> {
         let (body, mut common) = (&self.raw.bytes, None);
         for member in mending.crs_members().to_vec() {
-            let Some(name) = crs_name(&body[member.clone()]) else {
+            let Some(name) = self.rule.name_in(&body[member.clone()]) else {
+                mending.replace(member, "null".to_owned());
                 continue;
             };
             let wrong = |problem| self.raw.problem(&ScanError::new(member.start, problem));

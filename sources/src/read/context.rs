@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use geoclaim_common::Setting;
-use geoclaim_geometry::geojson::{BodyCrs, check_crs, crs_name};
+use geoclaim_geometry::geojson::{BodyCrs, check_crs};
 
 use super::{InputNotes, collection::CollectionFacts, crs::CrsRule};
 
@@ -52,7 +52,7 @@ impl ReadContext {
     /// Returns the system of a collection with this `crs`. `declared` is that of the options.
     pub(super) fn crs(&self, member: Option<&[u8]>, declared: BodyCrs) -> Result<BodyCrs, String> {
         match (self.rule, member) {
-            (Some(rule), Some(member)) => rule.choose(crs_name(member).as_deref()),
+            (Some(rule), Some(member)) => rule.choose(rule.name_in(member).as_deref()),
             (None, Some(member)) => check_crs(member, 0..member.len(), declared)
                 .map(|()| declared)
                 .map_err(|error| error.problem),

@@ -3,7 +3,11 @@
 use std::cell::RefCell;
 
 use geoclaim_common::Setting;
-use geoclaim_geometry::{geojson::BodyCrs, reproject, system::ReferenceSystem};
+use geoclaim_geometry::{
+    geojson::{BodyCrs, Epsg, crs_name},
+    reproject,
+    system::ReferenceSystem,
+};
 
 /// How names of reference systems in the input are treated.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +31,12 @@ impl CrsRule {
             ignores_names: declared == BodyCrs::IgnoredMember,
             takes_any: false,
         }
+    }
+
+    /// Returns the name in a `crs` member. JTS writes the code 0 for a geometry without an SRID,
+    /// which names no system.
+    pub(crate) fn name_in(self, member: &[u8]) -> Option<String> {
+        crs_name(member).filter(|name| self.takes_any || name.parse() != Ok(Epsg(0)))
     }
 
     /// Returns the system of coordinates for which the input has this name.

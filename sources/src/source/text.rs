@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
@@ -13,7 +14,10 @@ use super::{
     decode::decoded,
     decompress::decompressed,
 };
-use crate::read::{NO_FEATURES, NoteKind, OtherFormat, Remedy, Reopen, START_BYTES};
+use crate::read::{
+    CrsRule, InputNotes, NO_FEATURES, NoteKind, OtherFormat, ReadOptions, Remedy, Reopen,
+    START_BYTES,
+};
 
 type PlainText = Box<dyn Read + Send>;
 
@@ -154,6 +158,39 @@ impl Source {
     #[doc(hidden)]
     pub fn is_pipe(&self) -> bool {
         self.is_pipe
+    }
+
+    /// Returns whether it is GeoJSON or CSV.
+    #[doc(hidden)]
+    pub fn is_text(&self) -> bool {
+        self.probe.is_some()
+    }
+
+    /// Returns whether it is CSV. Waits for the first bytes of a pipe.
+    #[doc(hidden)]
+    pub fn is_csv(&self, options: &ReadOptions) -> bool {
+        let rule = CrsRule::of(options.crs);
+        let opening = self.opening(
+            InputNotes::default(),
+            rule,
+            options.max_bytes,
+            options.spool.clone(),
+        );
+        self.probe
+            .as_ref()
+            .is_some_and(|probe| matches!(probe(&opening), Ok(Some(_))))
+    }
+
+    /// Creates a source from plain GeoJSON. As in a file, its `crs` can follow its features.
+    #[doc(hidden)]
+    pub fn of_record(name: &str, text: Bytes) -> Self {
+        let reopen: Reopen = Arc::new(move || Ok(Box::new(io::Cursor::new(text.clone()))));
+        Self::opened_by(name.to_owned(), move |_| {
+            Ok(OpenedText {
+                reopen: Some(Arc::clone(&reopen)),
+                ..OpenedText::once(reopen()?)
+            })
+        })
     }
 
     /// Creates a source from text that can be read again. `open` gets the maximum size of a body.

@@ -97,9 +97,8 @@ def test_the_advice_after_a_mistyped_option_publishes_the_skipped_records(progra
         topic.send_bytes(name, json.dumps(alert(name, "2026-05-01T10:00:00Z")), source)
     command = ["publish", "--from", source, "--create-topic", "--partitions=1", "--until-end"]
     run = program.run(*command, "--time-property=time", "--quiet", code=1).says("were skipped")
-    first, second = (it for it in run.said.splitlines() if "correct the name" in it)
-    assert "--from-group" in first
-    assert "--from-group" not in second
+    assert run.said.count("correct the name") == 2
+    assert run.said.count("\nhint: this group does not read skipped records again") == run.said.count("--from-group") == 1
     program.run(*command, "--time-property=sent").says("no new features", "--from-group")
     program.run(*command, "--time-property=sent", "--from-group", source)
     assert sorted(it.key() for it in topic.records(topic.name)) == [b"flood", b"storm"]

@@ -4,7 +4,10 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use geoclaim::{Connection, PublishJob};
 
 use super::report::print_problems_of_topic;
-use crate::{args::Given as _, failure::Failure};
+use crate::{
+    args::{Given as _, input::InputArgs},
+    failure::Failure,
+};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Input from a Kafka topic")]
@@ -49,7 +52,12 @@ impl FromTopicArgs {
 
     /// Returns the job that publishes the features of the topic `name`.
     #[cfg(feature = "kafka")]
-    pub(super) fn job(&self, name: &str, connection: &Connection) -> Result<PublishJob, Failure> {
+    pub(super) fn job(
+        &self,
+        name: &str,
+        input: &InputArgs,
+        connection: &Connection,
+    ) -> Result<PublishJob, Failure> {
         use geoclaim::SourceTopic;
 
         let source = SourceTopic::new(name)
@@ -59,6 +67,8 @@ impl FromTopicArgs {
                 SourceTopic::transactional_id,
             )
             .given(self.id_prefix.as_ref(), SourceTopic::id_prefix)
+            .given(input.geometry_column(), SourceTopic::geometry_column)
+            .when(input.ignore_crs, SourceTopic::ignoring_crs)
             .when(self.until_end, SourceTopic::until_end)
             .allowed_urls(&self.allowed_urls);
         Ok(connection
@@ -67,7 +77,12 @@ impl FromTopicArgs {
     }
 
     #[cfg(not(feature = "kafka"))]
-    pub(super) fn job(&self, _: &str, _: &Connection) -> Result<PublishJob, Failure> {
+    pub(super) fn job(
+        &self,
+        _: &str,
+        _: &InputArgs,
+        _: &Connection,
+    ) -> Result<PublishJob, Failure> {
         Err(Failure::without_feature("use --from", "kafka"))
     }
 }

@@ -1,10 +1,6 @@
 //! One batch of records: reads it, and writes its envelopes in transactions.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -17,6 +13,7 @@ use geoclaim_common::{
     },
     task::blocking,
 };
+use geoclaim_sources::read::with_conversion;
 use tokio::sync::oneshot;
 
 use super::{TopicRun, earlier::EarlierRecords};
@@ -33,6 +30,9 @@ const BYTES: usize = 16 << 20;
 
 /// Maximum time to wait for more records after the first one.
 const LINGER: Duration = Duration::from_millis(50);
+
+/// Advice for a CRS that cannot be transformed, in place of that for a file.
+const TRANSFORM: &str = "; hint: transform the features to WGS 84 in their producer";
 
 /// Reads the next batch. Returns `None` at the end of the source.
 ///
@@ -88,7 +88,7 @@ impl TopicRun {
         let mut interpreted = Vec::with_capacity(records.len());
         for record in records {
             let meaning = earlier
-                .interpret(&record, &self.input.topic, &settings.id_rule)
+                .interpret(&record, &self.input.topic, &self.publisher)
                 .await?;
             interpreted.push((record, meaning));
         }
@@ -126,9 +126,16 @@ impl TopicRun {
                     .iter_mut()
                     .for_each(|it| patcher.finish(it));
             }
-            let records = events.envelopes.iter();
-            let records = records.map(|envelope| record_of(envelope, settings.form));
-            pending.outgoing.extend(records);
+            for envelope in &events.envelopes {
+                self.publisher.note_long_edges(envelope);
+                pending.outgoing.push(record_of(envelope, settings.form));
+            }
+            if !events.is_beyond_repair
+                && let Some(first) = events.problems.first_mut()
+            {
+                self.way_back
+                    .call_once(|| first.problem = with_way_back(&first.problem));
+            }
             pending.stored.extend(events.stored);
             pending.problems.extend(events.problems);
             pending.tickets.push(ticket);
@@ -188,9 +195,8 @@ impl TopicRun {
         add(&counters.stored, stored as u64);
         add(&counters.inline, (published - stored) as u64);
         for mut problem in problems {
-            if counters.rejected.fetch_add(1, Ordering::Relaxed) == 0 {
-                problem.problem = with_way_back(&problem.problem);
-            }
+            add(&counters.rejected, 1);
+            problem.problem = problem.problem.replace(&with_conversion(""), TRANSFORM);
             if problem.kind == ProblemKind::NoId {
                 add(&counters.without_id, 1);
             }
@@ -199,7 +205,7 @@ impl TopicRun {
     }
 }
 
-/// Adds to the first problem of a run that a corrected command alone does not get the record.
+/// Adds to a problem that a corrected command alone does not get the record.
 fn with_way_back(problem: &str) -> String {
     let (sentence, mut settings) = Setting::split(problem);
     settings.push(Setting::SourceGroup);

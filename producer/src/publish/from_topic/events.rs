@@ -1,6 +1,6 @@
 //! One record: converts it to envelopes, and stores their bodies.
 
-use std::{io::Cursor, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::{
@@ -10,13 +10,16 @@ use geoclaim_common::{
     limits::{self, FEATURE_ID_BYTES},
     stream::{IncomingRecord, Ticket},
 };
-use geoclaim_geometry::geojson::{member, scalar_text};
-use geoclaim_sources::read::{EventUnit, SourceLocation};
+use geoclaim_geometry::{
+    geojson::{BodyCrs, member, scalar_text},
+    reproject,
+};
+use geoclaim_sources::read::{EventUnit, NoteKind, SourceLocation};
 
 use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
     IdRule, Source,
-    foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert},
+    foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert_with},
     publish::{
         Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
         prepare::record_of, report::add, room::BodyShare,
@@ -35,6 +38,8 @@ pub(super) struct RecordEvents {
     pub(super) envelopes: Vec<Envelope>,
     pub(super) stored: Vec<(Body, PutReceipt)>,
     pub(super) problems: Vec<Problem>,
+    /// Whether the record itself is at fault, so that a second reading cannot help.
+    pub(super) is_beyond_repair: bool,
 }
 
 impl TopicRun {
@@ -51,18 +56,24 @@ impl TopicRun {
         let topic = self.input.topic.name();
         let source: Arc<str> = format!("{topic}[{partition}]@{offset}").into();
         let mut events = RecordEvents::default();
+        let foreign = ForeignRecord {
+            key: record.key.as_deref(),
+            value: record.value.as_ref(),
+            headers: &record.headers,
+        };
         let converted = match (&record.defect, meaning) {
             (Some(defect), _) => Err(unreadable(&defect.fault)),
             (None, Some(change)) => change.map(ForeignEvent::from),
-            (None, None) => convert(&ForeignRecord {
-                key: record.key.as_deref(),
-                value: record.value.as_ref(),
-                headers: &record.headers,
-            }),
+            (None, None) => convert_with(
+                &foreign,
+                self.publisher.record_options.geometry_column.as_deref(),
+                &self.publisher.notes,
+            ),
         };
+        events.is_beyond_repair = converted.is_err() && record.value.is_some();
         let prefixed = converted.and_then(|event| {
             if event.change != ForeignChange::Nothing {
-                events.prefix = self.publisher.prefix_for(record.value.as_ref())?;
+                events.prefix = self.publisher.prefix_for(&foreign)?;
             }
             Ok(event)
         });
@@ -98,7 +109,7 @@ impl TopicRun {
             },
             change => change,
         };
-        let feature = match change {
+        let mut feature = match change {
             ForeignChange::Nothing | ForeignChange::DeletedFeature(..) => return Ok(Ok(())),
             ForeignChange::Deleted(id) => {
                 let id = format!("{}{id}", events.prefix);
@@ -141,6 +152,18 @@ impl TopicRun {
         {
             return Ok(Err(fault.detail));
         }
+        if self.publisher.record_options.ignores_crs {
+            feature.crs = None;
+        }
+        if let Some(epsg) = feature.crs
+            && let Err(cause) = reproject::named(&epsg.to_string())
+        {
+            events.is_beyond_repair = true;
+            return Ok(Err(
+                cause + "; hint: transform the column in the database, with ST_Transform"
+            ));
+        }
+        self.note_ignored_settings(&event, &feature);
         if self.publisher.event_properties.time.is_some() {
             // The property takes precedence.
             event.occurred_at = None;
@@ -150,11 +173,35 @@ impl TopicRun {
         Ok(Ok(()))
     }
 
+    /// Notes the settings that have no effect on a record.
+    fn note_ignored_settings(&self, event: &ForeignEvent, feature: &ForeignFeature) {
+        let Publisher {
+            settings,
+            notes,
+            record_options,
+            ..
+        } = &self.publisher;
+        if feature.id.is_some() && matches!(settings.id_rule, IdRule::Property(_)) {
+            notes.add(NoteKind::IgnoredIdProperty, "");
+        }
+        if feature.id.is_none() && record_options.geometry_column.is_some() {
+            notes.add(NoteKind::IgnoredGeometryColumn, "");
+        }
+        if event.version.is_some() && settings.version_property.is_some() {
+            notes.add(NoteKind::IgnoredVersionProperty, "");
+        }
+        if let BodyCrs::Epsg(declared) = settings.measure.scan.crs
+            && feature.crs.is_some_and(|own| own != declared)
+        {
+            notes.add(NoteKind::IgnoredCrs, "");
+        }
+    }
+
     /// Warns once if the upserts have their own event ids, and a deletion has neither an id nor a version.
     fn warn_if_unnamed(&self, deletion: &ForeignEvent, feature_id: &str) {
         let is_unnamed = deletion.id.is_none() && deletion.version.is_none();
         if is_unnamed && self.publisher.event_properties.id.is_some() {
-            self.publisher.unnamed_deletion.call_once(|| {
+            self.unnamed_deletion.call_once(|| {
                 tracing::warn!(
                     "the deletion of {feature_id:?} has no event id, so it deletes the feature again if the source repeats it; send deletions as CloudEvents with an id"
                 );
@@ -185,7 +232,10 @@ impl TopicRun {
         let publisher = self.for_feature(&feature);
         let id = feature.id.clone();
         let budget = Budget::new(u64::MAX);
-        let text = Source::new(&**source, || Ok(Cursor::new(feature.body)));
+        let mut text = Source::of_record(source, feature.body);
+        if publisher.record_options.ignores_crs {
+            text = text.ignoring_crs();
+        }
         let bodies = text.bodies(publisher.settings.read_options(), &publisher.notes);
         for (index, raw) in bodies.enumerate() {
             let item = match raw {
@@ -262,7 +312,7 @@ impl TopicRun {
         // The feature gets its final id only after its body is stored.
         publisher.patcher = None;
         if let Some(crs) = feature.crs {
-            publisher.settings.measure.scan.crs = geoclaim_geometry::geojson::BodyCrs::Epsg(crs);
+            publisher.settings.measure.scan.crs = BodyCrs::Epsg(crs);
         }
         if feature.id.is_some() {
             publisher.settings.id_rule = IdRule::Content;

@@ -13,7 +13,13 @@ mod fetch;
 mod prefix;
 mod recreation;
 
-use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    future::Future,
+    pin::pin,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
@@ -56,6 +62,18 @@ impl FeatureTopic {
     }
 }
 
+/// How the records of a topic are read.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct RecordOptions {
+    /// Text before the id of each feature.
+    pub id_prefix: String,
+    /// Column with the geometry of a row.
+    pub geometry_column: Option<String>,
+    /// Whether the reference systems that the records name are wrong.
+    pub ignores_crs: bool,
+}
+
 /// State of a run that reads a topic.
 struct TopicRun {
     publisher: Publisher,
@@ -64,9 +82,20 @@ struct TopicRun {
     output: Arc<TransactionalWriter>,
     putter: Arc<Putter>,
     is_stopping: watch::Receiver<bool>,
+    /// Warning that the topic has a deletion without an id among named events.
+    unnamed_deletion: Once,
+    /// Hint on how to read a skipped record again.
+    way_back: Once,
 }
 
 impl Publisher {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_record_options(mut self, options: RecordOptions) -> Self {
+        self.record_options = options;
+        self
+    }
+
     /// Publishes the features of a topic until `shutdown` completes or, if the topic is read
     /// [until its end](KafkaTopic::until_end), to that end.
     ///
@@ -97,6 +126,8 @@ impl Publisher {
             output: Arc::new(output),
             putter: Arc::new(putter),
             is_stopping,
+            unnamed_deletion: Once::new(),
+            way_back: Once::new(),
         };
         let shutdown = shutdown.shared();
         let stopping = async {

@@ -1,0 +1,71 @@
+//! Warns of the options of `geoclaim publish` that have no effect on its input.
+
+use geoclaim::{
+    Source,
+    producer::source::{is_address, is_database},
+};
+
+use super::PublishArgs;
+use crate::{failure::Failure, invocation, output};
+
+/// Warns of each such option on the command line. Variables and settings files serve many commands,
+/// so theirs do not count.
+pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure> {
+    let options = args.input.read_options()?;
+    let names = args.input.files.iter().filter_map(|file| file.to_str());
+    let has_name = |part| {
+        sources
+            .iter()
+            .any(|source| source.name().to_lowercase().contains(part))
+    };
+    let has_csv = || sources.iter().any(|source| source.is_csv(&options));
+    let has_database = names.clone().any(is_database);
+    let is_topic = args.from.topic().is_some();
+
+    for argument in invocation::arguments() {
+        let argument = argument.to_string_lossy();
+        let option = argument.split('=').next().unwrap_or_default();
+        let (has_effect, need) = match option {
+            "--input-layer" | "--layer" => (
+                has_database || has_name(".zip") || sources.iter().any(Source::is_layer),
+                "a database, or a file with layers",
+            ),
+            "--geometry-columns" => (
+                has_database || has_csv() || is_topic && args.input.geometry_column().is_some(),
+                "a CSV file, or the name of one geometry column of a database",
+            ),
+            "--input-encoding" => (
+                sources.iter().any(Source::is_text) || has_name(".shp") || has_name(".zip"),
+                "a file of CSV or GeoJSON, or a Shapefile",
+            ),
+            "--decimal-mark" | "--text-columns" => (has_csv(), "a CSV file"),
+            "--input-region" | "--input-endpoint" => (
+                names.clone().any(|name| name.starts_with("s3://")),
+                "input files in S3",
+            ),
+            "--max-download" | "--accept-page" => {
+                (names.clone().any(is_address), "a URL as the input")
+            }
+            "--sql" | "--accept-row-security" => (has_database, "a database as the input"),
+            "--bbox" | "--resend" | "--max-delete" | "--columns" | "--drop-columns" => {
+                (!sources.is_empty(), "a file or a table as the input")
+            }
+            "--from-group"
+            | "--from-transactional-id"
+            | "--until-end"
+            | "--exit-at-end"
+            | "-e"
+            | "--allow-url"
+            | "--id-prefix" => (is_topic, "--from"),
+            "--version-property" | "--event-id-property" | "--time-property" => {
+                (is_topic || !sources.is_empty(), "features as the input")
+            }
+            "--partitions" => (args.create_topic, "--create-topic"),
+            _ => continue,
+        };
+        if !has_effect {
+            output::warning(&format!("{option} has no effect: it needs {need}"));
+        }
+    }
+    Ok(())
+}

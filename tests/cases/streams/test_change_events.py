@@ -1,0 +1,147 @@
+"""`publish --from` with the events of the real Debezium, which is set up as the manual says, and with other records."""
+
+import json
+
+import pytest
+import shapely
+
+from debezium import PAGE, Relay, capture, without_schemas
+from guides import blocks, shell
+from program import wait_until
+from regional import feature
+
+pytestmark = [pytest.mark.kafka, pytest.mark.debezium]
+
+KEY = "id int PRIMARY KEY"
+GENERATED = "geom geometry GENERATED ALWAYS AS (ST_Point(lon, 47, 4326)) STORED"
+POINT = "'SRID=4326;POINT(8 47)'"
+TABLES = {
+    "stops": (f"{KEY}, lon float8, note text, {GENERATED}", "(1, 8)"),
+    "labelled": (f"{KEY}, lon float8, {GENERATED}, label geometry", "(1, 8, DEFAULT, 'POINT(1 1)')"),
+    "wells": (f"{KEY}, geom geometry", f"(1, {POINT}), (2, {POINT})"),
+    "owners": (f"{KEY}, name text", "(1, 'old')"),
+    "lakes": (f"{KEY}, ref text, centre geometry, geom geometry", f"(1, 'L1', {POINT}, 'LINESTRING(7 46, 9 48)')"),
+    "shops": (f"{KEY}, status text DEFAULT 'open', geom geometry", f"(1, NULL, {POINT}), (2, 'shut', {POINT})"),
+    "places": ("region text, id int, geom geometry, PRIMARY KEY (region, id)", f"('s', 1, {POINT}), ('s', 2, {POINT})"),
+    "flat": (f"{KEY}, type text, geom geometry", f"(1, 'well', {POINT})"),
+    "ranches": (f"{KEY}, geom geometry", "(1, 'SRID=4267;POINT(-100 40)')"),
+    "bends": (f"{KEY}, geom geometry", "(1, 'SRID=4326;CIRCULARSTRING M (0 0 1, 1 1 2, 2 0 3)')"),
+}
+FLATTENING = """transforms=flat transforms.flat.type=io.debezium.transforms.ExtractNewRecordState transforms.flat.predicate=flat
+    predicates=flat predicates.flat.type=org.apache.kafka.connect.transforms.predicates.TopicNameMatches
+    predicates.flat.pattern=.*flat"""
+ABSENT = "if that column is generated, make it an ordinary one"
+
+
+@pytest.fixture(scope="module")
+def connector():
+    with capture(TABLES, *FLATTENING.split()) as connector:
+        yield connector
+
+
+@pytest.fixture(scope="module")
+def stops(connector):
+    """The snapshot, an insertion, an update, and the two events that follow the advice of the manual."""
+    connector.execute("INSERT INTO stops VALUES (2, 9); UPDATE stops SET lon = 8.5 WHERE id = 1")
+    events = connector.take("stops", 3)
+    connector.execute(blocks(PAGE, "sql")[1])
+    return events + connector.take("stops", 2)
+
+
+@pytest.fixture
+def relay(program):
+    return Relay(program)
+
+
+@pytest.mark.parametrize("form", [list, without_schemas])
+def test_events_without_their_generated_column_remove_nothing(relay, stops, form):
+    snapshot, insertion, update, *repairs = form(stops)
+    relay.publish([snapshot])
+    run = relay.publish([insertion, update], code=1)
+    assert run.said.count(ABSENT) == 2
+    assert "--from-group" not in run.said
+    relay.expire()
+    relay.publish([update], code=1).says(ABSENT)
+    relay.publish([insertion], "--geometry-columns=geom", code=1).says(ABSENT)
+    assert relay.places() == {"1": [8, 47]}
+    relay.publish(repairs)
+    assert relay.places() == {"1": [8.5, 47], "2": [9, 47]}
+
+
+def test_a_running_publisher_reports_at_once(program, relay, stops):
+    relay.send([*stops[1:3], ("a", json.dumps(feature("a", shapely.LineString([(178, 0), (-178, 0)]))))])
+    with program.start(*relay.command) as run:
+        wait_until(lambda: all(words in run.output(1) for words in [ABSENT, "without a geometry", "--long-edges cross"]))
+        run.process.terminate()
+        assert run.end(1).said.count("without a geometry") == 1
+
+
+def test_a_second_geometry_does_not_replace_an_absent_one(relay, connector):
+    connector.execute("UPDATE labelled SET lon = 9; UPDATE labelled SET lon = 10")
+    assert relay.publish(connector.take("labelled", 3), code=1).said.count(ABSENT) == 2
+    assert relay.places() == {"1": [8, 47]}
+
+
+def test_a_null_removes_a_feature_and_a_renamed_column_still_counts(relay, connector):
+    relay.publish(connector.take("wells", 2))
+    relay.expire()
+    connector.execute("UPDATE wells SET geom = NULL WHERE id = 1; UPDATE wells SET geom = NULL WHERE id = 1")
+    events = connector.take("wells", 2)
+    connector.execute("ALTER TABLE wells RENAME geom TO shape; UPDATE wells SET shape = 'POINT(1 2)' WHERE id = 2")
+    relay.publish(without_schemas(events + connector.take("wells", 1)))
+    assert relay.places() == {"2": [1, 2]}
+
+
+def test_a_table_without_a_geometry_is_published_with_warnings(relay, connector):
+    connector.execute("UPDATE owners SET name = 'new'")
+    run = relay.publish(connector.take("owners", 2), "--geometry-columns=lon,lat")
+    run.says("--geometry-columns has no effect", "2 features without a geometry")
+
+
+def test_the_named_column_is_the_geometry_and_the_key_stays_the_id(relay, connector):
+    relay.publish(connector.take("lakes", 1), "--geometry-columns=geom", "--id-property=ref").says("no effect", "--id-property")
+    assert relay.places() == {"1": [[7, 46], [9, 48]]}
+
+
+def test_null_does_not_become_the_default(relay, connector):
+    connector.execute("UPDATE shops SET status = NULL WHERE id = 2; INSERT INTO shops (id, geom) VALUES (3, 'POINT(1 1)')")
+    relay.publish(connector.take("shops", 4))
+    assert {name: row["properties"]["status"] for name, row in relay.features().items()} == {"1": None, "2": None, "3": "open"}
+
+
+def test_the_advice_after_a_truncation_keeps_each_row_once(program, relay, connector):
+    connector.execute(f"INSERT INTO places VALUES ('n', 3, {POINT})")
+    connector.execute(f"TRUNCATE places; INSERT INTO places VALUES ('s', 1, {POINT})")
+    assert "--from-group" not in relay.publish(connector.take("places", 5), code=1).says("truncated").said
+    program.env["DATABASE_URL"] = connector.url
+    shell(program, blocks(PAGE, "sh")[1])
+    assert relay.features()["1:s"]["properties"]["key"] == "1:s"
+    assert relay.places() == {"1:s": [8, 47]}
+    connector.execute(f"UPDATE places SET geom = 'POINT(1 2)'; INSERT INTO places VALUES ('n', 3, {POINT})")
+    relay.publish(connector.take("places", 2))
+    assert relay.places() == {"1:s": [1, 2], "3:n": [8, 47]}
+    connector.execute("TRUNCATE places")
+    shell(program, f"{blocks(PAGE, 'sh')[1].strip()} --max-delete 100%")
+    assert relay.places() == {}
+
+
+def test_errors_have_advice_for_a_topic(relay, connector):
+    flat = connector.take("flat", 1)
+    ranch = feature("a", shapely.Point(-100, 40)) | {"crs": {"type": "name", "properties": {"name": "EPSG:4267"}}}
+    run = relay.publish([*flat, *without_schemas(flat), *connector.take("ranches", 1), ("a", json.dumps(ranch))], code=1)
+    run.says("transform the column in the database", "in their producer")
+    assert run.said.count("remove the transform ExtractNewRecordState") == 2
+    assert "ogr2ogr" not in run.said
+    assert "--topic" not in relay.publish([], "--dry-run", code=2).says("publish files instead").said
+
+
+def test_a_curve_with_measures_is_read_as_in_a_table(relay, connector):
+    relay.publish(connector.take("bends", 1)).says("curved edges", "measures (M)")
+    assert shapely.LineString(relay.places()["1"]).length == pytest.approx(3.1416, abs=0.01)
+
+
+def test_wrapped_features_and_flagged_tombstones_are_read(relay):
+    text, struct, gone = (feature(name, shapely.Point(1, 2)) for name in ["text", "struct", "gone"])
+    wrapped = [{"schema": {"type": "string"}, "payload": json.dumps(text)}, {"schema": None, "payload": struct}]
+    relay.publish([*((None, json.dumps(value)) for value in wrapped), ("\0gone", f"\0{json.dumps(gone)}"), ("\0gone", None)])
+    assert relay.places() == {"text": [1, 2], "struct": [1, 2]}
