@@ -8,7 +8,8 @@ use rusqlite::{Result, ToSql, types::ToSqlOutput};
 
 use super::{
     connection::{LayerConnection, marks},
-    ledger,
+    declaration::without_triggers,
+    index, ledger,
     row::{FIXED, LayerRow, WantedRow, full},
     settings::WriteSettings,
     table::FeatureTable,
@@ -57,6 +58,9 @@ pub(super) fn add_new(
         return Ok(is_added);
     }
     let places = new_places(transaction, consumer, batch, candidates)?;
+    if places.is_empty() {
+        return Ok(is_added);
+    }
 
     let (sender, encoded) = mpsc::sync_channel(8);
     // The thread that has allocated the rows frees them faster.
@@ -76,29 +80,38 @@ pub(super) fn add_new(
         thread.spawn_scoped(scope, encode).map_err(full)?;
 
         let mut count = 0;
-        for rows in encoded {
-            let rows = rows?;
-            insert(table, &rows)?;
-            for rows in rows.chunks(STATEMENT_ROWS) {
-                let changes = Vec::from_iter(rows.iter().map(|row| &batch[row.place]));
-                ledger::store_first(transaction, consumer, &changes, dataset, mode)?;
+        let write = || -> Result<()> {
+            for rows in encoded {
+                let rows = rows?;
+                insert(table, &rows)?;
+                for rows in rows.chunks(STATEMENT_ROWS) {
+                    let changes = Vec::from_iter(rows.iter().map(|row| &batch[row.place]));
+                    ledger::store_first(transaction, consumer, &changes, dataset, mode)?;
+                }
+                rows.iter().for_each(|row| is_added[row.place] = true);
+                count += rows.len() as i64;
+                let _ = give_back.send(rows);
             }
-            rows.iter().for_each(|row| is_added[row.place] = true);
-            count += rows.len();
-            let _ = give_back.send(rows);
-        }
+            Ok(())
+        };
         if mode == WriteMode::Apply {
+            // A trigger of the index would copy each row, and save a page in the statement journal for it.
+            without_triggers(transaction, write)?;
+            index::add_newest(transaction, count)?;
             ledger::record_newest(transaction, count)?;
+        } else {
+            write()?;
         }
         Ok(is_added)
     })
 }
 
-/// Returns whether the layer has a trigger that can rely on the order of the events. Those of the spatial
-/// index and of GDAL's count do not.
+/// Returns whether the layer or the bookkeeping has a trigger besides those of the spatial index. It must
+/// fire, and can rely on the order of the events.
 fn has_user_trigger(transaction: LayerConnection<'_>) -> Result<bool> {
-    const FIND: &str = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = {features_name} COLLATE NOCASE
-      AND name NOT GLOB 'rtree_*' AND name NOT GLOB 'trigger_*_feature_count_*'";
+    const FIND: &str =
+        "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND name NOT GLOB 'rtree_*_geom_*'
+      AND (tbl_name = {features_name} COLLATE NOCASE OR tbl_name LIKE 'geoclaim%')";
     transaction.prepare_cached(FIND)?.exists([])
 }
 

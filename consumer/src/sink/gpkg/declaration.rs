@@ -91,13 +91,14 @@ pub fn without_triggers(
     transaction: LayerConnection<'_>,
     convert: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    let allow = |are_allowed| {
-        let triggers = DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER;
-        transaction.file.set_db_config(triggers, are_allowed)
-    };
-    allow(false)?;
+    let triggers = DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER;
+    let before = transaction.file.db_config(triggers)?;
+    transaction.file.set_db_config(triggers, false)?;
     let converted = convert();
-    allow(true).and(converted)
+    transaction
+        .file
+        .set_db_config(triggers, before)
+        .and(converted)
 }
 
 #[cfg(test)]

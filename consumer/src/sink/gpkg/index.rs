@@ -144,6 +144,29 @@ pub(super) fn defer(transaction: LayerConnection<'_>) -> Result<()> {
     }
 }
 
+/// Adds the last `count` rows, which were inserted without the triggers.
+pub(super) fn add_newest(transaction: LayerConnection<'_>, count: i64) -> Result<()> {
+    if !exists(transaction)? {
+        return Ok(());
+    }
+
+    let insert = format!(
+        "INSERT OR REPLACE INTO {} VALUES (?, ?, ?, ?, ?)",
+        table(transaction)
+    );
+    let mut insert = transaction.file.prepare(&insert)?;
+    let is_new = transaction
+        .tables
+        .sql("fid > (SELECT max(fid) FROM {features}) - ?1");
+    each_box(
+        transaction,
+        (&*is_new, [count]),
+        |number, [west, east, south, north]| {
+            insert.execute((number, west, east, south, north)).map(drop)
+        },
+    )
+}
+
 /// Creates the index if it is missing, unless a load is running or has been killed.
 pub(super) fn complete_if_idle(connection: LayerConnection<'_>, spool: &Spool) -> Result<()> {
     let mut loads =

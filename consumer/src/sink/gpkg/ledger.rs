@@ -144,11 +144,11 @@ const INSERT_LAST: &str = "INSERT INTO {geoclaim_features}
   VALUES";
 
 /// Records the events of the `count` features that have got their first change last.
-pub(super) fn record_newest(connection: LayerConnection<'_>, count: usize) -> Result<()> {
+pub(super) fn record_newest(connection: LayerConnection<'_>, count: i64) -> Result<()> {
     const RECORD: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, feature_id, outcome)
       SELECT *, 'applied' FROM (SELECT written_by, event_id, feature_id FROM {geoclaim_features} ORDER BY number DESC LIMIT ?1)
       ORDER BY event_id";
-    connection.execute(RECORD, [count as i64]).map(drop)
+    connection.execute(RECORD, [count]).map(drop)
 }
 
 /// Stores the first changes of new features. In a load, they stand for entries of the ledger.

@@ -133,7 +133,7 @@ pub(super) async fn write(
     batch: &[Change],
     places: &[usize],
     mode: WriteMode,
-) -> Result<Vec<Effect>, BulkError> {
+) -> Result<Vec<Effect>, Box<dyn std::error::Error + Send + Sync>> {
     // `COPY` does not keep the order of the usual locks. It gives way before the server sees a deadlock.
     const START: &str = "SELECT (extract(epoch FROM now()) * 1000)::int8, set_config('lock_timeout', '200ms', true)";
     let now = transaction.query_one(START, &[]).await?.try_get(0)?;
@@ -163,8 +163,7 @@ pub(super) async fn write(
     };
     let mut sink = pin!(copy(&features).await?);
     for part in places.chunks(PART_CHANGES) {
-        rows.add(&changes_at(batch, part), settings, columns)
-            .map_err(BulkError::Encoding)?;
+        rows.add(&changes_at(batch, part), settings, columns)?;
         sink.send(rows.features.take()).await?;
     }
     sink.send(rows.features.finish()).await?;
@@ -181,17 +180,6 @@ pub(super) async fn write(
         .batch_execute("SET LOCAL lock_timeout TO DEFAULT")
         .await?;
     Ok(rows.effects)
-}
-
-pub(super) enum BulkError {
-    Database(Error),
-    Encoding(Fault),
-}
-
-impl From<Error> for BulkError {
-    fn from(error: Error) -> Self {
-        Self::Database(error)
-    }
 }
 
 /// Rows of the three tables, and the effects of their changes.

@@ -13,8 +13,7 @@ use geoclaim_common::{Fault, Timestamp, order::FeatureHistory, stream::LogPositi
 use tokio_postgres::{Client, Row, Statement, Transaction, types::ToSql};
 
 use super::{
-    bulk::{self, BulkError},
-    columns, compare,
+    bulk, columns, compare,
     decide::{BatchRows, CLAIMED, EventOfFeature, decide, overrule},
     fence, index, owners,
     pipeline::pipelined,
@@ -39,7 +38,7 @@ use crate::{
 pub(super) enum WriteError {
     /// Another session has changed the columns since the statements were prepared.
     StaleColumns,
-    /// The server has refused `COPY`, because of a row or another writer. The usual path handles both.
+    /// `COPY` has failed, as for a refused row or another writer. The usual path handles or reports the cause.
     NotCopied,
     Failed(Fault),
 }
@@ -81,14 +80,10 @@ pub(super) async fn apply(
         .collect();
     let changes = bulk::changes_at(batch, &others);
     let mut written = lock_and_write(&transaction, prepared, applying, &changes, mode).await?;
-    match bulk::write(&transaction, prepared, applying, batch, &new, mode).await {
-        Ok(effects) => written.extend(effects),
-        Err(BulkError::Database(error)) if error.code().is_some() => {
-            return Err(WriteError::NotCopied);
-        }
-        Err(BulkError::Database(error)) => return Err(fault_of(error).into()),
-        Err(BulkError::Encoding(fault)) => return Err(fault.into()),
-    }
+    let added = bulk::write(&transaction, prepared, applying, batch, &new, mode)
+        .await
+        .map_err(|_| WriteError::NotCopied)?;
+    written.extend(added);
 
     let mut effects = vec![Effect::Applied; batch.len()];
     for (place, effect) in others.into_iter().chain(new).zip(written) {
