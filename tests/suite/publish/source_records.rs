@@ -128,7 +128,7 @@ async fn an_oversized_record_is_reported_with_the_setting_that_reads_it() {
         .await;
     let run = topic.run(&[]);
     assert_counts(&run, 1, 2);
-    for words in ["limit of 20971520", "(receive.message.max.bytes); set this"] {
+    for words in ["limit of 20971520", "set this Kafka property"] {
         assert_eq!(
             run.stderr.matches(words).count(),
             codecs.len(),
