@@ -30,7 +30,7 @@ use super::{
     event::{PreparedEvent, UnpublishedEvent},
     feed::FeedInput,
     input::{BATCH, InputItem},
-    lanes::{FeatureLanes, ReleasedEvent},
+    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
     patch::stage::with_patches,
     prepare::record_of,
     receipts::{FeedReply, HeldReceipts},
@@ -102,16 +102,16 @@ fn prepared<'a>(
     let measured = Arc::clone(&shared).measured(input, shutdown);
     let concurrency = publisher.settings.concurrency;
     match publisher.order {
-        EventOrder::Input => measured
-            .map(move |item| publisher.complete_beside_patches(item, putter))
-            .buffered(concurrency)
-            .map(|event| (event, None))
-            .left_stream(),
+        EventOrder::Input => {
+            let completing =
+                measured.map(move |item| publisher.complete_beside_patches(item, putter));
+            in_input_order(completing, concurrency)
+                .map(|event| (event, None))
+                .left_stream()
+        }
         EventOrder::Feature => {
-            let identified = measured
-                .map(move |item| shared.identify(item, putter))
-                .buffered(concurrency)
-                .map(|event| (event, None));
+            let identifying = measured.map(move |item| shared.identify(item, putter));
+            let identified = in_input_order(identifying, concurrency).map(|event| (event, None));
             FeatureLanes::new(identified, concurrency).right_stream()
         }
     }
@@ -269,9 +269,10 @@ impl<'a> PublishRun<'a> {
         if let Some(reply) = reply.as_mut().filter(|_| !is_named) {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
-        let decided = match &publisher.gate {
-            Some(gate) => gate.decide_with_body(envelope, event.text.as_ref()).await,
-            None => Ok(GateDecision {
+        let decided = match (&publisher.gate, event.digest) {
+            (Some(gate), Some(digest)) => gate.decide_with_digest(envelope, digest).await,
+            (Some(gate), None) => gate.decide_with_body(envelope, event.text.as_ref()).await,
+            (None, _) => Ok(GateDecision {
                 is_sent: true,
                 // An event of a feed has its id, and a history would grow without end.
                 is_repeated: reply.is_none() && self.identify(envelope, is_named),

@@ -15,6 +15,8 @@ pub(super) struct PreparedEvent {
     pub(super) source: Arc<str>,
     pub(super) place: SourceLocation,
     pub(super) envelope: Envelope,
+    /// Result of [`EventGate::digest`](super::EventGate::digest).
+    pub(super) digest: Option<i64>,
     /// Whether the source has given the event its id.
     pub(super) is_named: bool,
     /// Text of a body that is not inline, also if it is not stored.

@@ -30,7 +30,7 @@ use super::{
     event::PreparedEvent,
     identify::IdentifiedEvent,
     input::InputItem,
-    lanes::{FeatureLanes, ReleasedEvent},
+    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
     measure::off_thread,
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
     room::{BodyRoom, BodyShare},
@@ -130,9 +130,11 @@ impl FeedInput {
                 let tasks = identifying.map(|it| in_task(completed(it)));
                 tasks.buffered(concurrency).boxed()
             }
-            EventOrder::Input => identifying.map(completed).buffered(concurrency).boxed(),
+            EventOrder::Input => {
+                in_input_order(identifying.map(completed).map(Box::pin), concurrency).boxed()
+            }
             EventOrder::Feature => {
-                FeatureLanes::new(identifying.buffered(concurrency), concurrency).boxed()
+                FeatureLanes::new(in_input_order(identifying, concurrency), concurrency).boxed()
             }
         }
     }
@@ -270,6 +272,7 @@ impl Publisher {
                 occurred_at: Some(self.clock.now()),
                 ..Envelope::deleted(&id, "")
             }),
+            digest: None,
             text: None,
             stored: None,
             unchanged: None,

@@ -35,6 +35,22 @@ pub trait EventGate: Send + Sync {
         self.decide(envelope)
     }
 
+    /// Does a part of the decision about an inline body in advance, on the thread that measures it.
+    #[doc(hidden)]
+    fn digest(&self, _envelope: &Envelope) -> Option<i64> {
+        None
+    }
+
+    /// Does the rest, for an event with the result of [`Self::digest`].
+    #[doc(hidden)]
+    fn decide_with_digest<'a>(
+        &'a self,
+        envelope: &'a mut Envelope,
+        _digest: i64,
+    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
+        self.decide(envelope)
+    }
+
     /// Returns a claim check that the state has of the feature of an event, if the body may be the
     /// same. The flag says whether the gate holds unchanged events back. An error stops the run.
     #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Lets events pass the uploads of other features.
+//! Keeps the order of the input, or lets events pass the uploads of other features.
 //!
 //! A feature has a *lane* while one of its events is not ready. Its later events queue there, and all
 //! other events pass. Each waiting event keeps its share of the memory or of the spool, which bounds the lanes.
@@ -10,9 +10,9 @@ use std::{
 };
 
 use futures_util::{
-    Stream, StreamExt as _,
+    FutureExt as _, Stream, StreamExt as _,
     future::BoxFuture,
-    stream::{Fuse, FusedStream as _},
+    stream::{self, Fuse, FusedStream as _, FuturesOrdered},
 };
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, instrument::WithSubscriber as _};
@@ -21,6 +21,32 @@ use super::{event::Prepared, identify::IdentifiedEvent, receipts::FeedReply};
 
 /// Event that may be sent or reported now.
 pub(super) type ReleasedEvent = (Prepared, Option<FeedReply>);
+
+/// Does the same as `StreamExt::buffered`, but queues no work that is done at once, as that of a
+/// small event is.
+pub(super) fn in_input_order<F: Future + Unpin>(
+    input: impl Stream<Item = F>,
+    concurrency: usize,
+) -> impl Stream<Item = F::Output> {
+    let mut input = Box::pin(input.fuse());
+    let mut running = FuturesOrdered::new();
+    stream::poll_fn(move |context| {
+        while running.len() < concurrency
+            && let Poll::Ready(Some(mut work)) = input.poll_next_unpin(context)
+        {
+            if running.is_empty()
+                && let Poll::Ready(done) = work.poll_unpin(context)
+            {
+                return Poll::Ready(Some(done));
+            }
+            running.push_back(work);
+        }
+        if running.is_empty() && !input.is_terminated() {
+            return Poll::Pending;
+        }
+        running.poll_next_unpin(context)
+    })
+}
 
 /// Event in a lane.
 struct LanePlace {
@@ -140,5 +166,29 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> Stream for FeatureL
                 _ => return Poll::Pending,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn finished_work_waits_only_for_earlier_work() {
+        let (mut senders, work): (Vec<_>, Vec<_>) = (0..3).map(|_| oneshot::channel()).unzip();
+        let mut results = Box::pin(in_input_order(stream::iter(work), 2));
+        let mut next = || results.next().now_or_never();
+
+        senders.remove(2).send("third").unwrap();
+        senders.remove(0).send("first").unwrap();
+        assert_eq!(next(), Some(Some(Ok("first"))));
+        assert_eq!(next(), None);
+
+        senders.remove(0).send("second").unwrap();
+        assert_eq!(next(), Some(Some(Ok("second"))));
+        assert_eq!(next(), Some(Some(Ok("third"))));
+        assert_eq!(next(), Some(None));
     }
 }

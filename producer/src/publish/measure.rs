@@ -126,6 +126,10 @@ impl Publisher {
         let event = Box::new(PreparedEvent {
             source,
             place: body.raw.place,
+            digest: self
+                .gate
+                .as_ref()
+                .and_then(|gate| gate.digest(&record.envelope)),
             envelope: record.envelope,
             is_named: origin.is_named(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),

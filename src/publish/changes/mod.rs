@@ -211,15 +211,11 @@ impl ChangeGate {
         &self,
         envelope: &mut Envelope,
         stored: Option<&Bytes>,
+        digest: Option<i64>,
     ) -> Result<GateDecision, Fault> {
         let inner = &mut *self.inner.lock().await;
         let id = &envelope.feature_id;
-        let content = if self.mode.compares {
-            content_of(envelope)
-        } else {
-            // A feed only notes that it has had the feature.
-            Some(0)
-        };
+        let content = digest.or_else(|| content_of(envelope));
         let met = self.meet(inner, id, content).await?;
         let is_repeated = met.is_repeated;
         if self.mode.keeps_ids {
@@ -360,7 +356,25 @@ impl EventGate for ChangeGate {
         envelope: &'a mut Envelope,
         body: Option<&'a Bytes>,
     ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        Box::pin(self.decide(envelope, body))
+        Box::pin(self.decide(envelope, body, None))
+    }
+
+    fn digest(&self, envelope: &Envelope) -> Option<i64> {
+        match envelope.content {
+            Content::Inline(_) if self.mode.compares => content_of(envelope),
+            // A feed only notes that it has had the feature.
+            Content::Inline(_) => Some(0),
+            // A claim check can still change.
+            _ => None,
+        }
+    }
+
+    fn decide_with_digest<'a>(
+        &'a self,
+        envelope: &'a mut Envelope,
+        digest: i64,
+    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
+        Box::pin(self.decide(envelope, None, Some(digest)))
     }
 
     fn known_claim(
