@@ -98,15 +98,12 @@ pub(super) fn encode<const HEADER: usize>(
     let Some(mut wkb) = encode_in(state, None, spool, &header)? else {
         return Ok(None);
     };
-    // A geography continues beyond ±180. A border that ends there with a rounding error does not.
     let continues = !matches!(state.crs, BodyCrs::Epsg(_))
         && state
             .extent
             .bbox
-            .is_some_and(|bbox| bbox.crosses_antimeridian())
-        && wkb
-            .bounds
-            .is_some_and(|[west, _, east, _]| east.max(-west) > 180.0001);
+            .is_some_and(|bbox| bbox.east() - bbox.west() < 360.0)
+        && wkb.bounds.is_some_and(passes_antimeridian);
     if !continues && state.extent.crossing_middle().is_none() {
         return Ok(Some(wkb));
     }
@@ -117,6 +114,12 @@ pub(super) fn encode<const HEADER: usize>(
     wkb.bounds = bounds(&cut).flatten();
     wkb.bytes = [&header(wkb.bounds)[..], &cut].concat().into();
     Ok(Some(wkb))
+}
+
+/// Returns whether planar bounds continue beyond ±180, as those of a geography do. A border that
+/// ends there with a rounding error does not.
+fn passes_antimeridian([west, _, east, _]: [f64; 4]) -> bool {
+    (west <= 180.0 && east > 180.0001) || (east >= -180.0 && west < -180.0001)
 }
 
 fn encode_in<const HEADER: usize>(

@@ -155,7 +155,9 @@ impl IdReader<'_> {
             .map(|cell| cell.trim_matches([' ', '"']))
             .collect();
         let problem = match cells[..] {
-            [_, _, ..] if self.find(&cells).is_some() => {
+            [_, _, ..]
+                if self.find(&cells).is_some() || cells.iter().any(|cell| self.table.has(cell)) =>
+            {
                 "is a header; hint: remove the lines above it"
             }
             [_, .., ""] => {

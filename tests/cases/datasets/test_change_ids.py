@@ -160,6 +160,7 @@ def test_a_list_with_a_title_or_stray_separators_deletes_its_rows_or_is_refused(
     for content, cause in {
         "Closed in May\nref,reason\nr2,merged\n": "line 2 is a header",
         'Closed in May\n"reason";"REF"\n"merged";"r2"\n': "line 2 is a header",
+        "Closed in May\nnumber,name\nr2,B\n": "line 2 is a header",
         "Closed in May,\nref,reason\nr2,merged\n": "no line above the header",
         "ref\nr1;\nr2;\n": "line 2 ends with a separator",
         "ref\nr1,\nr2\n": "line 2 ends with a separator",

@@ -103,6 +103,12 @@ def test_a_copy_has_each_kind_cut_and_verify_accepts_it(program, copy, source):
     program.run("verify", LOCAL, f"--sink={copy}", WORLD)
 
 
+def test_a_shape_that_begins_on_the_antimeridian_and_continues_lies_on_the_map(program, file):
+    eastward, westward = shapely.box(180, 0, 185, 1), shapely.LineString([(-180, 0), (-181, 0)])
+    program.run("publish", write("input.geojson", [feature("east", eastward), feature("west", westward)]), LOCAL)
+    assert_cut(consume(program, file, WORLD), {"east": eastward, "west": translate(westward, 360)})
+
+
 def test_random_polygons_with_corners_on_the_antimeridian_stay_valid(program, file):
     random, shapes = Random(0), {}
     while len(shapes) < 300:

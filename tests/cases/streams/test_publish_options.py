@@ -157,3 +157,8 @@ def test_each_option_works_or_warns(program, web, kind):
 
     results = {argument: source.publish(argument) for argument in PROBES if argument not in ignored + subtle}
     assert [argument for argument, (warned, code, sent) in results.items() if warned or (code, sent) == (0, usual)] == []
+
+
+def test_options_of_the_input_warn_beside_a_lone_deletion(program):
+    run = program.run("publish", "--local=data", "--delete=a", "--crs=EPSG:2056", "--id-property=ref", "--long-edges=cross")
+    run.says("--crs has no effect", "--id-property has no effect", "--long-edges has no effect")

@@ -57,9 +57,16 @@ pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure
             | "-e"
             | "--allow-url"
             | "--id-prefix" => (is_topic, "--from"),
-            "--version-property" | "--event-id-property" | "--time-property" => {
-                (is_topic || !sources.is_empty(), "features as the input")
-            }
+            "--version-property"
+            | "--event-id-property"
+            | "--time-property"
+            | "--id"
+            | "--id-property"
+            | "--id-columns"
+            | "--as"
+            | "--crs"
+            | "--ignore-crs"
+            | "--long-edges" => (is_topic || !sources.is_empty(), "features as the input"),
             "--partitions" => (args.create_topic, "--create-topic"),
             _ => continue,
         };

@@ -36,7 +36,7 @@ const MAX_COLUMNS: usize = 10_000;
 /// Problem of a row whose geometry column is absent.
 const NO_COLUMN: &str = "cannot publish the row: the event lacks the geometry column of its table; \
     hint: if that column is generated, make it an ordinary one, and update the row again; \
-    hint: if the event has the right column, name it";
+    hint: if the event has the right column, read it again as another group, and name the column";
 
 /// Change or problem of a record; `None` if its content alone decides.
 pub(super) type RecordMeaning = Option<Result<ForeignChange, String>>;
