@@ -2,20 +2,29 @@
 
 use clap::Command;
 
-/// Headings, and the commands below them. The first [`MAIN`] groups have those that most people need.
+/// Headings, and the commands below them.
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 7] = [
     ("First steps", &["demo", "schema"]),
     ("Streams", &["publish", "consume"]),
-    ("Datasets", &["push", "pull", "diff", "log", "rollback"]),
     ("Streams and datasets", &["status", "verify", "export", "sweep"]),
     ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),
     ("Operating a stream", &["snapshot", "redrive", "audit", "owners", "janitor", "load"]),
+    ("Datasets", &["push", "pull", "diff", "log", "rollback"]),
     ("Setup", &["config", "completions"]),
 ];
 
-/// Number of groups that the short help shows.
-const MAIN: usize = 4;
+/// Headings of the groups that most people need. The short help shows only these.
+const MAIN: [&str; 4] = ["First steps", "Streams", "Streams and datasets", "Datasets"];
+
+/// Returns the commands in the order of the help.
+pub(super) fn listed(program: &Command) -> Vec<&Command> {
+    GROUPS
+        .iter()
+        .flat_map(|(_, names)| *names)
+        .filter_map(|name| program.find_subcommand(name))
+        .collect()
+}
 
 /// Lets the help of the program list its commands in groups.
 pub(crate) fn grouped(program: Command) -> Command {
@@ -28,7 +37,9 @@ pub(crate) fn grouped(program: Command) -> Command {
 
 /// Returns the lines of the groups that most people need.
 pub(super) fn main_lists(program: &Command) -> String {
-    lists(program, &GROUPS[..MAIN]).concat()
+    let mut groups = GROUPS.to_vec();
+    groups.retain(|(heading, _)| MAIN.contains(heading));
+    lists(program, &groups).concat()
 }
 
 /// Returns the lines of each group: its heading, and its commands.

@@ -34,8 +34,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
 type Takers<'a> = BTreeMap<(&'a str, String), Vec<&'a str>>;
 
 fn page(program: &Command) -> String {
-    let is_listed = |it: &&Command| !it.is_hide_set() && it.get_name() != "help";
-    let commands = Vec::from_iter(program.get_subcommands().filter(is_listed));
+    let commands = super::groups::listed(program);
     let shared = shared_options(&commands);
     let mut page = format!("{START}\n## All commands\n{HEAD}");
     for row in program.get_arguments().filter_map(row) {

@@ -11,7 +11,7 @@ const HEADINGS: [&str; 6] = [
     "members",
     "behind",
     "oldest unread",
-    "lacks features",
+    "incomplete",
 ];
 
 pub(crate) fn print(groups: &[GroupStatus]) {

@@ -58,7 +58,7 @@ def test_a_source_lists_the_regions_behind_its_routers_worst_first(program):
     world.send(upsert("d", "d1", EAST), timestamp=int((time.time() - 3 * HOUR) * 1_000))
 
     assert table(program) == [
-        ["region", "group", "members", "behind", "oldest unread", "lacks features"],
+        ["region", "group", "members", "behind", "oldest unread", "incomplete"],
         ["-", world.group, "0", "1", "3 h", "-"],
         # The event, and the marker of its transaction.
         ["west", f"{world.name}-west", "0", "2", ANY, "-"],

@@ -7,10 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{FEATURES, directory::DemoDirectory};
-use crate::{
-    failure::Failure,
-    output::{self, strong},
-};
+use crate::{failure::Failure, output};
 
 /// A text of the sample, and what the second release has instead.
 const CHANGE: [&str; 2] = [r#""name":"Iceland","#, r#""name":"Ísland","#];
@@ -47,24 +44,10 @@ impl DemoReleases {
     }
 
     pub(super) fn print(&self) {
-        output::line("\nThat was a stream. As a dataset, the whole table changes in releases:");
-        for (pushed, pulled) in self.push.iter().zip(&self.pull) {
-            output::line(&format!(
-                "  push  {}: {} added, {} changed",
-                strong(format_args!("release {}", pushed.release)),
-                pushed.added,
-                pushed.changed
-            ));
-            for (id, [old, new]) in self.diff.iter().filter(|_| pushed.changed > 0) {
-                output::line(&format!("  diff  {id}: the name {old} became {new}"));
-            }
-            output::line(&format!(
-                "  pull  your areas: {} added, {} changed; downloaded {}",
-                pulled.added,
-                pulled.changed,
-                strong(output::bytes(pulled.bytes_downloaded))
-            ));
-        }
+        output::line(&format!(
+            "\nThe sample was also pushed and pulled as a dataset, in {} releases.",
+            self.push.len()
+        ));
     }
 }
 
