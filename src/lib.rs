@@ -254,9 +254,10 @@ pub use geojson;
 #[doc = include_str!("../README.md")]
 struct ReadmeExamples;
 
-/// Compiles those examples of the manual of the library that are whole.
-#[cfg(all(doctest, feature = "kafka"))]
+/// Compiles the examples of the manual, if the build has the features that it names.
+#[cfg(all(doctest, feature = "aws", feature = "gpkg", feature = "kafka"))]
 #[doc = include_str!("../docs/reference/rust.md")]
+#[doc = include_str!("../docs/concepts/handlers.md")]
 struct ManualExamples;
 
 /// The compiler follows the types of a future to a depth of 128. The jobs leave a quarter of that

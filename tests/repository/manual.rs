@@ -10,7 +10,14 @@ fn page(name: &str) -> String {
 
 #[test]
 fn each_link_between_pages_has_its_target() {
-    let folders = ["", "guides", "concepts", "reference", "internals"];
+    let folders = [
+        "",
+        "guides",
+        "concepts",
+        "reference",
+        "internals",
+        "changelog",
+    ];
     let entries = folders.map(|it| fs::read_dir(workspace().join("docs").join(it)).unwrap());
     let mut pages = Vec::from_iter(entries.into_iter().flatten().map(|it| it.unwrap().path()));
     pages.retain(|path| path.extension().is_some_and(|end| end == "md"));

@@ -143,8 +143,18 @@ def test_the_demo_follows_the_installation(program):
     assert Path("geoclaim-demo/map.html").exists()
 
 
+def test_a_consumer_says_that_it_is_ready(program):
+    program.env["GEOCLAIM_LOCAL"] = "feed"
+    shell(program, "geoclaim publish cli/sample/features.geojson")
+    assert_gets_ready(program, blocks("guides/monitoring.md", "sh")[0])
+
+
 def test_a_copy_that_follows_says_that_it_is_ready(dataset):
     dataset.pull(GeoPackage("alps.gpkg"))
+    assert_gets_ready(dataset.program, blocks("guides/monitoring.md", "sh")[1])
+
+
+def assert_gets_ready(program, command):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -155,8 +165,8 @@ def test_a_copy_that_follows_says_that_it_is_ready(dataset):
             return True
         return False
 
-    command = blocks("guides/monitoring.md", "sh")[0].replace("9464", str(port))
-    with dataset.program.start(*command.split()[1:]) as run:
+    command = command.replace("9464", str(port))
+    with program.start(*command.split()[1:]) as run:
         wait_until(lambda: is_ready() or run.has_ended())
         assert not run.has_ended()
 

@@ -12,7 +12,42 @@ def page(name):
 
 def test_the_index_has_each_page():
     pages = [it.relative_to(ROOT / "docs").as_posix() for it in ROOT.glob("docs/*/*.md")]
-    assert len(pages) > 30 and [it for it in pages if f"]({it})" not in page("docs/README.md")] == []
+    assert "](datasets.md)" in page("docs/README.md")
+    versions = page("CHANGELOG.md").replace("](docs/changelog/", "](changelog/")
+    indexes = page("docs/README.md") + page("docs/datasets.md") + versions
+    assert len(pages) > 30 and [name for name in pages if f"]({name})" not in indexes] == []
+
+
+# Doctests have all Cargo features, so they do not notice one that a page lacks.
+NEEDED_FEATURES = {
+    "Connection::local": "gpkg",
+    '.gpkg"': "gpkg",
+    "Connection::kafka": "kafka",
+    "s3://": "aws",
+    "postgres://": "postgis",
+    "tokio::main": "macros",
+    "tokio::signal": "signal",
+    "with_env_filter": "env-filter",
+}
+
+
+def test_each_rust_example_is_a_doctest_as_printed_and_its_page_has_its_dependencies():
+    compiled = re.findall(r'#\[doc = include_str!\("\.\./(.*)"\)\]', page("src/lib.rs"))
+    pages = ["README.md", *(path.relative_to(ROOT).as_posix() for path in ROOT.glob("docs/**/*.md"))]
+    assert {name for name in pages if "```rust" in page(name)} == set(compiled)
+    crates = {"geoclaim", "geoclaim_shard", "serde", "serde_json", "tempfile", "tokio", "tracing", "tracing_subscriber"}
+    for name in compiled:
+        assert f'"/{name}"' in page("Cargo.toml"), f"the package lacks {name}"
+        manifests = "".join(re.findall(r"```toml\n\[dependencies\]\n(.*?)```", page(name), re.DOTALL))
+        dependencies = dict(re.findall(r"^([\w-]+) = ([^#\n]*)", manifests, re.MULTILINE))
+        for flags, code in re.findall(r"```rust([^\n]*)\n(.*?)```", page(name), re.DOTALL):
+            assert flags in ["", ",no_run"], f"{name} has an example that is not compiled:\n{code}"
+            assert not re.search(r"^\s*#( |$)", code, re.MULTILINE), f"{name} has a hidden line:\n{code}"
+            used = {crate.replace("_", "-") for crate in crates if f"{crate}::" in code}
+            assert used <= dependencies.keys(), f"{name} lacks a dependency of:\n{code}"
+            given = "".join(dependencies[crate] for crate in used)
+            missing = [feature for text, feature in NEEDED_FEATURES.items() if text in code and f'"{feature}"' not in given]
+            assert missing == [], f"{name} lacks features of:\n{code}"
 
 
 def test_the_program_has_each_message_that_is_explained():

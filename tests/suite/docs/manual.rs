@@ -76,6 +76,10 @@ fn the_commands_of_the_guide_to_kafka_work() {
 fn the_commands_of_the_guide_work() {
     let text = run(&blocks(&page("docs/guides/first-stream.md"), "sh"), &[]);
     assert!(
+        text.contains("downloaded 1 body (342.2 kB); 2.0 MB were not needed"),
+        "{text}"
+    );
+    assert!(
         text.contains("0 added, 1 changed, 72 unchanged, 1 deleted"),
         "{text}"
     );
