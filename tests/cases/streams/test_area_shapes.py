@@ -132,7 +132,7 @@ def test_the_hint_for_a_district_with_its_centre_works(program):
     program.run("publish", write("input.geojson", {"hall": centre}), LOCAL)
     areas = [feature("relation/1", shapely.box(8, 47, 9, 48), boundary="administrative"), feature("node/2", centre)]
     Path("areas.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": areas}))
-    program.run(*CONSUME, "--aoi=areas.geojson", code=2).says("node/2", "radius_m", "or leave it out", "--aoi-where")
+    program.run(*CONSUME, "--aoi=areas.geojson", code=2).says("node/2", "radius_m", "or leave the feature out", "--aoi-where")
     program.run(*CONSUME, "--aoi=areas.geojson", "--aoi-where=boundary IS NOT NULL")
     assert copied().keys() == {"hall"}
 
