@@ -14,6 +14,7 @@ use geoclaim_geometry::{
 use super::{
     buffer::{MAX_METRES, buffer},
     planar::bounds_of_positions,
+    shifted,
 };
 
 /// Area of interest: a named geometry, stored as polygons that do not cross the antimeridian.
@@ -65,21 +66,21 @@ impl Area {
             None if lines.is_empty() => Self::of_polygons(id, polygons),
             None => Err(ScanError::new(
                 0,
-                Setting::AreaFilter.after("a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres, or leave it out with a filter"),
+                Setting::AreaFilter.after("a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres, or leave the feature out with a filter"),
             )),
         }
     }
 
     /// Creates an area with the coordinates of a geometry. Returns `None` unless that has only polygons.
     pub(super) fn as_written(id: Arc<str>, geometry: &[u8], crs: BodyCrs) -> Option<Self> {
-        let mut collect = PolygonCollector {
+        let mut collector = PolygonCollector {
             is_planar: true,
             ..PolygonCollector::default()
         };
-        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collect)
+        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collector)
             .ok()?;
-        let polygons = collect.polygons;
-        (collect.lines.is_empty() && collect.problem.is_none() && !polygons.is_empty())
+        let polygons = collector.polygons;
+        (collector.lines.is_empty() && collector.problem.is_none() && !polygons.is_empty())
             .then_some(Self { id, polygons })
     }
 
@@ -114,15 +115,19 @@ impl Area {
             );
             return Err(ScanError::new(0, problem));
         }
-        let rings = self
+
+        let lines: Vec<_> = self
             .polygons
             .iter()
-            .flat_map(|polygon| std::iter::once(polygon.exterior()).chain(polygon.interiors()));
-        let lines = rings
+            .flat_map(rings)
             .map(|ring| &ring.0[..])
-            .chain(lines.iter().map(Vec::as_slice));
-        let around = buffer(&lines.collect::<Vec<_>>(), metres);
-        Self::of_polygons(self.id, self.polygons.into_iter().chain(around).collect())
+            .chain(lines.iter().map(Vec::as_slice))
+            .collect();
+        let surroundings = buffer(&lines, metres);
+        Self::of_polygons(
+            self.id,
+            self.polygons.into_iter().chain(surroundings).collect(),
+        )
     }
 
     fn of_polygons(id: impl Into<Arc<str>>, polygons: Vec<Polygon>) -> Result<Self, ScanError> {
@@ -158,18 +163,15 @@ fn in_range(polygon: Polygon) -> Vec<Polygon> {
     if west >= -180.0 && east <= 180.0 {
         return vec![polygon];
     }
+
     (turns_of(west)..=turns_of(east))
         .map(|turns| {
-            let shift = 360.0 * f64::from(turns);
-            let shifted = |ring: &LineString| {
-                let positions = ring.0.iter().map(|at| Coord {
-                    x: at.x - shift,
-                    y: at.y,
-                });
-                LineString::new(positions.collect())
-            };
-            let holes = polygon.interiors().iter().map(shifted).collect();
-            Polygon::new(shifted(polygon.exterior()), holes)
+            let shift =
+                |ring: &LineString| ring.coords().map(|coord| shifted(*coord, turns)).collect();
+            Polygon::new(
+                shift(polygon.exterior()),
+                polygon.interiors().iter().map(shift).collect(),
+            )
         })
         .collect()
 }
@@ -178,10 +180,24 @@ fn in_range(polygon: Polygon) -> Vec<Polygon> {
 ///
 /// Holes count as well: if a hole extends beyond the exterior ring, a body can meet its edge.
 pub(crate) fn bounds_of_rings(polygon: &Polygon) -> [f64; 4] {
-    let positions = std::iter::once(polygon.exterior())
-        .chain(polygon.interiors())
-        .flat_map(|ring| &ring.0);
-    bounds_of_positions(positions)
+    bounds_of_positions(rings(polygon).flatten())
+}
+
+/// Returns the exterior ring of a polygon, and then its holes.
+pub(super) fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
+    std::iter::once(polygon.exterior()).chain(polygon.interiors())
+}
+
+/// Returns polygons as the `coordinates` of a GeoJSON `MultiPolygon`.
+pub(super) fn coordinates_of(polygons: &[Polygon]) -> Vec<Vec<Vec<[f64; 2]>>> {
+    polygons
+        .iter()
+        .map(|polygon| {
+            rings(polygon)
+                .map(|ring| ring.coords().map(|coord| [coord.x, coord.y]).collect())
+                .collect()
+        })
+        .collect()
 }
 
 /// Visitor that collects the polygons of a geometry, and separately its points and lines.
@@ -193,20 +209,19 @@ struct PolygonCollector {
     line: Vec<Coord>,
     edges: Option<EdgeTracker>,
     in_rings: bool,
-    /// Whether its coordinates are no longitudes.
+    /// Whether the coordinates are taken as planar, so that no edge can cross the antimeridian.
     is_planar: bool,
     problem: Option<String>,
 }
 
 impl PolygonCollector {
     fn scan(geometry: &[u8], crs: BodyCrs) -> Result<Self, ScanError> {
-        let mut collect = Self::default();
-        let options = ScanOptions::for_crs(crs);
-        scan(geometry, &options, &mut collect)?;
-        collect
-            .problem
-            .take()
-            .map_or(Ok(collect), |problem| Err(ScanError::new(0, problem)))
+        let mut collector = Self::default();
+        scan(geometry, &ScanOptions::for_crs(crs), &mut collector)?;
+        match collector.problem {
+            Some(problem) => Err(ScanError::new(0, problem)),
+            None => Ok(collector),
+        }
     }
 
     fn refuse_long_edge(&mut self, to: f64) {
@@ -241,14 +256,14 @@ impl Visitor for PolygonCollector {
     }
 
     fn position(&mut self, Position { x, y, .. }: Position) {
-        let at = Coord { x, y };
+        let coord = Coord { x, y };
         match &mut self.edges {
-            None => self.lines.push(vec![at]),
+            None => self.lines.push(vec![coord]),
             Some(edges) => {
                 if edges.take(x) {
                     self.refuse_long_edge(x);
                 }
-                self.line.push(at);
+                self.line.push(coord);
             }
         }
     }

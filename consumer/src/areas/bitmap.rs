@@ -9,7 +9,7 @@ use std::ops::Range;
 #[derive(Debug)]
 pub(super) struct AreaBitmap {
     /// Cells that the boxes overlap: first the large cells, then the small ones.
-    reached: [BitGrid; 2],
+    overlaps: [BitGrid; 2],
     /// Small cells that contain the south-western corner of a box.
     corners: BitGrid,
 }
@@ -19,19 +19,21 @@ impl AreaBitmap {
     ///
     /// A cell includes its edges, so two boxes that only touch also share a cell.
     pub(super) fn new(boxes: impl Iterator<Item = [f64; 4]>) -> Self {
-        let mut reached = [BitGrid::new(0.25), BitGrid::new(4.0)];
+        let mut overlaps = [BitGrid::new(0.25), BitGrid::new(4.0)];
         let mut corners = BitGrid::new(4.0);
         for bounds @ [west, south, _, _] in boxes {
-            reached.iter_mut().for_each(|grid| grid.mark(bounds));
+            for grid in &mut overlaps {
+                grid.mark(bounds);
+            }
             corners.mark([west, south, west, south]);
         }
-        Self { reached, corners }
+        Self { overlaps, corners }
     }
 
     /// Returns whether a planar box may meet any of the boxes. `false` is always correct.
     #[inline]
     pub(super) fn may_meet(&self, bounds: [f64; 4]) -> bool {
-        self.reached
+        self.overlaps
             .iter()
             .all(|grid| grid.has_any(&grid.cells(bounds)))
     }
@@ -43,8 +45,8 @@ impl AreaBitmap {
             return Some(false);
         }
         // If a cell lies within the box, so does every corner in that cell.
-        let cells = self.corners.cells(bounds).within();
-        self.corners.has_any(&cells?).then_some(true)
+        let cells = self.corners.cells(bounds).within()?;
+        self.corners.has_any(&cells).then_some(true)
     }
 }
 
@@ -103,13 +105,13 @@ impl BitGrid {
     #[inline]
     fn cells(&self, [west, south, east, north]: [f64; 4]) -> CellRange {
         // The conversion to `u16` moves values below the range to the first cell.
-        let place = |degrees: f64, half: f64, count: usize| {
+        let cell_index = |degrees: f64, half: f64, count: usize| {
             usize::from(((degrees + half) * self.scale) as u16).min(count - 1)
         };
         CellRange {
-            rows: place(south, 90.0, self.rows)..place(north, 90.0, self.rows) + 1,
-            from: place(west, 180.0, self.columns),
-            to: place(east, 180.0, self.columns),
+            rows: cell_index(south, 90.0, self.rows)..cell_index(north, 90.0, self.rows) + 1,
+            from: cell_index(west, 180.0, self.columns),
+            to: cell_index(east, 180.0, self.columns),
         }
     }
 }

@@ -30,8 +30,9 @@ impl<T> BoxTree<T> {
     ///
     /// Requires `west <= east` and `south <= north`.
     pub(super) fn near(&self, planar: [f64; 4]) -> impl Iterator<Item = ([f64; 4], &T)> {
-        let near = self.0.locate_in_envelope_intersecting(corners(planar));
-        near.map(box_and_value)
+        self.0
+            .locate_in_envelope_intersecting(corners(planar))
+            .map(box_and_value)
     }
 
     /// Returns all values with their boxes, in no particular order.

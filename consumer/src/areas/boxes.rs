@@ -39,11 +39,11 @@ pub(crate) fn widened_by([west, south, east, north]: Bounds, degrees: f64) -> Bo
 pub(crate) fn separate_boxes(boxes: impl Iterator<Item = Bounds>, body: Bounds) -> Vec<Bounds> {
     let mut separate: Vec<Bounds> = Vec::new();
     for bounds in boxes {
-        let mut joined = with_margin(bounds, body);
-        while let Some(at) = separate.iter().position(|other| boxes_meet(*other, joined)) {
-            joined = join(joined, separate.swap_remove(at));
+        let mut union = with_margin(bounds, body);
+        while let Some(index) = separate.iter().position(|other| boxes_meet(*other, union)) {
+            union = join(union, separate.swap_remove(index));
         }
-        separate.push(joined);
+        separate.push(union);
     }
     separate.sort_unstable_by(|a, b| a[0].total_cmp(&b[0]).then(a[1].total_cmp(&b[1])));
     separate
@@ -81,8 +81,8 @@ mod tests {
                 .collect();
             let all = separate_boxes(boxes.iter().copied(), WORLD);
             prop_assert_eq!(&all, &separate_boxes(boxes.iter().rev().copied(), WORLD));
-            for (at, one) in all.iter().enumerate() {
-                prop_assert!(!all[..at].iter().any(|other| boxes_meet(*one, *other)));
+            for (index, one) in all.iter().enumerate() {
+                prop_assert!(!all[..index].iter().any(|other| boxes_meet(*one, *other)));
             }
             let some = separate_boxes(boxes.iter().copied().take(fewer), WORLD);
             prop_assert!(some.iter().all(|one| all.iter().any(|other| contains(other, one))));

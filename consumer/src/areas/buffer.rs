@@ -14,7 +14,10 @@ use std::collections::HashMap;
 use geo_types::{Coord, LineString, Polygon};
 use geographiclib_rs::{DirectGeodesic as _, Geodesic};
 
-use super::planar::{bounds_of_positions, convex_hull};
+use super::{
+    box_polygon,
+    planar::{bounds_of_positions, convex_hull},
+};
 
 /// Maximum distance, in metres.
 pub(super) const MAX_METRES: f64 = 1_000_000.0;
@@ -51,6 +54,7 @@ pub(super) fn buffer(lines: &[&[Coord]], metres: f64) -> Vec<Polygon> {
             .collect();
     }
 
+    // One circle is computed for each band of latitude, and then moved to each centre in the band.
     let mut circles = HashMap::new();
     let mut moved_circle = |centre: &Coord| {
         let band = (centre.y / BAND_DEGREES).round();
@@ -58,10 +62,9 @@ pub(super) fn buffer(lines: &[&[Coord]], metres: f64) -> Vec<Polygon> {
             x: 0.0,
             y: band * BAND_DEGREES,
         };
-        let corners = circles
+        circles
             .entry(band as i32)
-            .or_insert_with(|| circle(origin, metres));
-        corners
+            .or_insert_with(|| circle(origin, metres))
             .iter()
             .map(|corner| *corner - origin + *centre)
             .collect()
@@ -94,24 +97,17 @@ fn hull(ends: &[Coord], metres: f64, circle: impl FnMut(&Coord) -> Vec<Coord>) -
     let degrees = metres * SLACK / 110_000.0;
     let [_, south, _, north] = bounds_of_positions(ends);
     let [south, north] = [south - degrees, north + degrees];
-    let [south, north] = match (south < -POLAR_DEGREES, north > POLAR_DEGREES) {
-        (false, false) => {
-            let corners = ends.iter().flat_map(circle).collect();
-            return Polygon::new(LineString::new(convex_hull(corners)), Vec::new());
-        }
-        (is_south, is_north) => [
-            if is_south { -90.0 } else { south },
-            if is_north { 90.0 } else { north },
-        ],
-    };
-    let band = [
-        (-180.0, south),
-        (180.0, south),
-        (180.0, north),
-        (-180.0, north),
-        (-180.0, south),
-    ];
-    Polygon::new(LineString::from(band.to_vec()), Vec::new())
+
+    let is_near_south_pole = south < -POLAR_DEGREES;
+    let is_near_north_pole = north > POLAR_DEGREES;
+    if is_near_south_pole || is_near_north_pole {
+        let south = if is_near_south_pole { -90.0 } else { south };
+        let north = if is_near_north_pole { 90.0 } else { north };
+        return box_polygon([-180.0, south, 180.0, north]);
+    }
+
+    let corners = ends.iter().flat_map(circle).collect();
+    Polygon::new(LineString::new(convex_hull(corners)), Vec::new())
 }
 
 /// Returns the corners of a circle. Their longitudes are continuous with that of the centre, and

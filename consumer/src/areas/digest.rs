@@ -3,7 +3,7 @@
 
 use std::{fmt, num::ParseIntError, str::FromStr};
 
-use super::Area;
+use super::{Area, area::rings};
 use crate::feature_index::hash;
 
 impl Area {
@@ -11,12 +11,12 @@ impl Area {
     pub fn digest(&self) -> u64 {
         let mut bytes = self.id.as_bytes().to_vec();
         for polygon in &self.polygons {
-            for ring in std::iter::once(polygon.exterior()).chain(polygon.interiors()) {
+            for ring in rings(polygon) {
                 // Separates rings: no coordinate has these bytes.
                 bytes.extend([0xff; 8]);
-                for at in &ring.0 {
-                    bytes.extend(at.x.to_le_bytes());
-                    bytes.extend(at.y.to_le_bytes());
+                for coord in &ring.0 {
+                    bytes.extend(coord.x.to_le_bytes());
+                    bytes.extend(coord.y.to_le_bytes());
                 }
             }
         }
@@ -35,7 +35,7 @@ pub struct AreaSetDigest(u64);
 
 impl AreaSetDigest {
     /// Returns a digest of this digest and a text.
-    pub(crate) fn mixed_with(self, text: &str) -> Self {
+    pub(crate) fn salted_with(self, text: &str) -> Self {
         Self(hash([&self.0.to_le_bytes(), text.as_bytes()].concat()))
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use geo_types::{Coord, Line, Polygon};
 
 use super::{
+    area::rings,
     box_tree::BoxTree,
     planar::{bounds_of, is_left_of, is_on, segment_meets_box, segments_meet},
 };
@@ -18,8 +19,7 @@ pub(super) struct EdgeIndex {
 
 impl EdgeIndex {
     pub(super) fn new(polygon: &Polygon) -> Self {
-        let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
-        let edges = rings.enumerate().flat_map(|(ring, line)| {
+        let edges = rings(polygon).enumerate().flat_map(|(ring, line)| {
             line.lines()
                 .map(move |line| (bounds_of(&line), (line, ring)))
         });
@@ -53,27 +53,30 @@ impl EdgeIndex {
     ///
     /// A ring contains the positions with a winding number other than 0. A
     /// hole removes its inside, but not its boundary.
-    pub(super) fn hold(&self, at: Coord) -> bool {
+    pub(super) fn hold(&self, point: Coord) -> bool {
         let [west, south, east, north] = self.edges.bounds();
-        if at.x < west || at.x > east || at.y < south || at.y > north {
+        if point.x < west || point.x > east || point.y < south || point.y > north {
             return false;
         }
+
         let mut windings: BTreeMap<usize, i32> = BTreeMap::new();
-        for (line, ring) in self.near([at.x, at.y, east, at.y]) {
-            if is_on(line, at) {
+        for (line, ring) in self.near([point.x, point.y, east, point.y]) {
+            if is_on(line, point) {
                 return true;
             }
             let a = line.start;
             let b = line.end;
-            if (a.y > at.y) != (b.y > at.y) {
+            if (a.y > point.y) != (b.y > point.y) {
                 let (low, high) = if a.y < b.y { (a, b) } else { (b, a) };
-                if is_left_of(low, high, at) {
+                if is_left_of(low, high, point) {
                     *windings.entry(*ring).or_default() += if a.y < b.y { 1 } else { -1 };
                 }
             }
         }
-        let within = |ring: &usize| windings.get(ring).is_some_and(|winding| *winding != 0);
-        within(&0) && !windings.keys().any(|ring| *ring != 0 && within(ring))
+
+        // The point must be inside the exterior ring, and inside no other.
+        windings.retain(|_, winding| *winding != 0);
+        windings.len() == 1 && windings.contains_key(&0)
     }
 
     /// Returns the edges whose boxes meet a planar box, with their rings.

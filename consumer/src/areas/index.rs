@@ -11,7 +11,7 @@ use geoclaim_geometry::{Bbox, cover::Cover};
 
 use super::{
     Area, AreaSetDigest,
-    area::{bounds_of_rings, box_polygon},
+    area::{bounds_of_rings, box_polygon, rings},
     bitmap::AreaBitmap,
     box_tree::BoxTree,
     boxes::{Bounds, separate_boxes, widened},
@@ -30,7 +30,7 @@ pub struct AreaIndex {
     ids: Vec<Arc<str>>,
     boxes: BoxTree<ShapeRef>,
     coarse: AreaBitmap,
-    /// Position of the area of each shape, by the number of the shape.
+    /// Index of the area of each shape, by the number of the shape.
     areas: Vec<u32>,
     /// Polygons that are not boxes.
     outlines: Vec<PolygonOutline>,
@@ -62,36 +62,38 @@ impl AreaIndex {
         // return the memory of the polygons.
         let ids = areas.iter().map(|area| Arc::from(&*area.id)).collect();
         let mut outlines = Vec::new();
-        let mut places = Vec::with_capacity(areas.len());
+        let mut area_indices = Vec::with_capacity(areas.len());
         let mut entries = Vec::with_capacity(areas.len());
-        for (place, area) in areas.into_iter().enumerate() {
+
+        for (area_index, area) in areas.into_iter().enumerate() {
             for polygon in area.polygons {
                 let bounds @ [west, _, east, _] = bounds_of_rings(&polygon);
                 if west <= east {
-                    let outline = keep(&mut outlines, polygon);
+                    let outline = add_outline(&mut outlines, polygon);
                     entries.push((
                         bounds,
                         ShapeRef {
-                            number: places.len() as u32,
+                            number: area_indices.len() as u32,
                             outline,
                         },
                     ));
-                    places.push(place as u32);
+                    area_indices.push(area_index as u32);
                 }
             }
         }
+
         let coarse = AreaBitmap::new(entries.iter().map(|(bounds, _)| *bounds));
         Self {
             ids,
             boxes: BoxTree::new(entries.into_iter()),
             coarse,
-            areas: places,
+            areas: area_indices,
             outlines,
         }
     }
 
-    /// Returns the ids of the areas in their original order. The *place* of an area is its position
-    /// in this list.
+    /// Returns the ids of the areas in their original order. Other methods refer to an area by its
+    /// index in this list.
     pub fn ids(&self) -> &[Arc<str>] {
         &self.ids
     }
@@ -101,8 +103,9 @@ impl AreaIndex {
     /// Never returns `false` if a geometry with this bbox meets an area.
     pub fn meets(&self, bbox: &Bbox) -> bool {
         let meets = |planar| {
-            let certain = self.coarse.meets(planar);
-            certain.unwrap_or_else(|| self.boxes.meets(planar))
+            self.coarse
+                .meets(planar)
+                .unwrap_or_else(|| self.boxes.meets(planar))
         };
         if !bbox.reaches_map_edge() {
             return meets(bbox.to_array());
@@ -126,35 +129,37 @@ impl AreaIndex {
 
     /// Returns whether a cover meets a polygon after its pieces were `widened`.
     pub(super) fn touches_cover(&self, cover: &Cover, widened: fn([f64; 4]) -> [f64; 4]) -> bool {
-        let mut near = cover
+        cover
             .bbox()
             .planar()
-            .flat_map(|planar| self.shapes_near(widened(planar)));
-        near.any(|shape| {
-            cover.any_within(widened(shape.bounds), |piece| {
-                shape.meets_box(widened(piece))
+            .flat_map(|planar| self.shapes_near(widened(planar)))
+            .any(|shape| {
+                cover.any_within(widened(shape.bounds), |piece| {
+                    shape.meets_box(widened(piece))
+                })
             })
-        })
     }
 
-    /// Returns the places of the areas whose boxes a planar box meets.
+    /// Returns the indices of the areas whose boxes a planar box meets.
     pub fn near(&self, planar: [f64; 4]) -> BTreeSet<usize> {
         self.shapes_near(planar)
             .map(|shape| self.area_of(shape.number))
             .collect()
     }
 
-    /// Returns the places of the areas that a cover meets.
+    /// Returns the indices of the areas that a cover meets.
     pub fn near_cover(&self, cover: &Cover) -> BTreeSet<usize> {
         self.met_by_cover(cover)
             .map(|shape| self.area_of(shape.number))
             .collect()
     }
 
-    /// Returns the ids of the areas at these places.
-    pub(crate) fn names(&self, places: &BTreeSet<usize>) -> Vec<Arc<str>> {
-        let names = places.iter().map(|area| Arc::clone(&self.ids[*area]));
-        names.collect()
+    /// Returns the ids of the areas with these indices.
+    pub(crate) fn names(&self, area_indices: &BTreeSet<usize>) -> Vec<Arc<str>> {
+        area_indices
+            .iter()
+            .map(|area| Arc::clone(&self.ids[*area]))
+            .collect()
     }
 
     /// Returns boxes that contain each area near a bbox, as far as it is within the bbox. Returns
@@ -163,7 +168,7 @@ impl AreaIndex {
         self.boxes_of(bbox, |_| true)
     }
 
-    /// Returns boxes like [`AreaIndex::boxes_near`], but only for the area at one position.
+    /// Returns boxes like [`AreaIndex::boxes_near`], but only for the area with one index.
     pub(crate) fn boxes_of_area(&self, bbox: &Bbox, area: usize) -> Option<Vec<Bounds>> {
         self.boxes_of(bbox, |other| other == area)
     }
@@ -171,9 +176,12 @@ impl AreaIndex {
     fn boxes_of(&self, bbox: &Bbox, is_wanted: impl Fn(usize) -> bool) -> Option<Vec<Bounds>> {
         let mut boxes = Vec::new();
         for planar in bbox.planar().chain(bbox.aliases()) {
-            let near = self.shapes_near(widened(planar));
-            let near = near.filter(|shape| is_wanted(self.area_of(shape.number)));
-            let near: Vec<Bounds> = near.map(|shape| shape.bounds).take(MAX_BOXES + 1).collect();
+            let near: Vec<Bounds> = self
+                .shapes_near(widened(planar))
+                .filter(|shape| is_wanted(self.area_of(shape.number)))
+                .map(|shape| shape.bounds)
+                .take(MAX_BOXES + 1)
+                .collect();
             if near.len() > MAX_BOXES {
                 return None;
             }
@@ -185,8 +193,8 @@ impl AreaIndex {
     /// Returns whether a single polygon of an area contains a whole bbox.
     pub(crate) fn contains(&self, bbox: &Bbox) -> bool {
         bbox.planar().all(|planar| {
-            let mut near = self.shapes_near(planar);
-            near.any(|shape| shape.contains_box(planar))
+            self.shapes_near(planar)
+                .any(|shape| shape.contains_box(planar))
         })
     }
 
@@ -196,7 +204,7 @@ impl AreaIndex {
     pub(crate) fn polygons_near(&self, bbox: &Bbox) -> Option<Vec<super::runs::AreaPolygon<'_>>> {
         use std::borrow::Cow;
 
-        let mut found = BTreeMap::new();
+        let mut shapes = BTreeMap::new();
         for planar in bbox.planar().chain(bbox.aliases()) {
             for shape in self.shapes_near(widened(planar)) {
                 let polygon = match shape.outline {
@@ -208,33 +216,33 @@ impl AreaIndex {
                     polygon,
                     runs: shape.outline.map(|outline| &outline.runs),
                 };
-                found.insert(shape.number, near);
-                if found.len() > MAX_BOXES {
+                shapes.insert(shape.number, near);
+                if shapes.len() > MAX_BOXES {
                     return None;
                 }
             }
         }
-        Some(found.into_values().collect())
+        Some(shapes.into_values().collect())
     }
 
     /// Returns the polygons of an area, or `None` if the id is unknown.
     ///
     /// Reads every shape of the index, so callers should keep the result.
     pub fn polygons(&self, id: &str) -> Option<Vec<Polygon>> {
-        let place = self.ids.iter().position(|known| &**known == id)? as u32;
-        let shapes = self.areas.partition_point(|area| *area < place)
-            ..self.areas.partition_point(|area| *area <= place);
-        let mut found: Vec<([f64; 4], ShapeRef)> = self
+        let area_index = self.ids.iter().position(|other| &**other == id)? as u32;
+        let numbers = self.areas.partition_point(|area| *area < area_index)
+            ..self.areas.partition_point(|area| *area <= area_index);
+
+        let mut shapes: Vec<_> = self
             .boxes
             .iter()
-            .filter(|(_, slot)| shapes.contains(&(slot.number as usize)))
-            .map(|(bounds, slot)| (bounds, *slot))
+            .filter(|(_, shape)| numbers.contains(&(shape.number as usize)))
             .collect();
-        found.sort_unstable_by_key(|(_, slot)| slot.number);
+        shapes.sort_unstable_by_key(|(_, shape)| shape.number);
         Some(
-            found
+            shapes
                 .into_iter()
-                .map(|(bounds, slot)| self.polygon(bounds, slot))
+                .map(|(bounds, shape)| self.polygon(bounds, *shape))
                 .collect(),
         )
     }
@@ -242,17 +250,21 @@ impl AreaIndex {
     /// Returns the areas that the index was made of.
     #[doc(hidden)]
     pub fn areas(&self) -> Vec<Area> {
-        let area = |id: &Arc<str>| Area {
-            id: Arc::clone(id),
-            polygons: Vec::new(),
-        };
-        let mut areas = Vec::from_iter(self.ids.iter().map(area));
-        let mut shapes = Vec::from_iter(self.boxes.iter().map(|(bounds, slot)| (bounds, *slot)));
-        shapes.sort_unstable_by_key(|(_, slot)| slot.number);
-        for (bounds, slot) in shapes {
-            areas[self.area_of(slot.number)]
+        let mut areas: Vec<_> = self
+            .ids
+            .iter()
+            .map(|id| Area {
+                id: Arc::clone(id),
+                polygons: Vec::new(),
+            })
+            .collect();
+
+        let mut shapes: Vec<_> = self.boxes.iter().collect();
+        shapes.sort_unstable_by_key(|(_, shape)| shape.number);
+        for (bounds, shape) in shapes {
+            areas[self.area_of(shape.number)]
                 .polygons
-                .push(self.polygon(bounds, slot));
+                .push(self.polygon(bounds, *shape));
         }
         areas
     }
@@ -261,58 +273,57 @@ impl AreaIndex {
     /// not count.
     pub fn digest_of_edges(&self) -> AreaSetDigest {
         let mut digests = Vec::new();
-        for (bounds, slot) in self.boxes.iter() {
-            let polygon = self.polygon(bounds, *slot);
-            let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
-            let edges = rings.flat_map(LineString::lines).filter_map(|edge| {
-                let mut ends =
-                    [edge.start, edge.end].map(|at| [at.x, at.y].map(|n| (n * 1e7).round() as i64));
-                ends.sort_unstable();
-                let bytes = ends.as_flattened().iter().flat_map(|n| n.to_le_bytes());
-                (ends[0] != ends[1]).then(|| hash(Vec::from_iter(bytes)))
-            });
+        for (bounds, shape) in self.boxes.iter() {
+            let polygon = self.polygon(bounds, *shape);
+            let edges = rings(&polygon)
+                .flat_map(LineString::lines)
+                .filter_map(|edge| {
+                    let mut ends = [edge.start, edge.end]
+                        .map(|coord| [coord.x, coord.y].map(|n| (n * 1e7).round() as i64));
+                    ends.sort_unstable();
+                    let bytes = ends.as_flattened().iter().flat_map(|n| n.to_le_bytes());
+                    (ends[0] != ends[1]).then(|| hash(bytes.collect::<Vec<_>>()))
+                });
             digests.push(edges.fold(0, u64::wrapping_add));
         }
         digests.into_iter().collect()
     }
 
-    fn polygon(&self, bounds: [f64; 4], slot: ShapeRef) -> Polygon {
-        match slot.outline {
-            Some(place) => self.outlines[place.get() as usize - 1].polygon().clone(),
+    fn polygon(&self, bounds: [f64; 4], shape: ShapeRef) -> Polygon {
+        match shape.outline {
+            Some(number) => self.outlines[number.get() as usize - 1].polygon().clone(),
             None => box_polygon(bounds),
         }
     }
 
     fn met_by_cover<'a>(&'a self, cover: &'a Cover) -> impl Iterator<Item = AreaShape<'a>> + 'a {
-        let near = cover
+        let shapes = cover
             .bbox()
             .planar()
             .filter(|planar| self.coarse.may_meet(*planar))
-            .flat_map(|planar| self.shapes_near(planar));
-        let met =
-            near.filter(|shape| cover.any_within(shape.bounds, |piece| shape.meets_box(piece)));
+            .flat_map(|planar| self.shapes_near(planar))
+            .filter(|shape| cover.any_within(shape.bounds, |piece| shape.meets_box(piece)));
         // A bbox at ±180° or at a pole also touches areas with other coordinates for the same
-        // place. This is rare, so only the bbox is compared.
-        let touches = |line| {
+        // point. This is rare, so only the bbox is compared.
+        shapes.chain(cover.bbox().aliases().flat_map(|line| {
             self.shapes_near(line)
                 .filter(move |shape| shape.meets_box(line))
-        };
-        met.chain(cover.bbox().aliases().flat_map(touches))
+        }))
     }
 
-    /// Returns the place of the area of a shape.
+    /// Returns the index of the area of a shape.
     pub(super) fn area_of(&self, shape: u32) -> usize {
         self.areas[shape as usize] as usize
     }
 
     /// Returns the shapes whose boxes a planar box meets.
     pub(super) fn shapes_near(&self, planar: [f64; 4]) -> impl Iterator<Item = AreaShape<'_>> {
-        self.boxes.near(planar).map(|(bounds, slot)| {
-            let outline = slot
+        self.boxes.near(planar).map(|(bounds, shape)| {
+            let outline = shape
                 .outline
-                .map(|place| &self.outlines[place.get() as usize - 1]);
+                .map(|number| &self.outlines[number.get() as usize - 1]);
             AreaShape {
-                number: slot.number,
+                number: shape.number,
                 bounds,
                 outline,
             }
@@ -321,7 +332,7 @@ impl AreaIndex {
 }
 
 /// Adds a polygon to `outlines` and returns its position, counted from 1. Returns `None` for a box.
-fn keep(outlines: &mut Vec<PolygonOutline>, polygon: Polygon) -> Option<NonZeroU32> {
+fn add_outline(outlines: &mut Vec<PolygonOutline>, polygon: Polygon) -> Option<NonZeroU32> {
     outlines.push(PolygonOutline::new(polygon)?);
     NonZeroU32::new(outlines.len() as u32)
 }

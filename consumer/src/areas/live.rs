@@ -59,15 +59,16 @@ impl AreaSet {
     /// # Errors
     /// Returns the ids that no area has.
     pub fn choose(areas: Vec<Area>, ids: &[String]) -> Result<Self, Vec<String>> {
-        let present: BTreeSet<&str> = areas.iter().map(|area| &*area.id).collect();
-        let missing: Vec<String> = ids
+        let known_ids: BTreeSet<&str> = areas.iter().map(|area| &*area.id).collect();
+        let unknown_ids: Vec<String> = ids
             .iter()
-            .filter(|id| !present.contains(id.as_str()))
+            .filter(|id| !known_ids.contains(id.as_str()))
             .cloned()
             .collect();
-        if !missing.is_empty() {
-            return Err(missing);
+        if !unknown_ids.is_empty() {
+            return Err(unknown_ids);
         }
+
         let ids: BTreeSet<Arc<str>> = ids.iter().map(|id| Arc::from(id.as_str())).collect();
         let chosen = areas
             .iter()
@@ -75,14 +76,11 @@ impl AreaSet {
             .cloned()
             .collect();
         Ok(Self {
-            digests: areas.iter().map(Area::digest).collect(),
             chosen: Some(Arc::new(SelectedAreas {
                 ids,
                 index: AreaIndex::new(chosen),
             })),
-            all: Arc::new(AreaIndex::new(areas)),
-            own: None,
-            filter: None,
+            ..Self::new(areas)
         })
     }
 
@@ -94,7 +92,7 @@ impl AreaSet {
         let salt = |filter: Option<&FeatureFilter>| filter.map_or(0, super::digest::of_filter);
         let change = salt(self.filter.as_ref()) ^ salt(filter);
         Self {
-            digests: self.digests.iter().map(|it| it ^ change).collect(),
+            digests: self.digests.iter().map(|digest| digest ^ change).collect(),
             all: Arc::clone(&self.all),
             own: self.own.clone(),
             chosen: self.chosen.clone(),
@@ -110,7 +108,9 @@ impl AreaSet {
     /// Returns whether features can be compared with the areas in another CRS than WGS 84.
     #[doc(hidden)]
     pub fn is_transformed(&self) -> bool {
-        self.own.as_ref().is_some_and(|it| it.transformed.is_some())
+        self.own
+            .as_ref()
+            .is_some_and(|own| own.transformed.is_some())
     }
 
     /// Returns the filter of [`Self::matching`].
@@ -123,23 +123,25 @@ impl AreaSet {
     #[doc(hidden)]
     pub fn admits<'a>(&self, id: &str, properties: impl FnOnce() -> Option<&'a str>) -> bool {
         self.filter()
-            .is_none_or(|it| it.matches(id, properties().unwrap_or_default()))
+            .is_none_or(|filter| filter.matches(id, properties().unwrap_or_default()))
     }
 
-    /// Returns the digest of the areas at these positions.
-    pub(crate) fn digest_of(&self, places: &BTreeSet<usize>) -> AreaSetDigest {
-        places.iter().map(|place| self.digests[*place]).collect()
+    /// Returns the digest of the areas with these indices.
+    pub(crate) fn digest_of(&self, indices: &BTreeSet<usize>) -> AreaSetDigest {
+        indices.iter().map(|index| self.digests[*index]).collect()
     }
 
     /// Returns the digests of the selected areas.
     pub fn selected_digests(&self) -> impl Iterator<Item = u64> {
-        let is_selected = |id| {
-            let chosen = self.chosen.as_ref();
-            chosen.is_none_or(|chosen| chosen.ids.contains(id))
-        };
-        let areas = self.all.ids().iter().zip(&self.digests);
-        areas
-            .filter(move |(id, _)| is_selected(*id))
+        self.all
+            .ids()
+            .iter()
+            .zip(&self.digests)
+            .filter(|(id, _)| {
+                self.chosen
+                    .as_ref()
+                    .is_none_or(|chosen| chosen.ids.contains(*id))
+            })
             .map(|(_, digest)| *digest)
     }
 
@@ -167,14 +169,15 @@ impl AreaSet {
         })
     }
 
-    /// Returns the better of a match and that of the areas as they were written.
-    fn with_own(&self, found: AreaMatch, reach: impl Fn(&OwnForm) -> AreaMatch) -> AreaMatch {
-        let own = self
-            .own
-            .as_ref()
-            .filter(|_| found != AreaMatch::Selected)
-            .map(reach);
-        own.filter(|it| *it != AreaMatch::None).unwrap_or(found)
+    /// Returns the better of two matches: with the areas in WGS 84, and with those in their own CRS.
+    fn with_own(&self, wgs84_match: AreaMatch, reach: impl Fn(&OwnForm) -> AreaMatch) -> AreaMatch {
+        if wgs84_match == AreaMatch::Selected {
+            return wgs84_match;
+        }
+        match self.own.as_ref().map(reach) {
+            None | Some(AreaMatch::None) => wgs84_match,
+            Some(own_match) => own_match,
+        }
     }
 
     /// Returns whether one selected polygon contains a whole box.
@@ -198,15 +201,15 @@ impl AreaSet {
         crs: BodyCrs,
         declared: Option<Bbox>,
     ) -> Result<bool, ScanError> {
-        let met = refine_wkb(geometry, crs, declared, &self.all)?;
-        Ok(!met.is_empty() && self.wants(&self.all.names(&met)))
+        let met_areas = refine_wkb(geometry, crs, declared, &self.all)?;
+        Ok(!met_areas.is_empty() && self.wants(&self.all.names(&met_areas)))
     }
 
     /// Returns whether at least one of these areas is selected.
-    pub fn wants(&self, met: &[Arc<str>]) -> bool {
+    pub fn wants(&self, met_areas: &[Arc<str>]) -> bool {
         self.chosen
             .as_ref()
-            .is_none_or(|chosen| met.iter().any(|id| chosen.ids.contains(id)))
+            .is_none_or(|chosen| met_areas.iter().any(|id| chosen.ids.contains(id)))
     }
 
     fn reach_of(&self, meets: impl Fn(&AreaIndex) -> bool) -> AreaMatch {

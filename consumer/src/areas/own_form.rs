@@ -13,19 +13,20 @@ const MARGIN_DEGREES: f64 = 4.0 * TOLERANCE_DEGREES;
 #[derive(Clone, Debug)]
 pub(super) struct OwnForm {
     pub(super) areas: Arc<WrittenAreas>,
-    /// They in WGS 84, transformed like the features of their system. PROJ can have made the other form of the set.
+    /// The areas in WGS 84, transformed as features in their CRS are. The main index of the set can differ,
+    /// because PROJ may have transformed that one.
     pub(super) transformed: Option<Arc<AreaIndex>>,
-    /// Those of them that are selected, unless all are.
+    /// The selected areas among `transformed`. `None` if all are selected.
     pub(super) chosen: Option<Arc<AreaIndex>>,
     /// Why the set has no areas in WGS 84.
-    pub(super) lack: Option<AreaError>,
+    pub(super) wgs84_error: Option<AreaError>,
 }
 
 impl OwnForm {
-    /// Compares the box of a feature in their system with them.
+    /// Compares the WGS 84 bbox of a feature with the transformed areas.
     pub(super) fn reach(&self, bbox: &Bbox) -> AreaMatch {
         self.reach_of(|index| {
-            bbox.planar().any(|it| index.touches(widened(it)))
+            bbox.planar().any(|planar| index.touches(widened(planar)))
                 || (bbox.reaches_map_edge() && index.meets(bbox))
         })
     }

@@ -7,16 +7,16 @@ use geo_types::{Coord, Line};
 use geoclaim_geometry::wkb::NOWHERE;
 use robust::{Coord as Exact, orient2d};
 
-/// Returns a number above 0 if `at` is to the left of the line from `a` to `b`, below 0 if it is to
+/// Returns a number above 0 if `point` is to the left of the line from `a` to `b`, below 0 if it is to
 /// the right, and 0 if it is on the line.
-fn side(a: Coord, b: Coord, at: Coord) -> f64 {
+fn side(a: Coord, b: Coord, point: Coord) -> f64 {
     let exact = |Coord { x, y }| Exact { x, y };
-    orient2d(exact(a), exact(b), exact(at))
+    orient2d(exact(a), exact(b), exact(point))
 }
 
 /// Returns whether a position is to the left of the line from `a` to `b`.
-pub(super) fn is_left_of(a: Coord, b: Coord, at: Coord) -> bool {
-    side(a, b, at) > 0.0
+pub(super) fn is_left_of(a: Coord, b: Coord, point: Coord) -> bool {
+    side(a, b, point) > 0.0
 }
 
 /// Returns the planar box of a segment.
@@ -28,8 +28,13 @@ pub(super) fn bounds_of(line: &Line) -> [f64; 4] {
 
 /// Returns the box around positions. Without a position, west is greater than east.
 pub(crate) fn bounds_of_positions<'a>(positions: impl IntoIterator<Item = &'a Coord>) -> [f64; 4] {
-    positions.into_iter().fold(NOWHERE, |[w, s, e, n], at| {
-        [w.min(at.x), s.min(at.y), e.max(at.x), n.max(at.y)]
+    positions.into_iter().fold(NOWHERE, |[w, s, e, n], point| {
+        [
+            w.min(point.x),
+            s.min(point.y),
+            e.max(point.x),
+            n.max(point.y),
+        ]
     })
 }
 
@@ -44,18 +49,19 @@ pub(super) fn join([w, s, e, n]: [f64; 4], [west, south, east, north]: [f64; 4])
 }
 
 /// Returns whether a segment contains a position.
-pub(super) fn is_on(line: &Line, at: Coord) -> bool {
-    boxes_meet(bounds_of(line), [at.x, at.y, at.x, at.y]) && side(line.start, line.end, at) == 0.0
+pub(super) fn is_on(line: &Line, point: Coord) -> bool {
+    boxes_meet(bounds_of(line), [point.x, point.y, point.x, point.y])
+        && side(line.start, line.end, point) == 0.0
 }
 
 /// Returns whether two segments have a common point.
 pub(super) fn segments_meet(one: &Line, other: &Line) -> bool {
-    let is_cut = |line: &Line, ends: &Line| {
+    let straddles = |line: &Line, ends: &Line| {
         let start = side(line.start, line.end, ends.start);
         let end = side(line.start, line.end, ends.end);
         !(start > 0.0 && end > 0.0 || start < 0.0 && end < 0.0)
     };
-    boxes_meet(bounds_of(one), bounds_of(other)) && is_cut(one, other) && is_cut(other, one)
+    boxes_meet(bounds_of(one), bounds_of(other)) && straddles(one, other) && straddles(other, one)
 }
 
 /// Returns whether a segment and a planar box have a common point.
@@ -73,27 +79,31 @@ pub(super) fn segment_meets_box(line: &Line, planar: [f64; 4]) -> bool {
 pub(super) fn convex_hull(mut positions: Vec<Coord>) -> Vec<Coord> {
     positions.sort_unstable_by(|a, b| a.x.total_cmp(&b.x).then(a.y.total_cmp(&b.y)));
     positions.dedup();
-    let chain = |positions: &mut dyn Iterator<Item = Coord>| {
-        let mut chain: Vec<Coord> = Vec::new();
-        for at in positions {
-            while let [.., a, b] = chain[..]
-                && !is_left_of(a, b, at)
-            {
-                chain.pop();
-            }
-            chain.push(at);
-        }
-        chain
-    };
+
     if let [only] = positions[..] {
         return vec![only, only];
     }
-    let mut ring = chain(&mut positions.iter().copied());
+
+    let mut ring = half_hull(positions.iter().copied());
     // Each chain ends where the other begins.
     ring.pop();
-    ring.extend(chain(&mut positions.iter().rev().copied()));
+    ring.extend(half_hull(positions.iter().rev().copied()));
     ring.shrink_to_fit();
     ring
+}
+
+/// Returns the lower half of the convex hull for ascending positions, and the upper one for descending.
+fn half_hull(positions: impl Iterator<Item = Coord>) -> Vec<Coord> {
+    let mut chain = Vec::new();
+    for point in positions {
+        while let [.., a, b] = chain[..]
+            && !is_left_of(a, b, point)
+        {
+            chain.pop();
+        }
+        chain.push(point);
+    }
+    chain
 }
 
 #[cfg(test)]
@@ -131,7 +141,7 @@ mod tests {
             let theirs = theirs.convex_hull();
             let ours = Polygon::new(LineString::new(convex_hull(positions.clone())), Vec::new());
             prop_assert!((ours.unsigned_area() - theirs.unsigned_area()).abs() < 1e-12);
-            prop_assert!(positions.iter().all(|at| ours.intersects(at)), "{:?}", ours);
+            prop_assert!(positions.iter().all(|point| ours.intersects(point)), "{:?}", ours);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{borrow::Cow, sync::OnceLock};
 use geo_types::{Coord, LineString, Polygon};
 
 use super::{
+    area::rings,
     boxes::Bounds,
     planar::{bounds_of_positions, boxes_meet},
 };
@@ -36,9 +37,10 @@ impl PolygonRuns {
         polygon: &'a Polygon,
         window: Bounds,
     ) -> impl Iterator<Item = Vec<Coord>> + 'a {
-        let rings = || std::iter::once(polygon.exterior()).chain(polygon.interiors());
-        let runs = self.0.get_or_init(|| rings().map(RingRuns::new).collect());
-        rings().zip(runs).map(move |(ring, runs)| {
+        let runs = self
+            .0
+            .get_or_init(|| rings(polygon).map(RingRuns::new).collect());
+        rings(polygon).zip(runs).map(move |(ring, runs)| {
             let mut near = Vec::new();
             runs.collect(&ring.0, 0, runs.0.len(), window, &mut near);
             near
@@ -64,19 +66,20 @@ impl RingRuns {
         number: usize,
         level: usize,
         window: Bounds,
-        to: &mut Vec<Coord>,
+        output: &mut Vec<Coord>,
     ) {
         let [first, _, .., last] = run else {
-            return to.extend(run);
+            return output.extend(run);
         };
         if !boxes_meet(self.0[level - 1][number], window) {
-            return to.extend([first, last]);
+            return output.extend([first, last]);
         }
         if level == 1 {
-            return to.extend(run);
+            return output.extend(run);
         }
-        for (at, shorter) in run.chunks(RUN.pow(level as u32 - 1)).enumerate() {
-            self.collect(shorter, RUN * number + at, level - 1, window, to);
+
+        for (index, shorter_run) in run.chunks(RUN.pow(level as u32 - 1)).enumerate() {
+            self.collect(shorter_run, RUN * number + index, level - 1, window, output);
         }
     }
 }

@@ -60,7 +60,8 @@ impl AreaShape<'_> {
 
     /// Returns whether the shape contains a whole planar box.
     pub(super) fn contains_box(&self, planar: [f64; 4]) -> bool {
-        let ([w, s, e, n], [west, south, east, north]) = (self.bounds, planar);
+        let [w, s, e, n] = self.bounds;
+        let [west, south, east, north] = planar;
         // The bounds first: most polygons then need no edge index.
         (w <= west && s <= south && e >= east && n >= north)
             && self
@@ -79,10 +80,10 @@ impl AreaShape<'_> {
     }
 
     /// Returns whether the shape contains a position, boundaries included.
-    pub(super) fn holds(&self, at: Coord) -> bool {
+    pub(super) fn holds(&self, point: Coord) -> bool {
         match self.outline {
-            Some(outline) => outline.edges().hold(at),
-            None => boxes_meet(self.bounds, [at.x, at.y, at.x, at.y]),
+            Some(outline) => outline.edges().hold(point),
+            None => boxes_meet(self.bounds, [point.x, point.y, point.x, point.y]),
         }
     }
 
@@ -103,7 +104,7 @@ pub(crate) fn is_own_box(polygon: &Polygon) -> bool {
     let [a, b, c, d, e] = polygon.exterior().0[..] else {
         return false;
     };
-    let turns = a.x == d.x && b.x == c.x && a.y == b.y && c.y == d.y
+    let is_axis_aligned = a.x == d.x && b.x == c.x && a.y == b.y && c.y == d.y
         || a.y == d.y && b.y == c.y && a.x == b.x && c.x == d.x;
-    a == e && turns && polygon.interiors().is_empty()
+    a == e && is_axis_aligned && polygon.interiors().is_empty()
 }

@@ -18,7 +18,9 @@ use super::{
     parse_areas_where, parse_box,
 };
 
-fn of_file(problem: String) -> AreaError {
+const TRANSFORM_HINT: &str = "transform the areas with ogr2ogr -t_srs EPSG:4326 wgs84.gpkg AREAS";
+
+fn file_error(problem: String) -> AreaError {
     AreaError {
         area: "the file".to_owned(),
         problem,
@@ -36,7 +38,7 @@ fn check_degrees(areas: &WrittenAreas) -> Result<(), AreaError> {
     {
         return Ok(());
     }
-    Err(of_file(format!(
+    Err(file_error(format!(
         "the coordinates look like degrees, and are outside the area of {system}; hint: correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
     )))
 }
@@ -58,15 +60,10 @@ impl AreaForms {
         filter: Option<&FeatureFilter>,
         system: Option<&ReferenceSystem>,
     ) -> Self {
-        let refusal = |cause| {
-            of_file(format!(
-                "{cause}; hint: transform the areas with ogr2ogr -t_srs EPSG:4326 wgs84.gpkg AREAS"
-            ))
-        };
-        let in_wgs84 = match system.filter(|it| !it.is_local()) {
+        let in_wgs84 = match system.filter(|system| !system.is_local()) {
             Some(system) => system
                 .check_transformable()
-                .map_err(refusal)
+                .map_err(|cause| file_error(format!("{cause}; hint: {TRANSFORM_HINT}")))
                 .and_then(|()| parse_in(text, filter, system.body_crs())),
             None => parse_areas_where(text, filter),
         };
@@ -80,25 +77,28 @@ impl AreaForms {
     pub fn of_typed(text: &str) -> Self {
         match parse_box(text) {
             Some(area) => Self {
-                in_wgs84: area.map(|it| vec![it]),
+                in_wgs84: area.map(|area| vec![area]),
                 written: None,
             },
             None => Self::of_text(text.as_bytes(), None, None),
         }
     }
 
-    /// Returns them if they can be used; with `needs_wgs84`, also by a stream.
+    /// Checks that the areas can be used. `needs_wgs84` requires their form in WGS 84, as a stream does.
     ///
     /// # Errors
     /// Returns the first invalid area, or an error for degrees in a projected system.
     pub fn checked(self, needs_wgs84: bool) -> Result<Self, AreaError> {
-        self.written.as_deref().map_or(Ok(()), check_degrees)?;
-        let is_excused = self
+        if let Some(written) = &self.written {
+            check_degrees(written)?;
+        }
+
+        let is_untransformable = self
             .written
             .as_ref()
-            .is_some_and(|it| it.system().check_transformable().is_err());
+            .is_some_and(|areas| areas.system().check_transformable().is_err());
         match self.in_wgs84 {
-            Err(error) if needs_wgs84 || !is_excused => Err(error),
+            Err(error) if needs_wgs84 || !is_untransformable => Err(error),
             _ => Ok(self),
         }
     }
@@ -114,7 +114,7 @@ impl AreaForms {
             let mut chosen = own
                 .transformed
                 .as_ref()
-                .map(|it| it.areas())
+                .map(|index| index.areas())
                 .unwrap_or_default();
             chosen.retain(|area| ids.iter().any(|id| **id == *area.id));
             own.chosen = Some(Arc::new(AreaIndex::new(chosen)));
@@ -124,33 +124,35 @@ impl AreaForms {
 
     /// Returns the set with both forms.
     pub fn into_set(self) -> AreaSet {
-        let lack = self.in_wgs84.as_ref().err().cloned();
+        let wgs84_error = self.in_wgs84.as_ref().err().cloned();
         let in_wgs84 = self.in_wgs84.unwrap_or_default();
-        let fits = |written: &Arc<WrittenAreas>| {
-            lack.is_some()
+        // Both forms must list the same areas, because an index refers to either.
+        let written = self.written.filter(|written| {
+            wgs84_error.is_some()
                 || in_wgs84
                     .iter()
-                    .map(|it| &it.id)
-                    .eq(written.areas().iter().map(|it| &it.id))
-        };
-        let Some(written) = self.written.filter(fits) else {
+                    .map(|area| &area.id)
+                    .eq(written.areas().iter().map(|area| &area.id))
+        });
+        let Some(written) = written else {
             return AreaSet::new(in_wgs84);
         };
+
         let transformed = written.transformed().ok();
         let is_same = transformed.as_ref() == Some(&in_wgs84);
         let mut set = AreaSet::new(in_wgs84);
-        let transformed = transformed.map(|it| {
+        let transformed = transformed.map(|areas| {
             if is_same {
                 Arc::clone(&set.all)
             } else {
-                Arc::new(AreaIndex::new(it))
+                Arc::new(AreaIndex::new(areas))
             }
         });
         set.own = Some(OwnForm {
             areas: written,
             transformed,
             chosen: None,
-            lack,
+            wgs84_error,
         });
         set
     }
@@ -163,7 +165,7 @@ impl FromStr for AreaSet {
     fn from_str(text: &str) -> Result<Self, AreaError> {
         // In JSON, a box has the id of its position.
         let is_json = serde_json::from_str::<Vec<f64>>(text).is_ok();
-        if let Some(area) = parse_box(text).filter(|_| !is_json) {
+        if !is_json && let Some(area) = parse_box(text) {
             return Ok(Self::new(vec![area?]));
         }
         AreaForms::of_text(text.as_bytes(), None, None)
@@ -176,24 +178,25 @@ impl FromStr for AreaSet {
 impl AreaSet {
     /// Returns the areas as they were written, unless that was in WGS 84.
     pub fn written(&self) -> Option<&Arc<WrittenAreas>> {
-        self.own.as_ref().map(|it| &it.areas)
+        self.own.as_ref().map(|own| &own.areas)
     }
 
-    /// Returns them if a body in some system is compared with them.
+    /// Returns the areas as they were written, if that was in the CRS of a body.
     pub(crate) fn written_for(&self, crs: BodyCrs) -> Option<&Arc<WrittenAreas>> {
         self.written()
-            .filter(|it| it.system().epsg != NO_CODE && it.system().body_crs() == crs)
+            .filter(|areas| areas.system().epsg != NO_CODE && areas.system().body_crs() == crs)
     }
 
     /// Returns the areas that clip a body in some system. They have passed through the same transformation.
     #[cfg(feature = "clip")]
     pub(crate) fn clipping(&self, crs: BodyCrs) -> &AreaIndex {
-        let own = self
-            .own
-            .as_ref()
-            .filter(|_| self.written_for(crs).is_some());
-        own.and_then(|it| it.transformed.as_ref())
-            .unwrap_or(&self.all)
+        if self.written_for(crs).is_some()
+            && let Some(own) = &self.own
+            && let Some(transformed) = &own.transformed
+        {
+            return transformed;
+        }
+        &self.all
     }
 
     /// Checks that the set has its areas in WGS 84.
@@ -203,7 +206,7 @@ impl AreaSet {
     pub fn check_wgs84(&self) -> Result<(), AreaError> {
         self.own
             .as_ref()
-            .and_then(|it| it.lack.clone())
+            .and_then(|own| own.wgs84_error.clone())
             .map_or(Ok(()), Err)
     }
 
@@ -217,19 +220,20 @@ impl AreaSet {
         system: &ReferenceSystem,
         has_own_boxes: bool,
     ) -> Result<Arc<Self>, Fault> {
-        let Some(own) = self.own.as_ref() else {
+        let Some(own) = &self.own else {
             return if has_own_boxes {
-                Err(other_system(system, "WGS 84"))
+                Err(system_mismatch(system, "WGS 84"))
             } else {
                 Ok(Arc::clone(self))
             };
         };
-        let theirs = own.areas.system();
-        let is_same =
-            (theirs.epsg == system.epsg && system.epsg != NO_CODE) || theirs.is_same(system);
-        let is_meant = (theirs.is_local() && system.is_local())
-            || (theirs.is_unknown() && has_own_boxes && own.lack.is_some());
-        let written = if is_same || is_meant {
+
+        let areas_system = own.areas.system();
+        let is_same = (areas_system.epsg == system.epsg && system.epsg != NO_CODE)
+            || areas_system.is_same(system);
+        let is_assumed_same = (areas_system.is_local() && system.is_local())
+            || (areas_system.is_unknown() && has_own_boxes && own.wgs84_error.is_some());
+        let written = if is_same || is_assumed_same {
             Some(WrittenAreas::new(
                 system.clone(),
                 own.areas.areas().to_vec(),
@@ -239,47 +243,47 @@ impl AreaSet {
         };
         let Some(written) = written else {
             if has_own_boxes {
-                return Err(other_system(system, &theirs.to_string()));
+                return Err(system_mismatch(system, &areas_system.to_string()));
             }
             self.check_wgs84()?;
             return Ok(Arc::new(Self::new(self.all.areas())));
         };
-        let cannot = |cause| {
-            Fault::configuration(format!(
-                "cannot use the areas in {system}: {cause}; hint: check their coordinates"
-            ))
-        };
+
         let mut set = Self::new(if has_own_boxes {
             Vec::new()
         } else {
-            written.transformed().map_err(cannot)?
+            written.transformed().map_err(|cause| {
+                Fault::configuration(format!(
+                    "cannot use the areas in {system}: {cause}; hint: check their coordinates"
+                ))
+            })?
         });
         let transformed = (!has_own_boxes).then(|| Arc::clone(&set.all));
         set.own = (system.epsg != WGS_84).then(|| OwnForm {
             areas: Arc::new(written),
             transformed,
             chosen: None,
-            lack: None,
+            wgs84_error: None,
         });
         Ok(Arc::new(set))
     }
 
     /// Returns whether the box of a row or of a part may meet a set [for its table](Self::for_table).
     pub fn is_near(&self, edges: [f64; 4]) -> bool {
-        if let Some(own) = self
-            .own
-            .as_ref()
-            .filter(|it| it.transformed.is_none() && self.all.ids().is_empty())
+        if let Some(own) = &self.own
+            && own.transformed.is_none()
+            && self.all.ids().is_empty()
         {
             return own.areas.is_near(edges);
         }
         let [west, south, east, north] = edges;
-        Bbox::new(west, south, east, north).map_or(true, |it| self.reach(&it) != AreaMatch::None)
+        Bbox::new(west, south, east, north)
+            .map_or(true, |bbox| self.reach(&bbox) != AreaMatch::None)
     }
 }
 
 /// Returns the error for areas that are not in the system of a table that cannot be transformed.
-fn other_system(system: &ReferenceSystem, theirs: &str) -> Fault {
+fn system_mismatch(system: &ReferenceSystem, areas_system: &str) -> Fault {
     let polygon = "a polygon in its coordinates, as in 'SRID=0;POLYGON((0 0, 9 0, 9 9, 0 0))'";
     let advice = match system.authority() {
         Some((authority, number)) => format!(
@@ -288,6 +292,6 @@ fn other_system(system: &ReferenceSystem, theirs: &str) -> Fault {
         None => format!("give a GeoPackage with areas in that system, or {polygon}"),
     };
     Fault::configuration(format!(
-        "cannot select by areas in {theirs}: the dataset is in {system}, which geoclaim cannot transform; hint: {advice}"
+        "cannot select by areas in {areas_system}: the dataset is in {system}, which geoclaim cannot transform; hint: {advice}"
     ))
 }

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, path::Path, sync::Arc, time::Duration};
 
+use geoclaim_common::task::spawn_blocking;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Area, AreaSet, LiveAreas, parse_areas};
@@ -63,87 +64,77 @@ pub async fn watch_set(
     areas: Arc<LiveAreas>,
     report: impl Fn(Reload),
 ) -> Infallible {
-    let mut loaded = stamp(path).await;
-    let mut seen = (loaded.clone(), 0);
-    if loaded.is_some() && !has_areas(load.clone(), areas.now()).await {
-        loaded = None;
+    let mut loaded_stamp = stamp(path).await;
+    let mut last_stamp = loaded_stamp.clone();
+    let mut unchanged_checks = 0;
+    if loaded_stamp.is_some() && !has_areas(load.clone(), areas.now()).await {
+        loaded_stamp = None;
     }
 
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let now = stamp(path).await;
-        seen = if seen.0 == now {
-            (now, seen.1 + 1)
+        if now == last_stamp {
+            unchanged_checks += 1;
         } else {
-            (now, 0)
-        };
-        if seen.0 == loaded || seen.1 < STILL_CHECKS {
+            last_stamp = now;
+            unchanged_checks = 0;
+        }
+        if last_stamp == loaded_stamp || unchanged_checks < STILL_CHECKS {
             continue;
         }
-        match read(path, load.clone(), seen.0.as_ref()).await {
-            FileContent::Areas(set) => {
+
+        let result = spawn_blocking(load.clone()).await;
+        // The file has changed while it was read.
+        if stamp(path).await != last_stamp {
+            continue;
+        }
+
+        match result {
+            Ok(Ok(set)) => {
                 let count = set.all().ids().len();
-                areas.replace(*set);
+                areas.replace(set);
                 report(Reload::Loaded(count));
             }
-            FileContent::NoGood(why) => report(Reload::Kept(why)),
-            FileContent::Moving => continue,
+            Ok(Err(cause)) => report(Reload::Kept(cause)),
+            Err(error) => report(Reload::Kept(error.to_string())),
         }
-        loaded = seen.0.clone();
+        loaded_stamp = last_stamp.clone();
     }
 }
 
 /// Returns whether the file has the areas that are in use.
 async fn has_areas(
     load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
-    used: Arc<AreaSet>,
+    current_areas: Arc<AreaSet>,
 ) -> bool {
-    let compare = move || {
+    spawn_blocking(move || {
         // The caller has logged the warnings about this file, or the reload will. Without a
         // subscriber, setting one would end the output of `tracing` to `log` for good.
-        let loaded = if tracing::enabled!(tracing::Level::WARN) {
+        let result = if tracing::enabled!(tracing::Level::WARN) {
             with_default(NoSubscriber::new(), load)
         } else {
             load()
         };
-        loaded.is_ok_and(|set| set.matching(used.filter()).digests() == used.digests())
-    };
-    let compared = geoclaim_common::task::spawn_blocking(compare).await;
-    compared.unwrap_or(false)
-}
-
-enum FileContent {
-    Areas(Box<AreaSet>),
-    NoGood(String),
-    /// The file changed while it was read.
-    Moving,
-}
-
-async fn read(
-    path: &Path,
-    load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
-    expected: Option<&FileStamp>,
-) -> FileContent {
-    let loaded = geoclaim_common::task::spawn_blocking(load).await;
-    match loaded {
-        _ if stamp(path).await.as_ref() != expected => FileContent::Moving,
-        Ok(Ok(set)) => FileContent::Areas(Box::new(set)),
-        Ok(Err(cause)) => FileContent::NoGood(cause),
-        Err(error) => FileContent::NoGood(error.to_string()),
-    }
+        result.is_ok_and(|set| {
+            set.matching(current_areas.filter()).digests() == current_areas.digests()
+        })
+    })
+    .await
+    .unwrap_or(false)
 }
 
 /// Returns `None` for a missing file, and for a pipe, which cannot be read again.
 async fn stamp(path: &Path) -> Option<FileStamp> {
-    let facts = tokio::fs::metadata(path).await.ok()?;
-    if !facts.is_file() && !facts.is_dir() {
+    let metadata = tokio::fs::metadata(path).await.ok()?;
+    if !metadata.is_file() && !metadata.is_dir() {
         return None;
     }
 
     let file = geoclaim_common::platform::file_number(path)?;
     Some(FileStamp {
-        modified: format!("{:?}", facts.modified().ok()),
-        length: facts.len(),
+        modified: format!("{:?}", metadata.modified().ok()),
+        length: metadata.len(),
         file,
     })
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geo::{Area as _, BooleanOps as _, Euclidean, Length as _, MultiPolygon, Polygon};
+use geo::{Area as _, BooleanOps as _, Euclidean, Length as _, Polygon};
 
 use super::{
     Area, AreaIndex,
@@ -19,35 +19,46 @@ pub fn first_outside(areas: &[Area], polygons: &[Polygon]) -> Option<Arc<str>> {
         id: "".into(),
         polygons: polygons.to_vec(),
     }]);
-    let is_within = |it: &Polygon| polygons.contains(it) || is_covered(it, polygons, &index);
-    let outside = areas.iter().find(|it| !it.polygons.iter().all(is_within));
-    outside.map(|it| Arc::clone(&it.id))
+    areas
+        .iter()
+        .find(|area| {
+            !area
+                .polygons
+                .iter()
+                .all(|polygon| polygons.contains(polygon) || is_covered(polygon, polygons, &index))
+        })
+        .map(|area| Arc::clone(&area.id))
 }
 
 fn is_covered(polygon: &Polygon, others: &[Polygon], index: &AreaIndex) -> bool {
     // A polygon that reaches beyond ±180° has a copy for that part.
-    let mut vertices = polygon.exterior().coords().filter(|at| at.x.abs() <= 180.0);
-    let has_vertices = vertices.all(|at| {
+    let mut vertices = polygon
+        .exterior()
+        .coords()
+        .filter(|vertex| vertex.x.abs() <= 180.0);
+    let covers_vertices = vertices.all(|vertex| {
         index.touches([
-            at.x - TOLERANCE,
-            at.y - TOLERANCE,
-            at.x + TOLERANCE,
-            at.y + TOLERANCE,
+            vertex.x - TOLERANCE,
+            vertex.y - TOLERANCE,
+            vertex.x + TOLERANCE,
+            vertex.y + TOLERANCE,
         ])
     });
-    if !has_vertices {
+    if !covers_vertices {
         return false;
     }
+
     let [west, south, east, north] = bounds_of_rings(polygon);
     let on_the_map = box_polygon([west.max(-180.0), south, east.min(180.0), north]);
     // One after the other, because they can overlap.
-    let rest = others.iter().fold(
-        polygon.intersection(&on_the_map),
-        |rest: MultiPolygon, it| rest.difference(it),
-    );
-    let is_sliver =
-        |it: &Polygon| it.unsigned_area() <= TOLERANCE * Euclidean.length(it.exterior());
-    rest.iter().all(is_sliver)
+    let rest = others
+        .iter()
+        .fold(polygon.intersection(&on_the_map), |rest, other| {
+            rest.difference(other)
+        });
+    // Only slivers along a shared border may remain.
+    rest.iter()
+        .all(|part| part.unsigned_area() <= TOLERANCE * Euclidean.length(part.exterior()))
 }
 
 #[cfg(test)]
@@ -59,7 +70,7 @@ mod tests {
             id: "a".into(),
             polygons: vec![box_polygon(wanted)],
         };
-        let polygons = Vec::from_iter(boxes.iter().copied().map(box_polygon));
+        let polygons: Vec<_> = boxes.iter().copied().map(box_polygon).collect();
         first_outside(&[area], &polygons).is_none()
     }
 

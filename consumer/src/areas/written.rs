@@ -16,23 +16,31 @@ use geoclaim_geometry::{
 };
 use serde_json::json;
 
-use super::{Area, AreaIndex, area::bounds_of_rings, planar::join, refine::RefineVisitor};
+use super::{
+    Area, AreaIndex,
+    area::{bounds_of_rings, coordinates_of},
+    planar::join,
+    refine::RefineVisitor,
+};
 
 /// Factor that makes any coordinate smaller than a degree.
 const SHRINK: f64 = 1.0 / (1_u64 << 50) as f64;
 
-/// Length of the pieces of an edge that gets another system, in metres and in degrees.
-const PIECE: (f64, f64) = (200.0, 0.002);
+/// Length of the pieces into which an edge is cut before it is transformed, in a projected system.
+const PIECE_METRES: f64 = 200.0;
+
+/// The same length in a geographic system.
+const PIECE_DEGREES: f64 = 0.002;
 
 /// Most pieces of one edge.
-const MOST_PIECES: f64 = 10_000.0;
+const MAX_PIECES: f64 = 10_000.0;
 
 /// Areas in another reference system than WGS 84.
 #[derive(Debug)]
 pub struct WrittenAreas {
     system: ReferenceSystem,
     areas: Vec<Area>,
-    /// They, shrunk.
+    /// Index of the areas, with their coordinates multiplied by [`SHRINK`].
     index: AreaIndex,
     /// Largest magnitude of their coordinates.
     largest: f64,
@@ -44,42 +52,40 @@ struct Shrinker<V>(V);
 /// Finds the planar box of a body.
 struct BoundsFinder([f64; 4]);
 
-fn rings(polygon: &Polygon) -> impl Iterator<Item = &LineString> {
-    [polygon.exterior()].into_iter().chain(polygon.interiors())
-}
-
 /// Returns areas whose rings are the results of `convert`.
-fn converted<E>(
+fn map_rings<E>(
     areas: &[Area],
     convert: impl Fn(&LineString) -> Result<LineString, E>,
 ) -> Result<Vec<Area>, E> {
-    let polygon = |it: &Polygon| {
-        Ok(Polygon::new(
-            convert(it.exterior())?,
-            it.interiors()
+    let mut new_areas = Vec::new();
+    for area in areas {
+        let mut polygons = Vec::new();
+        for polygon in &area.polygons {
+            let exterior = convert(polygon.exterior())?;
+            let holes = polygon
+                .interiors()
                 .iter()
                 .map(&convert)
-                .collect::<Result<_, _>>()?,
-        ))
-    };
-    let area = |it: &Area| {
-        Ok(Area {
-            id: Arc::clone(&it.id),
-            polygons: it.polygons.iter().map(polygon).collect::<Result<_, _>>()?,
-        })
-    };
-    areas.iter().map(area).collect()
+                .collect::<Result<_, _>>()?;
+            polygons.push(Polygon::new(exterior, holes));
+        }
+        new_areas.push(Area {
+            id: Arc::clone(&area.id),
+            polygons,
+        });
+    }
+    Ok(new_areas)
 }
 
 fn scaled(areas: &[Area], factor: f64) -> Vec<Area> {
-    let Ok(areas) = converted::<std::convert::Infallible>(areas, |ring| {
-        Ok(ring.0.iter().map(|at| *at * factor).collect())
+    let Ok(areas) = map_rings::<std::convert::Infallible>(areas, |ring| {
+        Ok(ring.0.iter().map(|coord| *coord * factor).collect())
     });
     areas
 }
 
 fn shrunk(bounds: [f64; 4]) -> Option<Bbox> {
-    let [west, south, east, north] = bounds.map(|it| it * SHRINK);
+    let [west, south, east, north] = bounds.map(|edge| edge * SHRINK);
     Bbox::new(west, south, east, north).ok()
 }
 
@@ -88,12 +94,12 @@ impl WrittenAreas {
     pub fn new(system: ReferenceSystem, areas: Vec<Area>) -> Self {
         let edges = areas
             .iter()
-            .flat_map(|it| &it.polygons)
+            .flat_map(|area| &area.polygons)
             .flat_map(bounds_of_rings);
         Self {
             largest: edges
-                .filter(|it| it.is_finite())
-                .fold(0.0, |most, it| it.abs().max(most)),
+                .filter(|edge| edge.is_finite())
+                .fold(0.0, |largest, edge| edge.abs().max(largest)),
             index: AreaIndex::new(scaled(&areas, SHRINK)),
             system,
             areas,
@@ -114,81 +120,86 @@ impl WrittenAreas {
         self.largest
     }
 
-    /// Returns them in WGS 84, as geoclaim transforms features.
+    /// Returns the areas in WGS 84, as geoclaim transforms features.
     pub(super) fn transformed(&self) -> Result<Vec<Area>, String> {
         self.system.check_transformable()?;
-        let area = |area: &Area| {
-            let ring = |ring: &LineString| Vec::from_iter(ring.coords().map(|at| [at.x, at.y]));
-            let polygons = Vec::from_iter(
-                area.polygons
-                    .iter()
-                    .map(|it| Vec::from_iter(rings(it).map(ring))),
-            );
-            let text = json!({"type": "MultiPolygon", "coordinates": polygons}).to_string();
-            Area::in_system(
-                Arc::clone(&area.id),
-                text.as_bytes(),
-                self.system.body_crs(),
-                None,
-            )
-            .map_err(|it| it.problem)
-        };
-        self.areas.iter().map(area).collect()
+        self.areas
+            .iter()
+            .map(|area| {
+                let coordinates = coordinates_of(&area.polygons);
+                let text = json!({"type": "MultiPolygon", "coordinates": coordinates}).to_string();
+                Area::in_system(
+                    Arc::clone(&area.id),
+                    text.as_bytes(),
+                    self.system.body_crs(),
+                    None,
+                )
+                .map_err(|error| error.problem)
+            })
+            .collect()
     }
 
-    /// Returns them in another system, if the way there does not lead through WGS 84, and that system is made for them.
+    /// Returns the areas in another system. Returns `None` if the transformation leads through WGS 84, or
+    /// if the areas are outside the region that this system is made for.
     pub(super) fn directly_in(&self, system: &ReferenceSystem) -> Option<Self> {
-        self.system
-            .check_transformable()
-            .and(system.check_transformable())
-            .ok()
-            .filter(|()| system.epsg != WGS_84)?;
+        self.system.check_transformable().ok()?;
+        system.check_transformable().ok()?;
+        if system.epsg == WGS_84 {
+            return None;
+        }
+
         let conversion = Conversion::between(self.system.epsg, system.epsg)
             .ok()
             .filter(Conversion::is_direct)?;
-        let back = Conversion::between(system.epsg, self.system.epsg).ok()?;
-        let [piece, their_piece] =
-            [&self.system, system].map(|it| if it.is_projected() { PIECE.0 } else { PIECE.1 });
-        // Far from its region, a projection folds the Earth, or tears it apart.
-        let convert = |at: Coord| {
-            let there = conversion.position(at.into()).ok()?;
-            let [x, y] = back.position(there).ok()?;
-            ((x - at.x).hypot(y - at.y) < piece / 100.0).then_some(Coord::from(there))
+        let inverse = Conversion::between(system.epsg, self.system.epsg).ok()?;
+        let [source_piece, target_piece] = [&self.system, system].map(|system| {
+            if system.is_projected() {
+                PIECE_METRES
+            } else {
+                PIECE_DEGREES
+            }
+        });
+
+        // Far from its region, a projection folds the Earth, or tears it apart. So each position must
+        // survive a round trip, and no piece may become much longer.
+        let convert = |coord: Coord| {
+            let target = conversion.position(coord.into()).ok()?;
+            let [x, y] = inverse.position(target).ok()?;
+            ((x - coord.x).hypot(y - coord.y) < source_piece / 100.0).then_some(Coord::from(target))
         };
-        let ring = |ring: &LineString| {
+        let areas = map_rings(&self.areas, |ring| {
             let positions = ring.lines().flat_map(|edge| {
-                let count = (edge.dx().hypot(edge.dy()) / piece)
+                let count = (edge.dx().hypot(edge.dy()) / source_piece)
                     .ceil()
-                    .clamp(1.0, MOST_PIECES);
-                (0..count as u32).map(move |at| edge.start + edge.delta() * (f64::from(at) / count))
+                    .clamp(1.0, MAX_PIECES);
+                (0..count as u32)
+                    .map(move |step| edge.start + edge.delta() * (f64::from(step) / count))
             });
-            let ring = positions
+            positions
                 .chain(ring.0.last().copied())
                 .map(convert)
-                .collect::<Option<LineString>>();
-            ring.filter(|it| {
-                it.lines()
-                    .all(|edge| edge.dx().hypot(edge.dy()) < 10.0 * their_piece)
-            })
-            .ok_or(())
-        };
-        Some(Self::new(
-            system.clone(),
-            converted(&self.areas, ring).ok()?,
-        ))
+                .collect::<Option<LineString>>()
+                .filter(|ring| {
+                    ring.lines()
+                        .all(|edge| edge.dx().hypot(edge.dy()) < 10.0 * target_piece)
+                })
+                .ok_or(())
+        })
+        .ok()?;
+        Some(Self::new(system.clone(), areas))
     }
 
     /// Returns whether a planar box meets that of an area.
     pub(super) fn is_near(&self, bounds: [f64; 4]) -> bool {
-        shrunk(bounds).is_none_or(|it| self.index.near(it.to_array()).first().is_some())
+        shrunk(bounds).is_none_or(|bbox| !self.index.near(bbox.to_array()).is_empty())
     }
 
     /// Returns whether one of their polygons contains a whole planar box.
     pub fn contains(&self, bounds: [f64; 4]) -> bool {
-        shrunk(bounds).is_some_and(|it| self.index.contains(&it))
+        shrunk(bounds).is_some_and(|bbox| self.index.contains(&bbox))
     }
 
-    /// Returns the places of the areas that a body in their system meets, boundaries included.
+    /// Returns the indices of the areas that a body in their system meets, boundaries included.
     ///
     /// # Errors
     /// Returns an error if the body is no valid GeoJSON.
@@ -201,7 +212,7 @@ impl WrittenAreas {
         };
         let mut refinement = Shrinker(RefineVisitor::planar(&bbox, &self.index));
         scan(body, &options, &mut refinement)?;
-        Ok(refinement.0.places())
+        Ok(refinement.0.met_areas())
     }
 
     /// Does the same for a geometry in WKB with straight edges. `bounds` is its planar box.
@@ -218,13 +229,15 @@ impl WrittenAreas {
         };
         let mut refinement = Shrinker(RefineVisitor::planar(&bbox, &self.index));
         wkb::scan(geometry, self.system.body_crs(), &mut refinement)?;
-        Ok(refinement.0.places())
+        Ok(refinement.0.met_areas())
     }
 
-    /// Returns a factor that turns them and a planar box into a few degrees. It is the same for most boxes.
+    /// Returns a factor that scales the areas and a planar box into a few degrees. It is the same for most boxes.
     pub fn factor_for(&self, bounds: [f64; 4]) -> f64 {
         let factor = |largest: f64| (8.0 / largest.max(f64::EPSILON)).log2().floor().exp2();
-        let largest = bounds.iter().fold(0.0, |most: f64, it| it.abs().max(most));
+        let largest = bounds
+            .iter()
+            .fold(0.0, |largest: f64, edge| edge.abs().max(largest));
         let usual = factor(self.largest);
         if largest * usual < 80.0 {
             usual

@@ -45,10 +45,10 @@ pub(super) struct AppliedCheck {
 
 impl AppliedCheck {
     pub(super) fn start(sink: Arc<dyn Sink>) -> Self {
-        let (questions, asked) = mpsc::unbounded_channel();
+        let (questions, receiver) = mpsc::unbounded_channel();
         let new_events = Arc::default();
         let mut task = JoinSet::new();
-        task.spawn(answer(sink, asked, Arc::clone(&new_events)));
+        task.spawn(answer(sink, receiver, Arc::clone(&new_events)));
         Self {
             questions,
             new_events,
@@ -61,14 +61,19 @@ impl AppliedCheck {
     /// without a wait: the sink can be busy with a batch.
     pub(super) async fn has_applied(&self, event: &MatchedEnvelope) -> bool {
         let waits = self.new_events.load(Ordering::Relaxed) < NEW_EVENTS;
-        let count = || self.not_waited.fetch_add(1, Ordering::Relaxed);
-        if !waits && !count().is_multiple_of(SAMPLE) {
+        if !waits
+            && !self
+                .not_waited
+                .fetch_add(1, Ordering::Relaxed)
+                .is_multiple_of(SAMPLE)
+        {
             return false;
         }
-        let (answer, answered) = oneshot::channel();
+
+        let (answer, reply) = oneshot::channel();
         let event = event.clone();
         let is_asked = self.questions.send(Question { event, answer }).is_ok();
-        is_asked && waits && answered.await.unwrap_or(false)
+        is_asked && waits && reply.await.unwrap_or(false)
     }
 }
 
@@ -78,10 +83,10 @@ async fn answer(
     mut questions: mpsc::UnboundedReceiver<Question>,
     new_events: Arc<AtomicU32>,
 ) {
-    let mut asked = Vec::new();
-    while questions.recv_many(&mut asked, MAX_EVENTS).await > 0 {
-        let questions = asked.drain(..);
-        let (events, answers): (Vec<_>, Vec<_>) = questions
+    let mut batch = Vec::new();
+    while questions.recv_many(&mut batch, MAX_EVENTS).await > 0 {
+        let (events, answers): (Vec<_>, Vec<_>) = batch
+            .drain(..)
             .map(|Question { event, answer }| (event, answer))
             .unzip();
         let applied = match sink.has_applied(Arc::new(events)).await {
@@ -92,6 +97,7 @@ async fn answer(
                 continue;
             }
         };
+
         for (answer, was_applied) in answers.into_iter().zip(applied) {
             if was_applied {
                 new_events.store(0, Ordering::Relaxed);

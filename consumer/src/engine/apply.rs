@@ -34,17 +34,17 @@ use crate::{
 };
 
 /// Interval at which notes are written to the sink and new feature ids are read from it.
-const EXCHANGE: Duration = Duration::from_millis(500);
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Number of events from which the records of a batch are ended beside the next batch. Not for a sink
-/// that commits offsets, whose next batch depends on them.
+/// Size from which another thread ends the records of a batch, while the next batch begins. Only for a
+/// copy: a sink that commits offsets needs these records to have ended before its next batch.
 const LARGE_BATCH: usize = 5_000;
 
 /// Maximum number of events that are deleted from the ledger in one transaction.
-const FORGOTTEN_AT_ONCE: u32 = 1_000;
+const PRUNE_BATCH: u32 = 1_000;
 
 /// Pause after the last old event has been deleted from the ledger, or after an error.
-const FORGETTING_REST: Duration = Duration::from_secs(60);
+const PRUNE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Retries of a batch on a full disk, for a job that has an end. By default, they take about ten seconds.
 const FULL_DISK_RETRIES: u32 = 7;
@@ -60,11 +60,10 @@ pub(super) async fn run(
     mut ready: mpsc::Receiver<PendingChange>,
     settings: ConsumeSettings,
 ) -> Result<(), Fault> {
-    let sink = Arc::clone(&context.sink);
-    let features = Arc::clone(&context.features);
-    let mut exchange = tokio::time::interval(EXCHANGE);
-    exchange.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut forgetting = LedgerPruner::new(settings.ledger_retention);
+    let mut sync_timer = tokio::time::interval(SYNC_INTERVAL);
+    sync_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pruner = LedgerPruner::new(settings.ledger_retention);
+
     loop {
         tokio::select! {
             first = ready.recv() => match first {
@@ -72,55 +71,57 @@ pub(super) async fn run(
                 None => break,
             },
             // Errors are only logged: notes are best effort, and the next tick reads the features.
-            _ = exchange.tick() => {
-                if let Err(fault) = exchange_with(&context).await {
+            _ = sync_timer.tick() => {
+                if let Err(fault) = sync_with_sink(&context).await {
                     telemetry::retried("synchronize with the sink", &fault, 1);
                 }
-                forgetting.go_on(&sink).await;
+                pruner.prune(&context.sink).await;
             }
         }
     }
-    remember(&sink, &features).await
+
+    store_discarded(&context.sink, &context.features).await
 }
 
 /// Deletes old events from the ledger in small transactions, so that changes do not wait long.
 struct LedgerPruner {
     retention: Option<Duration>,
-    rests_since: Option<Stopwatch>,
+    paused_since: Option<Stopwatch>,
 }
 
 impl LedgerPruner {
     fn new(retention: Option<Duration>) -> Self {
         Self {
             retention,
-            rests_since: None,
+            paused_since: None,
         }
     }
 
     /// Deletes the next old events. Does nothing during the pause.
-    async fn go_on(&mut self, sink: &Arc<dyn Sink>) {
+    async fn prune(&mut self, sink: &Arc<dyn Sink>) {
         let Some(retention) = self.retention else {
             return;
         };
         if self
-            .rests_since
-            .is_some_and(|rest| rest.elapsed() < FORGETTING_REST)
+            .paused_since
+            .is_some_and(|pause| pause.elapsed() < PRUNE_PAUSE)
         {
             return;
         }
-        match sink.forget(retention, FORGOTTEN_AT_ONCE).await {
-            Ok(count) if count >= u64::from(FORGOTTEN_AT_ONCE) => self.rests_since = None,
-            Ok(_) => self.rests_since = Some(Stopwatch::start()),
+
+        match sink.forget(retention, PRUNE_BATCH).await {
+            Ok(count) if count >= u64::from(PRUNE_BATCH) => self.paused_since = None,
+            Ok(_) => self.paused_since = Some(Stopwatch::start()),
             Err(fault) => {
                 telemetry::retried("delete old events from the ledger", &fault, 1);
-                self.rests_since = Some(Stopwatch::start());
+                self.paused_since = Some(Stopwatch::start());
             }
         }
     }
 }
 
 /// Writes bookmarks and notes of discarded events to the sink, and reads what other processes added.
-async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
+async fn sync_with_sink(context: &EngineContext) -> Result<(), Fault> {
     let EngineContext { sink, features, .. } = context;
     let bookmarks = context.bookmarks.as_deref();
     store_position(bookmarks, sink, features).await?;
@@ -132,13 +133,12 @@ async fn exchange_with(context: &EngineContext) -> Result<(), Fault> {
 }
 
 /// Gives new assignments their bookmarks, before their first change.
-async fn claim(context: &EngineContext) -> Result<(), Fault> {
+async fn claim_bookmarks(context: &EngineContext) -> Result<(), Fault> {
     let bookmarks = context.bookmarks.as_deref();
     if bookmarks.is_some_and(|bookmarks| !bookmarks.are_claimed()) {
-        store_position(bookmarks, &context.sink, &context.features).await
-    } else {
-        Ok(())
+        store_position(bookmarks, &context.sink, &context.features).await?;
     }
+    Ok(())
 }
 
 /// Writes the note of discarded events, and then the bookmarks that pass these events.
@@ -148,13 +148,13 @@ pub(super) async fn store_position(
     features: &FeatureIndex,
 ) -> Result<(), Fault> {
     match bookmarks {
-        Some(bookmarks) => bookmarks.store(remember(sink, features)).await,
-        None => remember(sink, features).await,
+        Some(bookmarks) => bookmarks.store(store_discarded(sink, features)).await,
+        None => store_discarded(sink, features).await,
     }
 }
 
 /// Writes the note of events that were discarded since the last call.
-async fn remember(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
+async fn store_discarded(sink: &Arc<dyn Sink>, features: &FeatureIndex) -> Result<(), Fault> {
     match features.note() {
         Some(note) => sink.store_discarded(note, features.max_note_bytes()).await,
         None => Ok(()),
@@ -167,10 +167,10 @@ async fn gather(
     ready: &mut mpsc::Receiver<PendingChange>,
     settings: &ConsumeSettings,
 ) -> Vec<PendingChange> {
-    let deadline = tokio::time::sleep(settings.batch_linger);
-    let mut deadline = std::pin::pin!(deadline);
+    let mut deadline = std::pin::pin!(tokio::time::sleep(settings.batch_linger));
     let mut bytes = first.change.body_bytes();
     let mut batch = vec![first];
+
     while batch.len() < settings.batch_events && bytes < settings.batch_bytes {
         tokio::select! {
             biased;
@@ -197,21 +197,22 @@ async fn apply(
     // A stack: the earliest part is on top, so that changes keep their order.
     let mut parts = vec![batch];
     while let Some(part) = parts.pop() {
-        let (fault, mut first) = match apply_part(context, part, &calls, settings).await? {
-            PartResult::Ended => continue,
-            PartResult::Rejected { fault, part } => (fault, part),
+        let PartResult::Rejected { fault, mut part } =
+            apply_part(context, part, &calls, settings).await?
+        else {
+            continue;
         };
-        let second = first.split_off(first.len() / 2);
-        match (first.is_empty(), second) {
-            // The part had a single record: the sink rejects this one.
-            (true, refused) => {
-                for PendingChange { in_flight, .. } in refused {
-                    context
-                        .set_aside(in_flight, &FinalFault::from(fault.clone()))
-                        .await?;
-                }
+
+        if part.len() > 1 {
+            let second_half = part.split_off(part.len() / 2);
+            parts.extend([second_half, part]);
+        } else {
+            // The rejected record is alone now.
+            for PendingChange { in_flight, .. } in part {
+                context
+                    .set_aside(in_flight, &FinalFault::from(fault.clone()))
+                    .await?;
             }
-            (false, second) => parts.extend([second, first]),
         }
     }
     Ok(())
@@ -242,81 +243,74 @@ async fn apply_part(
     loop {
         // Fencing: the new owner of a revoked partition applies these changes. Checked before every
         // attempt, because a rebalance can happen between retries.
-        for fenced in part.extract_if(.., |ready| ready.in_flight.ticket.is_fenced()) {
+        for fenced in part.extract_if(.., |pending| pending.in_flight.ticket.is_fenced()) {
             // The source still commits such a record, so that the new owner does not repeat its call.
             if calls.has_succeeded(&fenced.change) {
-                let effect = fenced
-                    .change
-                    .state()
-                    .map_or(Effect::Left, |_| Effect::Applied);
+                let effect = if fenced.change.state().is_some() {
+                    Effect::Applied
+                } else {
+                    Effect::Left
+                };
                 end(context, &fenced.change, fenced.in_flight, &effect);
             }
         }
         if part.is_empty() {
             return Ok(PartResult::Ended);
         }
-        let (changes, sources): (Vec<_>, Vec<_>) = part
+
+        let (changes, records): (Vec<_>, Vec<_>) = part
             .into_iter()
             .map(|PendingChange { change, in_flight }| (change, in_flight))
             .unzip();
         let changes = Arc::new(changes);
-        let spans: Vec<_> = sources
+        let spans: Vec<_> = records
             .iter()
             .map(|in_flight| trace::step(in_flight.ticket.span(), "apply"))
             .collect();
+
         let started = Stopwatch::start();
-        let applied = async {
-            let leaves = |change: &Change| {
-                let ordering = context.ordering.as_ref();
-                matches!(change.kind, ChangeKind::Leave)
-                    && ordering.is_none_or(|it| it.may_hold(&change.feature_id))
-            };
-            if let Some(guard) = &context.removal_guard
-                && changes.iter().any(leaves)
-            {
-                guard.check().await?;
-            }
-            claim(context).await?;
-            let progress = progress(context, &sources);
-            let effects = context
-                .sink
-                .apply_with_progress(Arc::clone(&changes), progress)
-                .await?;
-            Effect::check_count(&effects, changes.len()).map(|()| effects)
-        };
-        let applied = CALLS.scope(Arc::clone(calls), applied).await;
+        let result = CALLS
+            .scope(
+                Arc::clone(calls),
+                write_to_sink(context, &changes, &records),
+            )
+            .await;
         histogram!(metrics::APPLY_DURATION).record(started.elapsed());
         drop(spans);
-        let fault = match applied {
+
+        let fault = match result {
             // The effects are durable: only now may the offsets advance.
             Ok(effects) => {
                 *context.counters.retried.lock() = None;
                 let is_large = changes.len() >= LARGE_BATCH && context.sink.replica().is_some();
                 let context = Arc::clone(context);
                 let end_all = move || {
-                    for ((change, in_flight), effect) in changes.iter().zip(sources).zip(effects) {
+                    for ((change, in_flight), effect) in changes.iter().zip(records).zip(effects) {
                         end(&context, change, in_flight, &effect);
                     }
                 };
-                match is_large {
+                if is_large {
                     // The source waits for the tickets, so the run does not end before this thread.
-                    true => drop(task::spawn_blocking(end_all)),
-                    false => end_all(),
+                    drop(task::spawn_blocking(end_all));
+                } else {
+                    end_all();
                 }
                 return Ok(PartResult::Ended);
             }
             Err(fault) => fault,
         };
+
         // Copies the changes only if the sink still has them.
-        let changes = Arc::unwrap_or_clone(changes).into_iter();
-        part = changes
-            .zip(sources)
+        part = Arc::unwrap_or_clone(changes)
+            .into_iter()
+            .zip(records)
             .map(|(change, in_flight)| PendingChange { change, in_flight })
             .collect();
         // The next attempt leaves out the revoked partition, and meets any other failure again.
         if calls.is_cut_short.swap(false, Ordering::Relaxed) {
             continue;
         }
+
         failures += 1;
         if failures > FULL_DISK_RETRIES && !context.waits_for_room && fault.is_full_disk() {
             return Err(fault);
@@ -343,11 +337,40 @@ async fn apply_part(
     }
 }
 
-/// Returns the feature whose call has failed, or else the first one of a part that is not empty.
+/// Makes one attempt to apply changes, and returns the effect of each.
+async fn write_to_sink(
+    context: &EngineContext,
+    changes: &Arc<Vec<Change>>,
+    records: &[InFlightRecord],
+) -> Result<Vec<Effect>, Fault> {
+    if let Some(guard) = &context.removal_guard
+        && changes.iter().any(|change| {
+            matches!(change.kind, ChangeKind::Leave)
+                && context
+                    .ordering
+                    .as_ref()
+                    .is_none_or(|ordering| ordering.may_hold(&change.feature_id))
+        })
+    {
+        guard.check().await?;
+    }
+    claim_bookmarks(context).await?;
+
+    let effects = context
+        .sink
+        .apply_with_progress(Arc::clone(changes), progress(context, records))
+        .await?;
+    Effect::check_count(&effects, changes.len())?;
+    Ok(effects)
+}
+
+/// Returns the feature whose call has failed, or else the first one. `part` must not be empty.
 fn failed_feature(part: &[PendingChange], calls: &BatchCalls, fault: &Fault) -> String {
-    let mut ids = part.iter().map(|it| &it.change.feature_id);
-    let failed = ids.find(|id| calls.has_failed(id, fault));
-    failed.unwrap_or(&part[0].change.feature_id).clone()
+    part.iter()
+        .map(|pending| &pending.change.feature_id)
+        .find(|id| calls.has_failed(id, fault))
+        .unwrap_or(&part[0].change.feature_id)
+        .clone()
 }
 
 /// Returns the next offset to read in each partition, for sinks that commit offsets with the batch.
@@ -356,25 +379,35 @@ fn failed_feature(part: &[PendingChange], calls: &BatchCalls, fault: &Fault) -> 
 /// batch or an earlier one. Records that later ones have overtaken are the exception. The returned
 /// offset never passes the first of them.
 fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionProgress> {
-    let mut partitions: BTreeMap<i32, PartitionProgress> = BTreeMap::new();
-    let batch = if context.reports_progress { batch } else { &[] };
-    for ticket in batch.iter().map(|in_flight| &in_flight.ticket) {
+    if !context.reports_progress {
+        return Vec::new();
+    }
+
+    let mut partitions = BTreeMap::new();
+    for InFlightRecord { ticket, .. } in batch {
         let partition = ticket.partition();
         let next = ticket.offset() + 1;
-        let new = || PartitionProgress {
-            partition,
-            next,
-            assignment: Arc::clone(ticket.assignment()),
-        };
-        let progress = partitions.entry(partition).or_insert_with(new);
+        let progress = partitions
+            .entry(partition)
+            .or_insert_with(|| PartitionProgress {
+                partition,
+                next,
+                assignment: Arc::clone(ticket.assignment()),
+            });
         progress.next = progress.next.max(next);
     }
+
     // A delayed record in this batch is applied with it, so it does not limit the progress.
-    let place = |record: &InFlightRecord| (record.ticket.partition(), record.ticket.offset());
-    let places = LazyCell::new(|| batch.iter().map(place).collect::<HashSet<_>>());
+    let positions = LazyCell::new(|| {
+        batch
+            .iter()
+            .map(|record| (record.ticket.partition(), record.ticket.offset()))
+            .collect::<HashSet<_>>()
+    });
     for progress in partitions.values_mut() {
-        let is_in_batch = |offset| places.contains(&(progress.partition, offset));
-        if let Some(first) = context.overtaken.first(&progress.assignment, is_in_batch) {
+        if let Some(first) = context.overtaken.first(&progress.assignment, |offset| {
+            positions.contains(&(progress.partition, offset))
+        }) {
             progress.next = progress.next.min(first);
         }
     }
@@ -383,12 +416,14 @@ fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionP
 
 /// Ends the record of a change, with a log event.
 fn end(context: &EngineContext, change: &Change, in_flight: InFlightRecord, effect: &Effect) {
-    // An ordered sink withholds the changes of a revoked partition so. The next owner needs them.
+    // A sink reports the changes of a revoked partition as stale if it has withheld them. Their offsets
+    // must not advance, because the next owner has to apply them.
     if *effect == Effect::Stale && in_flight.ticket.is_fenced() {
         return;
     }
-    if let Effect::Rejected(why) = effect {
-        telemetry::rejected(&change.feature_id, &change.event_id, why);
+
+    if let Effect::Rejected(reason) = effect {
+        telemetry::rejected(&change.feature_id, &change.event_id, reason);
     }
     let outcome = effect.outcome();
     if outcome == Outcome::Applied {
@@ -404,6 +439,7 @@ fn end(context: &EngineContext, change: &Change, in_flight: InFlightRecord, effe
             }
         }
     }
+
     telemetry::finished(outcome.name(), &change.feature_id, &change.event_id);
     context.end(in_flight.ticket, outcome);
 }

@@ -19,8 +19,9 @@ pub(super) struct AreaLabels(Mutex<HashSet<String>>);
 impl AreaLabels {
     /// Counts an applied event for each of its areas.
     pub(super) fn count(&self, areas: &[Arc<str>]) {
-        let labels = areas.iter().map(|area| self.of(area));
-        labels.for_each(|area| counter!(metrics::AREA_EVENTS, "area" => area).increment(1));
+        for area in areas {
+            counter!(metrics::AREA_EVENTS, "area" => self.of(area)).increment(1);
+        }
     }
 
     /// Returns the label of an area.

@@ -16,7 +16,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, FuturesUnordered},
 };
-use geoclaim_common::{Fault, stream::Assignment, telemetry};
+use geoclaim_common::{Fault, stream::Assignment};
 use tokio::sync::mpsc;
 
 use super::{
@@ -28,8 +28,8 @@ use super::{
 };
 use crate::feature_index::{ByHash, hash};
 
-/// Maximum number of records that pass a waiting one. The source remembers each of them, and they
-/// come again after a kill.
+/// Maximum number of records that overtake a waiting one. The source remembers each of them, and they
+/// are delivered again after a crash.
 const MAX_PASSING: u64 = 100_000;
 
 /// A record with slow work.
@@ -73,12 +73,12 @@ pub(super) async fn run(
     slots: PartitionSlots,
 ) -> Result<(), Fault> {
     let context = &context;
-    let parsed = stream::unfold((records, None), |(mut records, latest)| async move {
+    let parsed_records = stream::unfold((records, None), |(mut records, latest)| async move {
         let record = records.recv().await?;
         let latest = record.timestamp.max(latest);
         Some((context.decode(record, latest).await, (records, latest)))
     });
-    let mut parsed = std::pin::pin!(parsed);
+    let mut parsed_records = std::pin::pin!(parsed_records);
     let mut queues = FeatureQueues {
         context: Arc::clone(context),
         ready,
@@ -90,13 +90,14 @@ pub(super) async fn run(
         delayed: 0,
         dropped: None,
     };
+
     let mut has_more = true;
     loop {
         let may_receive = has_more && queues.has_room();
         tokio::select! {
             biased;
             Some((record, result)) = queues.running.next() => queues.finish(record, result?).await,
-            next = parsed.next(), if may_receive => match next {
+            next = parsed_records.next(), if may_receive => match next {
                 Some(next) => queues.receive(next).await,
                 None => has_more = false,
             },
@@ -107,8 +108,11 @@ pub(super) async fn run(
 
 impl FeatureQueues {
     fn has_room(&self) -> bool {
-        let is_near = |first: &u64| self.received - first < MAX_PASSING;
-        self.waiting.len() < MAX_WAITING && self.waiting.first().is_none_or(is_near)
+        self.waiting.len() < MAX_WAITING
+            && self
+                .waiting
+                .first()
+                .is_none_or(|first| self.received - first < MAX_PASSING)
     }
 
     /// Starts a record, or queues it behind a running one of its feature.
@@ -117,6 +121,7 @@ impl FeatureQueues {
         let number = self.received;
         let key = record.in_flight.record.key.as_deref().unwrap_or_default();
         let feature = record.feature.unwrap_or_else(|| hash(key));
+
         if let Some(queue) = self.queues.get_mut(&feature) {
             self.context.overtaken.add(&record.in_flight.ticket);
             self.waiting.insert(number);
@@ -133,6 +138,7 @@ impl FeatureQueues {
         if self.is_after_drop(ticket.assignment(), ticket.offset()) {
             return false;
         }
+
         let running = RunningRecord {
             feature,
             number,
@@ -147,13 +153,16 @@ impl FeatureQueues {
             }
             Processing::Slow(work) => work,
         };
+
         // Before any later record continues: a sink that commits offsets must not commit past this one.
-        let overtaken = &self.context.overtaken;
-        overtaken.add_offset(&running.assignment, running.offset);
+        self.context
+            .overtaken
+            .add_offset(&running.assignment, running.offset);
         self.waiting.insert(number);
         let context = Arc::clone(&self.context);
         let slots = self.slots.clone();
         self.running.push(Box::pin(async move {
+            // The first `await` waits for a slot and for memory, and the second one for the work.
             let (result, _slot) = context.start(work, &slots).await.await;
             (running, result)
         }));
@@ -169,6 +178,7 @@ impl FeatureQueues {
             result => self.pass_on(result).await,
         }
         self.waiting.remove(&record.number);
+
         let mut queue = self.queues.remove(&record.feature).unwrap_or_default();
         while let Some((number, next)) = queue.pop_front() {
             self.waiting.remove(&number);
@@ -181,12 +191,11 @@ impl FeatureQueues {
 
     /// Lets a record wait for its missing body.
     fn delay(&mut self, mut record: RunningRecord, delayed: DelayedRecord) {
-        // One line for an outage: others can start to wait while this one does.
+        // Only the first waiting record is logged, so that an outage does not flood the log.
         if self.delayed == 0 {
-            let feature_id = &delayed.request.wanted.envelope.feature_id;
-            let longest = self.context.retry.fresh_window;
-            telemetry::body_awaited(feature_id, &delayed.failed.fault, longest);
+            delayed.log_wait(&self.context);
         }
+
         self.delayed += 1;
         record.is_delayed = true;
         let context = Arc::clone(&self.context);
@@ -220,8 +229,8 @@ impl FeatureQueues {
     }
 
     fn is_after_drop(&self, assignment: &Arc<Assignment>, offset: i64) -> bool {
-        self.dropped
-            .as_ref()
-            .is_some_and(|(of, first)| Arc::ptr_eq(of, assignment) && *first < offset)
+        self.dropped.as_ref().is_some_and(|(dropped_from, first)| {
+            Arc::ptr_eq(dropped_from, assignment) && *first < offset
+        })
     }
 }

@@ -39,7 +39,7 @@ struct CalledRecord {
     key: InFlightKey,
 }
 
-/// The place of a change in its batch, and the result of its call.
+/// The index of a change in its batch, and the result of its call.
 type EndedCall = (usize, Result<(), Fault>);
 
 /// The calls for one batch, through all its retries and parts.
@@ -48,57 +48,67 @@ pub(super) struct BatchCalls {
     counters: Arc<ConsumeCounters>,
     ordering: Option<Arc<dyn OrderingFilter>>,
     /// The last call for each feature.
-    ended: Mutex<HashMap<String, EndedCall>>,
+    last_calls: Mutex<HashMap<String, EndedCall>>,
     /// Whether the last attempt has left out a change of a revoked partition.
     pub(super) is_cut_short: AtomicBool,
 }
 
 impl BatchCalls {
     pub(super) fn of(context: &EngineContext, batch: &[PendingChange]) -> Arc<Self> {
-        let record = |PendingChange { change, in_flight }: &PendingChange| CalledRecord {
-            feature_id: change.feature_id.clone(),
-            position: change.position,
-            span: in_flight.ticket.span().clone(),
-            assignment: Arc::clone(in_flight.ticket.assignment()),
-            key: in_flight.ticket.key,
+        // A copy makes no calls, so its large batches need not be tracked.
+        let batch = if context.sink.replica().is_some() {
+            &[]
+        } else {
+            batch
         };
-        // A replica makes no calls, and has large batches.
-        let batch = context.sink.replica().map_or(batch, |_| &[]);
+        let records = batch
+            .iter()
+            .map(|PendingChange { change, in_flight }| CalledRecord {
+                feature_id: change.feature_id.clone(),
+                position: change.position,
+                span: in_flight.ticket.span().clone(),
+                assignment: Arc::clone(in_flight.ticket.assignment()),
+                key: in_flight.ticket.key,
+            })
+            .collect();
+
         Arc::new(Self {
-            records: batch.iter().map(record).collect(),
+            records,
             counters: Arc::clone(&context.counters),
             ordering: context.ordering.clone(),
-            ended: Mutex::default(),
+            last_calls: Mutex::default(),
             is_cut_short: AtomicBool::new(false),
         })
     }
 
     /// Returns whether the last call for a feature has ended with this fault.
     pub(super) fn has_failed(&self, feature_id: &str, fault: &Fault) -> bool {
-        matches!(self.ended.lock().get(feature_id), Some((_, Err(own))) if own == fault)
+        matches!(self.last_calls.lock().get(feature_id), Some((_, Err(last_fault))) if last_fault == fault)
     }
 
     /// Returns whether the call for a change has succeeded, or that for a later one of its feature has begun.
     pub(super) fn has_succeeded(&self, change: &Change) -> bool {
-        let ended = self.ended.lock();
-        let Some((last, result)) = ended.get(&change.feature_id) else {
+        let last_calls = self.last_calls.lock();
+        let Some((last, result)) = last_calls.get(&change.feature_id) else {
             return false;
         };
-        let called = &self.records[..*last + usize::from(result.is_ok())];
-        called
+        self.records[..*last + usize::from(result.is_ok())]
             .iter()
             .any(|record| record.position == change.position)
     }
 
-    /// Returns the place of a change in the batch, unless another member has its partition now.
-    fn place_of(&self, change: &Change) -> Option<usize> {
-        let place = self.records.iter().position(|it| {
-            it.position == change.position
-                && it.feature_id == change.feature_id
-                && !it.assignment.is_revoked()
-        });
-        // A row of the state has no assignment that could be revoked.
-        place.filter(|_| self.ordering.as_ref().is_none_or(|it| it.owns(change)))
+    /// Returns the index of a change in the batch, unless another member has its partition now.
+    fn index_of(&self, change: &Change) -> Option<usize> {
+        let index = self.records.iter().position(|record| {
+            record.position == change.position
+                && record.feature_id == change.feature_id
+                && !record.assignment.is_revoked()
+        })?;
+        // A row of the state has no assignment that could be revoked, so the ordering filter is asked too.
+        self.ordering
+            .as_ref()
+            .is_none_or(|ordering| ordering.owns(change))
+            .then_some(index)
     }
 }
 
@@ -114,26 +124,33 @@ pub async fn call_once(
     let Ok(calls) = CALLS.try_with(Arc::clone) else {
         return call.await;
     };
-    let Some(place) = calls.place_of(change) else {
+    let Some(index) = calls.index_of(change) else {
         calls.is_cut_short.store(true, Ordering::Relaxed);
         return Err(Fault::unavailable("the partition has been revoked"));
     };
-    let last = calls.ended.lock().get(&change.feature_id).cloned();
+
+    let last = calls.last_calls.lock().get(&change.feature_id).cloned();
     match last {
-        // That includes a removal which only the retry passes on. It would undo the later change.
-        Some((at, _)) if at > place => return Ok(()),
-        Some((at, result)) if at == place && !result.as_ref().is_err_and(is_retried) => {
+        // A later change of the feature was called already, and this call would undo it. That can
+        // happen to a removal which the first attempt did not pass on.
+        Some((last_index, _)) if last_index > index => return Ok(()),
+        Some((last_index, result))
+            if last_index == index && !result.as_ref().is_err_and(is_retried) =>
+        {
             return result;
         }
         _ => {}
     }
-    let result = call.instrument(calls.records[place].span.clone()).await;
+
+    let result = call.instrument(calls.records[index].span.clone()).await;
     if result.is_ok() {
-        // The record ends only with its batch, but is not what that waits for.
-        calls.counters.in_flight.end_work(calls.records[place].key);
+        // The record stays in flight until its batch ends, but must not be reported as stuck.
+        calls.counters.in_flight.end_work(calls.records[index].key);
     }
-    let ended = (place, result.clone());
-    calls.ended.lock().insert(change.feature_id.clone(), ended);
+    calls
+        .last_calls
+        .lock()
+        .insert(change.feature_id.clone(), (index, result.clone()));
     result
 }
 

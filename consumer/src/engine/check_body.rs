@@ -49,9 +49,13 @@ pub(super) fn examine(
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
     let options = options_for(crs);
-    let (extent, members) = measured(body.bytes(), &options)?;
-    let extent = check_extent(envelope, extent, body.bytes(), &options)?;
-    let declared = envelope.bbox.filter(|_| !envelope.suspect);
+    let (extent, members) = measure_body(body.bytes(), &options)?;
+    check_extent(envelope, &extent, body.bytes(), &options)?;
+    let declared = if envelope.suspect {
+        None
+    } else {
+        envelope.bbox
+    };
     locate(body, crs, (extent, members), declared, areas)
 }
 
@@ -62,8 +66,8 @@ pub(super) fn examine_alone(
     declared: Option<Bbox>,
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
-    let found = measured(body.bytes(), &options_for(crs))?;
-    locate(body, crs, found, declared, areas)
+    let measurement = measure_body(body.bytes(), &options_for(crs))?;
+    locate(body, crs, measurement, declared, areas)
 }
 
 fn options_for(crs: BodyCrs) -> MeasureOptions {
@@ -72,6 +76,7 @@ fn options_for(crs: BodyCrs) -> MeasureOptions {
     options
 }
 
+/// Finds the areas that a measured body meets, and returns the resulting change.
 fn locate(
     body: BodyBytes,
     crs: BodyCrs,
@@ -80,14 +85,14 @@ fn locate(
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
     let mut options = options_for(crs);
-    // The publisher can have settled long edges, whose direction the body does not show. A box
-    // with all longitudes settles nothing, and neither does a planar one.
+    // The body does not show which way an edge of more than 180° runs, but the publisher's bbox can
+    // show that it crosses the antimeridian. A bbox that spans all longitudes shows nothing.
     if extent.suspect
         && let Some(declared) = declared
         && declared.east() - declared.west() < 360.0
     {
         options.long_edges = LongEdges::Cross;
-        let crossing = measured(body.bytes(), &options)?.0.bbox;
+        let crossing = measure_body(body.bytes(), &options)?.0.bbox;
         if crossing.is_some_and(|bbox| declared.contains(&bbox, TOLERANCE_DEGREES)) {
             extent.bbox = crossing;
         }
@@ -96,30 +101,34 @@ fn locate(
     let Some(bbox) = &extent.bbox else {
         return Ok(Some(ChangeKind::Leave));
     };
-    let bbox = declared.as_ref().filter(|_| extent.suspect).unwrap_or(bbox);
-    let met = match (areas.written_for(crs), extent.crossing_middle()) {
+    let bbox = match &declared {
+        Some(declared) if extent.suspect => declared,
+        _ => bbox,
+    };
+    let met_areas = match (areas.written_for(crs), extent.crossing_middle()) {
         (Some(written), None) => written.met_by(body.bytes()),
         (_, middle) => refine_around(middle, body.bytes(), bbox, areas.all(), &options.scan),
-    };
-    let met = met.map_err(|error| no_good(&error))?;
-    Ok(change_of(body, crs, (extent, members), &met, areas))
+    }
+    .map_err(invalid_geojson)?;
+    Ok(change_of(body, crs, (extent, members), &met_areas, areas))
 }
 
-/// Returns the change for a body that meets the areas at the positions `met`, or `None` if none of
+/// Returns the change for a body that meets the areas with the indices `met_areas`, or `None` if none of
 /// these is selected.
 fn change_of(
     body: BodyBytes,
     crs: BodyCrs,
     (extent, members): (Extent, MemberRanges),
-    met: &BTreeSet<usize>,
+    met_areas: &BTreeSet<usize>,
     areas: &Arc<AreaSet>,
 ) -> Option<ChangeKind> {
-    if met.is_empty() {
+    if met_areas.is_empty() {
         return Some(ChangeKind::Leave);
     }
+
     let state = FeatureState {
-        areas: areas.all().names(met),
-        areas_digest: areas.digest_of(met),
+        areas: areas.all().names(met_areas),
+        areas_digest: areas.digest_of(met_areas),
         area_set: Arc::clone(areas),
         clipped_to: None,
         crs,
@@ -127,8 +136,9 @@ fn change_of(
         extent,
         members,
     };
-    let is_wanted = areas.wants(&state.areas);
-    is_wanted.then(|| ChangeKind::Upsert(Box::new(state)))
+    areas
+        .wants(&state.areas)
+        .then(|| ChangeKind::Upsert(Box::new(state)))
 }
 
 /// Compares the chunks of a body that are near the areas with the areas. Returns the same as
@@ -141,8 +151,9 @@ pub(super) fn examine_partial(
     table: &ChunkTable,
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
-    let (met, members) =
-        refine_reduced(body.text(), &table.bbox, areas.all()).map_err(|error| no_good(&error))?;
+    let (met_areas, members) =
+        refine_reduced(body.text(), &table.bbox, areas.all()).map_err(invalid_geojson)?;
+
     let extent = Extent {
         kind: members.kind,
         bbox: Some(table.bbox),
@@ -153,27 +164,26 @@ pub(super) fn examine_partial(
     };
     let body = BodyBytes::Partial(Arc::new(body));
     let crs = BodyCrs::IgnoredMember;
-    Ok(change_of(body, crs, (extent, members), &met, areas))
+    Ok(change_of(body, crs, (extent, members), &met_areas, areas))
 }
 
-fn measured(body: &[u8], options: &MeasureOptions) -> Result<(Extent, MemberRanges), Fault> {
-    measure(body, options).map_err(|error| no_good(&error))
+fn measure_body(body: &[u8], options: &MeasureOptions) -> Result<(Extent, MemberRanges), Fault> {
+    measure(body, options).map_err(invalid_geojson)
 }
 
-fn no_good(error: &ScanError) -> Fault {
+fn invalid_geojson(error: ScanError) -> Fault {
     Fault::malformed(format!("invalid GeoJSON: {error}"))
 }
 
 /// Checks bbox, cells and vertex count. Members that the envelope does not have are not checked.
 fn check_extent(
     envelope: &Envelope,
-    extent: Extent,
+    extent: &Extent,
     body: &[u8],
     options: &MeasureOptions,
-) -> Result<Extent, Fault> {
-    if let Some(declared) = envelope
-        .vertex_count
-        .filter(|declared| *declared != extent.vertex_count)
+) -> Result<(), Fault> {
+    if let Some(declared) = envelope.vertex_count
+        && declared != extent.vertex_count
     {
         let detail = format!(
             "the envelope declares {declared} vertices, the body has {}",
@@ -181,25 +191,27 @@ fn check_extent(
         );
         return Err(Fault::new(FaultKind::Mismatch, detail));
     }
+
     let Some(declared) = envelope.bbox else {
-        return Ok(extent);
+        return Ok(());
     };
     // An earlier release has computed the box with another definition of the system.
     if matches!(options.scan.crs, BodyCrs::Epsg(epsg) if reproject::is_corrected(epsg)) {
-        return Ok(extent);
+        return Ok(());
     }
-    let is_held = extent
+
+    let contains_bbox = extent
         .bbox
         .as_ref()
         .is_none_or(|actual| declared.contains(actual, TOLERANCE_DEGREES));
     // A correct bbox need not contain the smallest bbox of the body. One example is a planar bbox
     // of a body that crosses the antimeridian. So check each part of the body.
-    let is_held = is_held
-        || holds(body, &declared, TOLERANCE_DEGREES, &options.scan)
-            .map_err(|error| no_good(&error))?;
-    if is_held {
-        return check_cells(envelope, body, options).map(|()| extent);
+    if contains_bbox
+        || holds(body, &declared, TOLERANCE_DEGREES, &options.scan).map_err(invalid_geojson)?
+    {
+        return check_cells(envelope, body, options);
     }
+
     let actual = extent.bbox.map(|bbox| bbox.to_string()).unwrap_or_default();
     let detail =
         format!("the envelope's bbox {declared} does not contain the body's bbox {actual}");
@@ -213,9 +225,7 @@ fn check_cells(envelope: &Envelope, body: &[u8], options: &MeasureOptions) -> Re
     let Some(cover) = envelope.cells.as_ref().and(envelope.cover().ok().flatten()) else {
         return Ok(());
     };
-    if cover::holds(body, &cover, TOLERANCE_DEGREES, &options.scan)
-        .map_err(|error| no_good(&error))?
-    {
+    if cover::holds(body, &cover, TOLERANCE_DEGREES, &options.scan).map_err(invalid_geojson)? {
         return Ok(());
     }
     let detail = "the cells of the envelope's cover do not contain the whole body";

@@ -16,7 +16,7 @@ use super::ordering::{Admission, SubmittedRecord, UNDECIDED_PAUSE};
 use super::record::{EngineContext, InFlightRecord, ParsedRecord, RecordStep};
 use super::{check_body, prefilter::tombstone_event_id, ticket::RecordTicket};
 use crate::{
-    Bookmarks, ConsumeOrder,
+    ConsumeOrder,
     areas::{AreaMatch, AreaSet},
     dead_letter::redriven_from,
     feature_index::hash,
@@ -30,15 +30,19 @@ impl EngineContext {
     pub(super) fn receive(&self, incoming: IncomingRecord) -> InFlightRecord {
         let ticket = incoming.ticket;
         let timestamp = incoming.timestamp;
-        let headers = incoming.headers;
-        let span = trace::process(&self.topic, ticket.partition(), ticket.offset(), &headers);
-        let record = OutgoingRecord {
-            key: incoming.key,
-            value: incoming.value,
-            headers,
-        };
+        let span = trace::process(
+            &self.topic,
+            ticket.partition(),
+            ticket.offset(),
+            &incoming.headers,
+        );
+
         InFlightRecord {
-            record,
+            record: OutgoingRecord {
+                key: incoming.key,
+                value: incoming.value,
+                headers: incoming.headers,
+            },
             absence: None,
             timestamp,
             defect: incoming.defect,
@@ -68,7 +72,8 @@ impl EngineContext {
             ticket,
             ..
         } = &in_flight;
-        let here = LogPosition {
+
+        let own_position = LogPosition {
             partition: ticket.partition(),
             offset: ticket.offset(),
             timestamp: *timestamp,
@@ -79,49 +84,68 @@ impl EngineContext {
         let original = redriven_from(&record.headers);
         let position = original.unwrap_or(LogPosition {
             // Rows are not in the order of their records.
-            timestamp: self.rows.map_or(latest, |_| *timestamp),
-            ..here
-        });
-        let is_loaded = |marks: &Arc<Bookmarks>| marks.is_replay && marks.begin_after(&here);
-        let mut feature = None;
-        let step = match (&record.value, defect) {
-            // Fencing: the new owner of the partition processes this record.
-            _ if ticket.is_fenced() => Err(Fault::new(
-                FaultKind::Fenced,
-                "the partition has been revoked",
-            )),
-            // The ledger lacks the events that a load has stood for.
-            _ if self.bookmarks.as_ref().is_some_and(is_loaded) => {
-                Ok(RecordStep::End(Outcome::Duplicate))
-            }
-            (_, Some(defect)) => Err(defect.fault.clone()),
-            (Some(value), None) => match Envelope::decode_shared(value) {
-                Ok(envelope) => {
-                    trace::identify(ticket.span(), &envelope);
-                    if self.order == ConsumeOrder::Feature {
-                        feature = Some(hash(&envelope.feature_id));
-                    }
-                    match self.early_end(&envelope, ticket, here, original).await {
-                        Ok(None) => self.filter(envelope, position),
-                        Ok(Some(outcome)) => Ok(RecordStep::End(outcome)),
-                        Err(fault) => Err(fault),
-                    }
-                }
-                Err(fault) => Err(fault),
+            timestamp: if self.rows.is_some() {
+                *timestamp
+            } else {
+                latest
             },
-            (None, None) => {
-                let tombstone = || self.tombstone(record.key.as_deref(), here, position);
-                match absence.map_or_else(tombstone, |change| Ok(*change)) {
-                    Ok(change) if self.ordering.is_some() => {
-                        let deletion = Envelope::deleted(&change.feature_id, &change.event_id);
-                        trace::identify(ticket.span(), &deletion);
-                        let end = self.early_end(&deletion, ticket, here, original).await;
-                        end.map(|end| end.map_or(RecordStep::Tell(change), RecordStep::End))
-                    }
-                    change => change.map(RecordStep::Tell),
+            ..own_position
+        });
+
+        let mut feature = None;
+        let step = async {
+            // Fencing: the new owner of the partition processes this record.
+            if ticket.is_fenced() {
+                return Err(Fault::new(
+                    FaultKind::Fenced,
+                    "the partition has been revoked",
+                ));
+            }
+            // The sink got the effect of earlier events by a load of the state, so its ledger cannot
+            // recognise them in a replay.
+            if let Some(bookmarks) = &self.bookmarks
+                && bookmarks.is_replay
+                && bookmarks.begin_after(&own_position)
+            {
+                return Ok(RecordStep::End(Outcome::Duplicate));
+            }
+            if let Some(defect) = defect {
+                return Err(defect.fault.clone());
+            }
+
+            if let Some(value) = &record.value {
+                let envelope = Envelope::decode_shared(value)?;
+                trace::identify(ticket.span(), &envelope);
+                if self.order == ConsumeOrder::Feature {
+                    feature = Some(hash(&envelope.feature_id));
+                }
+                return match self
+                    .early_end(&envelope, ticket, own_position, original)
+                    .await?
+                {
+                    Some(outcome) => Ok(RecordStep::End(outcome)),
+                    None => self.filter(envelope, position),
+                };
+            }
+
+            let change = match absence {
+                Some(change) => *change,
+                None => self.tombstone(record.key.as_deref(), own_position, position)?,
+            };
+            if self.ordering.is_some() {
+                let deletion = Envelope::deleted(&change.feature_id, &change.event_id);
+                trace::identify(ticket.span(), &deletion);
+                if let Some(outcome) = self
+                    .early_end(&deletion, ticket, own_position, original)
+                    .await?
+                {
+                    return Ok(RecordStep::End(outcome));
                 }
             }
-        };
+            Ok(RecordStep::Apply(change))
+        }
+        .await;
+
         // The retry window of a missing body starts here. The event time says nothing about the upload.
         let since = timestamp.unwrap_or_else(|| self.clock.now());
         ParsedRecord {
@@ -129,7 +153,7 @@ impl EngineContext {
             since,
             position,
             feature,
-            step: step.unwrap_or_else(RecordStep::Bad),
+            step: step.unwrap_or_else(RecordStep::Fail),
         }
     }
 
@@ -141,11 +165,12 @@ impl EngineContext {
         position: LogPosition,
         original: Option<LogPosition>,
     ) -> Result<Option<Outcome>, Fault> {
-        // A row of the state has won already.
-        let Some(ordering) = self.ordering.as_ref().filter(|_| self.rows.is_none()) else {
-            let is_stale = original.is_some_and(|at| self.is_overtaken(envelope, &at));
+        // A row of the state is the latest event of its feature, so it needs no ordering filter.
+        let (Some(ordering), None) = (&self.ordering, self.rows) else {
+            let is_stale = original.is_some_and(|original| self.is_overtaken(envelope, &original));
             return Ok(is_stale.then_some(Outcome::Stale));
         };
+
         let feature_id = envelope.feature_id.as_bytes();
         let is_deletion = envelope.content == Content::Deleted;
         let record = SubmittedRecord {
@@ -159,6 +184,7 @@ impl EngineContext {
             is_deletion,
             is_listed: self.features.known().has(feature_id),
         };
+
         while !ticket.is_fenced() && !self.overtaken.has_dropped_before(ticket) {
             match ordering.judge(&record, original)? {
                 Admission::Passes => return Ok(None),
@@ -170,9 +196,12 @@ impl EngineContext {
                 Admission::Undecided => Box::pin(tokio::time::sleep(UNDECIDED_PAUSE)).await,
             }
         }
+
         self.overtaken.add(ticket);
-        let detail = "the partition is being revoked";
-        Err(Fault::new(FaultKind::Fenced, detail))
+        Err(Fault::new(
+            FaultKind::Fenced,
+            "the partition is being revoked",
+        ))
     }
 
     /// Counts what the prefilter counts for a record that it skips.
@@ -180,8 +209,9 @@ impl EngineContext {
         if let Content::Claim(claim) = &envelope.content {
             self.counters.count_saved(claim.stored_length());
         }
-        let is_placeless = envelope.vertex_count == Some(0) && envelope.content != Content::Deleted;
-        if is_placeless && outcome == Outcome::Discarded {
+        let lacks_geometry =
+            envelope.vertex_count == Some(0) && envelope.content != Content::Deleted;
+        if lacks_geometry && outcome == Outcome::Discarded {
             self.counters.omissions.count_without_geometry();
         }
     }
@@ -189,8 +219,9 @@ impl EngineContext {
     /// Returns whether a redriven event is older than one that the sink does not know. The consumer
     /// has discarded that event, or the topic had deleted it before the sink's first record.
     fn is_overtaken(&self, envelope: &Envelope, original: &LogPosition) -> bool {
-        let began_later = |bookmarks: &Arc<Bookmarks>| bookmarks.skips_redrive(original);
-        self.bookmarks.as_ref().is_some_and(began_later)
+        self.bookmarks
+            .as_ref()
+            .is_some_and(|bookmarks| bookmarks.skips_redrive(original))
             || self.features.has_left_after(&envelope.feature_id, original)
     }
 
@@ -198,7 +229,7 @@ impl EngineContext {
     pub(super) fn tombstone(
         &self,
         key: Option<&[u8]>,
-        here: LogPosition,
+        own_position: LogPosition,
         position: LogPosition,
     ) -> Result<Change, Fault> {
         let feature_id = key
@@ -210,10 +241,10 @@ impl EngineContext {
             &feature_id,
             limits::FEATURE_ID_BYTES,
         )?;
-        let event_id = tombstone_event_id(&self.topic, &here);
+
         Ok(Change {
             feature_id,
-            event_id,
+            event_id: tombstone_event_id(&self.topic, &own_position),
             version: None,
             occurred_at: None,
             position,
@@ -233,8 +264,9 @@ impl EngineContext {
         if self.is_unproven(&envelope, &position, reach) {
             add(&self.counters.unproven, 1);
         }
+
         match (envelope.content.clone(), reach) {
-            (Content::Deleted, _) => Ok(RecordStep::Tell(Change::new(
+            (Content::Deleted, _) => Ok(RecordStep::Apply(Change::new(
                 envelope,
                 position,
                 ChangeKind::Delete,
@@ -243,14 +275,15 @@ impl EngineContext {
                 if let Content::Claim(claim) = content {
                     self.counters.count_saved(claim.stored_length());
                 }
+                if reach == AreaMatch::Unselected {
+                    return Ok(RecordStep::End(Outcome::Discarded));
+                }
                 // Outside all areas, the sink must learn that the feature has left.
-                let is_elsewhere = reach == AreaMatch::Unselected;
-                let told = || RecordStep::Tell(Change::new(envelope, position, ChangeKind::Leave));
-                Ok(if is_elsewhere {
-                    RecordStep::End(Outcome::Discarded)
-                } else {
-                    told()
-                })
+                Ok(RecordStep::Apply(Change::new(
+                    envelope,
+                    position,
+                    ChangeKind::Leave,
+                )))
             }
             // A newer version was discarded: the feature has left, and this version arrives late.
             (_, AreaMatch::Selected)
@@ -262,11 +295,14 @@ impl EngineContext {
                 Ok(RecordStep::End(Outcome::Stale))
             }
             (Content::Claim(claim), AreaMatch::Selected) => {
-                Ok(RecordStep::Fetch(matched(envelope, areas)?, claim))
+                Ok(RecordStep::Fetch(matched_envelope(envelope, areas)?, claim))
             }
             (Content::Inline(inline), AreaMatch::Selected) => {
                 let body = BodyBytes::Inline(inline.bytes);
-                Ok(RecordStep::Examine(matched(envelope, areas)?, body))
+                Ok(RecordStep::Examine(
+                    matched_envelope(envelope, areas)?,
+                    body,
+                ))
             }
         }
     }
@@ -278,6 +314,7 @@ impl EngineContext {
             .timestamp
             .and_then(|time| generated_at(&envelope.event_id, time));
         let may_lack_versions = &self.counters.may_lack_versions;
+
         if self.features.take_newcomer(&envelope.feature_id) {
             let enters = envelope.content != Content::Deleted;
             let is_unproven = may_be_known(envelope.version, created_at, self.knows_since);
@@ -286,11 +323,12 @@ impl EngineContext {
             }
             return enters && is_unproven;
         }
+
         // A feature that has entered without a look-up can have had a higher version far away.
         let may_be_late = envelope.version.is_some()
             && self.knows_since.is_some()
             && may_lack_versions.load(Ordering::Relaxed);
-        // An event that its source has named can be a retry at any time.
+        // An event id that the source has chosen contains no time, so it can always be that of a retry.
         let may_be_retry = (created_at <= self.knows_since || may_be_late) && self.rows.is_none();
         match reach {
             // The sink may know the feature only by an event after its load, such as a deletion.
@@ -314,7 +352,10 @@ impl EngineContext {
     }
 }
 
-fn matched(envelope: Envelope, areas: Arc<AreaSet>) -> Result<Box<MatchedEnvelope>, Fault> {
+fn matched_envelope(
+    envelope: Envelope,
+    areas: Arc<AreaSet>,
+) -> Result<Box<MatchedEnvelope>, Fault> {
     Ok(Box::new(MatchedEnvelope {
         crs: check_body::crs_of(&envelope)?,
         envelope,

@@ -21,18 +21,21 @@ impl DelayedOffsets {
 
     /// Adds the record at an offset.
     pub(super) fn add_offset(&self, assignment: &Arc<Assignment>, offset: i64) {
-        let mut all = self.0.lock();
-        all.retain(|(of, _)| !of.is_revoked());
-        match all.iter_mut().find(|(of, _)| Arc::ptr_eq(of, assignment)) {
+        let mut assignments = self.0.lock();
+        assignments.retain(|(owner, _)| !owner.is_revoked());
+        match assignments
+            .iter_mut()
+            .find(|(owner, _)| Arc::ptr_eq(owner, assignment))
+        {
             Some((_, offsets)) => offsets.extend([offset]),
-            None => all.push((Arc::clone(assignment), [offset].into())),
+            None => assignments.push((Arc::clone(assignment), [offset].into())),
         }
     }
 
     /// Removes a record that has ended.
     pub(super) fn remove(&self, assignment: &Arc<Assignment>, offset: i64) {
-        self.0.lock().retain_mut(|(of, offsets)| {
-            if Arc::ptr_eq(of, assignment) {
+        self.0.lock().retain_mut(|(owner, offsets)| {
+            if Arc::ptr_eq(owner, assignment) {
                 offsets.remove(&offset);
             }
             !offsets.is_empty()
@@ -41,28 +44,33 @@ impl DelayedOffsets {
 
     /// Returns whether a record was added, and has not ended.
     pub(super) fn has(&self, assignment: &Arc<Assignment>, offset: i64) -> bool {
-        let all = self.0.lock();
-        all.iter()
-            .any(|(of, offsets)| Arc::ptr_eq(of, assignment) && offsets.contains(&offset))
+        self.0
+            .lock()
+            .iter()
+            .any(|(owner, offsets)| Arc::ptr_eq(owner, assignment) && offsets.contains(&offset))
     }
 
-    /// Returns the lowest unfinished offset of an assignment. Ignores offsets for which `ends`
+    /// Returns the lowest unfinished offset of an assignment. Ignores offsets for which `is_ignored`
     /// returns true.
     pub(super) fn first(
         &self,
         assignment: &Arc<Assignment>,
-        ends: impl Fn(i64) -> bool,
+        is_ignored: impl Fn(i64) -> bool,
     ) -> Option<i64> {
-        let all = self.0.lock();
-        let (_, offsets) = all.iter().find(|(of, _)| Arc::ptr_eq(of, assignment))?;
-        offsets.iter().copied().find(|offset| !ends(*offset))
+        let assignments = self.0.lock();
+        let (_, offsets) = assignments
+            .iter()
+            .find(|(owner, _)| Arc::ptr_eq(owner, assignment))?;
+        offsets.iter().copied().find(|offset| !is_ignored(*offset))
     }
 
     /// Returns whether an earlier record may be left to the next owner of the partition.
     pub(super) fn has_dropped_before(&self, ticket: &RecordTicket) -> bool {
         let assignment = ticket.assignment();
-        let is_earlier = |offset| offset < ticket.offset();
-        assignment.is_ending() && self.first(assignment, |_| false).is_some_and(is_earlier)
+        assignment.is_ending()
+            && self
+                .first(assignment, |_| false)
+                .is_some_and(|offset| offset < ticket.offset())
     }
 }
 
@@ -79,9 +87,9 @@ mod tests {
         let (sender, _receiver) = tokio::sync::mpsc::unbounded_channel();
         let a = Arc::new(Assignment::default());
         let b = Arc::new(Assignment::default());
-        let ticket = |of: &Arc<Assignment>, offset| {
+        let ticket = |owner: &Arc<Assignment>, offset| {
             RecordTicket::new(
-                Ticket::new(0, offset, 0, Arc::clone(of), sender.clone()),
+                Ticket::new(0, offset, 0, Arc::clone(owner), sender.clone()),
                 Timestamp::from_millis(0),
                 &Arc::default(),
                 tracing::Span::none(),

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     areas::boxes_meet,
-    resolve::{BodyReservation, PartialBody, rest_while_assigned},
+    resolve::{BodyReservation, PartialBody, sleep_while_assigned},
     sink::{ChangeKind, MatchedEnvelope, Sink as _},
 };
 
@@ -56,25 +56,29 @@ impl EngineContext {
         reservation: &Arc<BodyReservation>,
         patch_bytes: Option<u64>,
     ) -> ChunkResult {
-        let BodyRequest { wanted, claim, .. } = request;
-        if !self.can_fetch_chunks(wanted, *claim).await {
+        let BodyRequest { event, claim, .. } = request;
+        if !self.can_fetch_chunks(event, *claim).await {
             return ChunkResult::NeedsWholeBody;
         }
+
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let examining = self.examine_chunks(wanted, *claim, reservation, patch_bytes);
-            let fault = match examining.await {
+            let fault = match self
+                .examine_chunks(event, *claim, reservation, patch_bytes)
+                .await
+            {
                 Ok(result) => return result,
                 Err(fault) => fault,
             };
+
             match fault.kind {
                 // The body is missing. The fetch of the whole body waits for it.
                 FaultKind::Missing => return ChunkResult::NeedsWholeBody,
                 FaultKind::Unavailable if attempts < MAX_ATTEMPTS => {
                     telemetry::retried("fetch chunks", &fault, attempts);
                     let assignment = request.in_flight.ticket.assignment();
-                    if !rest_while_assigned(assignment, pause(attempts, &self.retry)).await {
+                    if !sleep_while_assigned(assignment, pause(attempts, &self.retry)).await {
                         return ChunkResult::NeedsWholeBody;
                     }
                 }
@@ -89,17 +93,18 @@ impl EngineContext {
 
     /// Returns whether the body has chunks that can be fetched, and the fetch is likely to save
     /// bytes.
-    async fn can_fetch_chunks(&self, wanted: &MatchedEnvelope, claim: ClaimCheck) -> bool {
+    async fn can_fetch_chunks(&self, event: &MatchedEnvelope, claim: ClaimCheck) -> bool {
         let is_large = claim.stored_length() >= self.partial_fetch_bytes;
         let has_table = claim.encoded.is_some_and(|stored| stored.chunks.is_some());
-        let is_wgs84 = !matches!(wanted.crs, BodyCrs::Epsg(_));
+        let is_wgs84 = !matches!(event.crs, BodyCrs::Epsg(_));
         if !is_large || !has_table || !is_wgs84 || !self.sink.takes_parts() {
             return false;
         }
-        let Ok(Some(cover)) = wanted.envelope.cover() else {
+
+        let Ok(Some(cover)) = event.envelope.cover() else {
             return false;
         };
-        let Some(boxes) = wanted.areas.all().boxes_near(cover.bbox()) else {
+        let Some(boxes) = event.areas.all().boxes_near(cover.bbox()) else {
             return false;
         };
         if claim.stored_length() < MAX_ESTIMATED_BYTES && is_mostly_near(&cover, &boxes) {
@@ -110,43 +115,43 @@ impl EngineContext {
 
     async fn examine_chunks(
         &self,
-        wanted: &MatchedEnvelope,
+        event: &MatchedEnvelope,
         claim: ClaimCheck,
         reservation: &Arc<BodyReservation>,
         patch_bytes: Option<u64>,
     ) -> Result<ChunkResult, Fault> {
-        let areas = Arc::clone(&wanted.areas);
         let started = Stopwatch::start();
-        let boxes = |table: &ChunkTable| {
-            check(&wanted.envelope, table)?;
-            Ok(areas.all().boxes_near(&table.bbox))
-        };
-        let sink = self
+        let max_bytes = self
             .sink
-            .memory_for(claim.length, wanted.envelope.vertex_count);
-        let max_bytes = sink / SHARE_OF_SINK;
+            .memory_for(claim.length, event.envelope.vertex_count)
+            / SHARE_OF_SINK;
         let body = self
             .resolver
-            .resolve_chunks(claim, max_bytes, patch_bytes, boxes);
-        let Some(body) = body.await? else {
+            .resolve_chunks(claim, max_bytes, patch_bytes, |table| {
+                check_table(&event.envelope, table)?;
+                Ok(event.areas.all().boxes_near(&table.bbox))
+            })
+            .await?;
+        let Some(body) = body else {
             return Ok(ChunkResult::NeedsWholeBody);
         };
+
         let fetched_bytes = body.fetched_bytes;
-        let areas = Arc::clone(&wanted.areas);
+        let areas = Arc::clone(&event.areas);
         let reservation = Arc::clone(reservation);
-        let examine = move || {
+        let kind = task::spawn_blocking(move || {
             let partial = PartialBody::new(body.text, claim, reservation);
             check_body::examine_partial(partial, &body.table, &areas)
-        };
-        let examined = task::spawn_blocking(examine)
-            .await
-            .unwrap_or_else(|error| Err(Fault::malformed(error.to_string())))?;
+        })
+        .await
+        .map_err(|error| Fault::malformed(error.to_string()))??;
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());
-        let examined = match examined {
+
+        let kind = match kind {
             Some(ChangeKind::Upsert(state)) => match self.sink.prepare_part(state).await {
                 Ok(state) => Some(ChangeKind::Upsert(state)),
-                Err(why) => {
-                    telemetry::part_not_clipped(&wanted.envelope.feature_id, &why);
+                Err(reason) => {
+                    telemetry::part_not_clipped(&event.envelope.feature_id, &reason);
                     self.counters.count_fetched_bytes(fetched_bytes);
                     return Ok(ChunkResult::NeedsWholeBody);
                 }
@@ -155,7 +160,7 @@ impl EngineContext {
         };
         self.counters
             .count_partly_fetched(fetched_bytes, claim.stored_length());
-        Ok(ChunkResult::Checked(examined))
+        Ok(ChunkResult::Checked(kind))
     }
 }
 
@@ -164,27 +169,29 @@ impl EngineContext {
 fn is_mostly_near(cover: &Cover, boxes: &[[f64; 4]]) -> bool {
     let cells = cover.boxes();
     if cells.len() <= 2 {
-        let contain = |[west, south, east, north]: [f64; 4]| {
+        return cells.into_iter().all(|[west, south, east, north]| {
             boxes
                 .iter()
                 .any(|[w, s, e, n]| *w <= west && *s <= south && *e >= east && *n >= north)
-        };
-        return cells.into_iter().all(contain);
+        });
     }
-    let is_near = |cell: &&[f64; 4]| boxes.iter().any(|bounds| boxes_meet(**cell, *bounds));
-    let near = cells.iter().filter(is_near).count();
-    near as f64 > MAX_CELLS * cells.len() as f64
+
+    let near_cells = cells
+        .iter()
+        .filter(|cell| boxes.iter().any(|bounds| boxes_meet(**cell, *bounds)))
+        .count();
+    near_cells as f64 > MAX_CELLS * cells.len() as f64
 }
 
 /// Checks the table against the envelope. The fetch of the whole body then reports the difference.
-fn check(envelope: &Envelope, table: &ChunkTable) -> Result<(), Fault> {
-    let is_count = envelope
+fn check_table(envelope: &Envelope, table: &ChunkTable) -> Result<(), Fault> {
+    let has_same_count = envelope
         .vertex_count
         .is_none_or(|count| count == table.vertex_count);
-    let is_held = envelope
+    let contains_bbox = envelope
         .bbox
         .is_some_and(|bbox| bbox.contains(&table.bbox, check_body::TOLERANCE_DEGREES));
-    if is_count && is_held && meets_each_chunk(envelope, table) {
+    if has_same_count && contains_bbox && meets_each_chunk(envelope, table) {
         return Ok(());
     }
     let detail = "the chunk table contradicts the envelope";

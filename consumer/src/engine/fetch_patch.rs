@@ -14,7 +14,7 @@ use crate::{
     sink::ChangeKind,
 };
 
-/// What a fetch has brought.
+/// Result of a successful fetch.
 pub(super) enum FetchResult {
     /// The whole body, which is verified but not yet compared with its envelope.
     Whole(BodyBytes),
@@ -25,7 +25,7 @@ pub(super) enum FetchResult {
 impl EngineContext {
     /// Tries the patch of a body and its chunks, the cheaper one first. Returns `None` if the whole
     /// body must be fetched.
-    pub(super) async fn take_shortcut(
+    pub(super) async fn fetch_patch_or_chunks(
         &self,
         request: &BodyRequest,
         patch: Option<OfferedPatch>,
@@ -33,13 +33,14 @@ impl EngineContext {
     ) -> Option<FetchResult> {
         let is_offered = patch.is_some();
         if let Some(patch) = patch
-            && let Some(fetched) = self.fetch_patch(request, patch, reservation).await
+            && let Some(result) = self.fetch_patch(request, patch, reservation).await
         {
-            return Some(fetched);
+            return Some(result);
         }
         if let ChunkResult::Checked(kind) = self.fetch_chunks(request, reservation, None).await {
             return Some(FetchResult::Checked(kind));
         }
+
         // A job that reads the state once would gain nothing from a cache.
         let follows_edits = matches!(self.rows, None | Some(RowPurpose::Fill));
         if is_offered && follows_edits && !self.resolver.has_cache() {
@@ -55,12 +56,12 @@ impl EngineContext {
         patch: OfferedPatch,
         reservation: &Arc<BodyReservation>,
     ) -> Option<FetchResult> {
-        let (claim, ticket) = (request.claim, &request.in_flight.ticket);
-        let patch = self
-            .resolver
-            .wait_for_base(claim, patch)
-            .await
-            .filter(|_| !ticket.is_fenced())?;
+        let ticket = &request.in_flight.ticket;
+        let patch = self.resolver.wait_for_base(request.claim, patch).await?;
+        if ticket.is_fenced() {
+            return None;
+        }
+
         if may_exceed_chunks(request, patch)
             && let ChunkResult::Checked(kind) = self
                 .fetch_chunks(request, reservation, Some(patch.length))
@@ -68,16 +69,21 @@ impl EngineContext {
         {
             return Some(FetchResult::Checked(kind));
         }
+
         let body = self
             .resolver
-            .resolve_patch(claim, patch, reservation)
-            .instrument(trace::step(ticket.span(), "fetch patch"));
-        Some(FetchResult::Whole(BodyBytes::Fetched(body.await?)))
+            .resolve_patch(request.claim, patch, reservation)
+            .instrument(trace::step(ticket.span(), "fetch patch"))
+            .await?;
+        Some(FetchResult::Whole(BodyBytes::Fetched(body)))
     }
 }
 
 /// Returns whether a patch is longer than the chunk table, with which each fetch of chunks begins.
 fn may_exceed_chunks(request: &BodyRequest, patch: PatchCheck) -> bool {
-    let table = request.claim.encoded.and_then(|stored| stored.chunks);
-    table.is_some_and(|table| patch.length > table.length)
+    request
+        .claim
+        .encoded
+        .and_then(|stored| stored.chunks)
+        .is_some_and(|table| patch.length > table.length)
 }

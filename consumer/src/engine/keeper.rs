@@ -30,7 +30,7 @@ impl SinkKeeper {
             bookmarks: consumer
                 .bookmarks
                 .clone()
-                .filter(|marks| !marks.is_replay)?,
+                .filter(|bookmarks| !bookmarks.is_replay)?,
             sink: Arc::clone(&consumer.sink),
             features: Arc::clone(&consumer.features),
             runtime: Handle::current(),
@@ -48,29 +48,29 @@ impl SinkKeeper {
 
     fn wait_for(
         &self,
-        what: &'static str,
+        action: &'static str,
         request: impl Future<Output = Result<(), Fault>> + Send + 'static,
     ) {
         wait_for_task(&self.runtime, LONGEST_WAIT, async move {
             if let Err(fault) = request.await {
-                telemetry::minor_failure(what, &fault);
+                telemetry::minor_failure(action, &fault);
             }
         });
     }
 }
 
-/// Runs a task, and lets the polling thread wait for it, for at most `longest`.
+/// Runs a task, and lets the polling thread wait for it, for at most `timeout`.
 pub(super) fn wait_for_task(
     runtime: &Handle,
-    longest: Duration,
+    timeout: Duration,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
-    let (done, wait) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     runtime.spawn(async move {
         task.await;
-        let _ = done.send(());
+        let _ = sender.send(());
     });
-    let _ = wait.recv_timeout(longest);
+    let _ = receiver.recv_timeout(timeout);
 }
 
 impl PositionKeeper for SinkKeeper {
@@ -88,9 +88,11 @@ impl PositionKeeper for SinkKeeper {
 
     fn flush(&self) {
         let bookmarks = Arc::clone(&self.bookmarks);
-        let (sink, features) = (Arc::clone(&self.sink), Arc::clone(&self.features));
-        let store = async move { store_position(Some(&bookmarks), &sink, &features).await };
-        self.wait_for("store the bookmarks", store);
+        let sink = Arc::clone(&self.sink);
+        let features = Arc::clone(&self.features);
+        self.wait_for("store the bookmarks", async move {
+            store_position(Some(&bookmarks), &sink, &features).await
+        });
     }
 
     fn release(&self, partition: i32) {

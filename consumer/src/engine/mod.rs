@@ -19,7 +19,7 @@
 //! ```
 //!
 //! `record.rs` defines a type for each state of a record on this path. Rows of the state of a topic
-//! enter through `rows.rs`, which takes the place of the source and the prefilter.
+//! enter through `rows.rs`, which replaces the source and the prefilter.
 
 mod applied_check;
 mod apply;
@@ -45,7 +45,7 @@ mod slots;
 mod tasks;
 mod ticket;
 
-use std::{future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Clock, Fault, Timestamp,
@@ -71,7 +71,7 @@ pub use prefilter::tombstone_event_id;
 pub use record::{RowFaults, RowPurpose};
 pub use removal_guard::RemovalGuard;
 pub use rows::StateRow;
-use tasks::{ConsumerTasks, LAST_WORK};
+use tasks::{ConsumerTasks, SHUTDOWN_TIMEOUT};
 
 /// Interval at which the gauges are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -149,13 +149,15 @@ impl Consumer {
         let prefilter = self.prefilter().await?;
         let mut source = topic.into_source(prefilter)?;
         self.counters.announce();
+
         let started = Stopwatch::start();
         let mut tasks = ConsumerTasks::start(&self, None);
         let mut shutdown = pin!(shutdown);
         let mut is_stopping = false;
-        let mut stopped = None;
+        let mut first_fault = None;
         let mut gauges = tokio::time::interval(GAUGE_INTERVAL);
         gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
                 biased;
@@ -163,8 +165,8 @@ impl Consumer {
                     is_stopping = true;
                     source.stop();
                 }
-                Some(fault) = tasks.failed(), if stopped.is_none() => {
-                    stopped = Some(fault);
+                fault = tasks.next_fault(), if first_fault.is_none() => {
+                    first_fault = Some(fault);
                     source.stop();
                     // Aborted records drop their tickets without an outcome. The source then does
                     // not wait for these records, and their offsets do not advance.
@@ -172,21 +174,26 @@ impl Consumer {
                 }
                 _ = gauges.tick() => tasks.update_gauges(),
                 event = source.next() => match event {
-                    Some(SourceItem::Record(record)) => tasks.give(record),
-                    Some(SourceItem::Failed(fault)) => stopped = stopped.or(Some(fault)),
+                    Some(SourceItem::Record(record)) => tasks.dispatch(record),
+                    Some(SourceItem::Failed(fault)) => first_fault = first_fault.or(Some(fault)),
                     None => break,
                 },
             }
         }
+
         // The sink closes last: the tasks may still write to it.
-        stopped = stopped.or(tasks.finish().await);
-        source.close(LAST_WORK).await;
-        let closed = if self.closes_sink {
+        first_fault = first_fault.or(tasks.finish().await);
+        source.close(SHUTDOWN_TIMEOUT).await;
+        let close_result = if self.closes_sink {
             self.sink.close().await
         } else {
             Ok(())
         };
+
         let report = self.counters.report(started.elapsed().as_secs_f64());
-        stopped.map_or(closed.map(|()| report), Err)
+        match first_fault {
+            Some(fault) => Err(fault),
+            None => close_result.map(|()| report),
+        }
     }
 }

@@ -35,7 +35,8 @@ pub enum Admission {
     Undecided,
 }
 
-/// Judge of all records of an engine. It takes the place of the traces of discarded events.
+/// Decides for every record of an engine whether it reaches the sink. An engine with such a filter keeps
+/// no notes of discarded events.
 #[async_trait::async_trait]
 pub trait OrderingFilter: std::fmt::Debug + Send + Sync {
     /// Returns whether the polling thread skips a record.

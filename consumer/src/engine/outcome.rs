@@ -31,16 +31,17 @@ impl EngineContext {
     pub(super) async fn give_up(
         &self,
         in_flight: InFlightRecord,
-        failed: FinalFault,
+        failure: FinalFault,
     ) -> Result<RecordResult, Fault> {
         // The highest values, so that `action_after` allows no further retry.
-        let settled = RetryState {
+        let last_attempt = RetryState {
             failures: u32::MAX,
             age: std::time::Duration::MAX,
         };
-        match action_after(failed.fault.kind, settled, &self.retry) {
+
+        match action_after(failure.fault.kind, last_attempt, &self.retry) {
             FaultAction::DeadLetter => self
-                .set_aside(in_flight, &failed)
+                .set_aside(in_flight, &failure)
                 .await
                 .map(|()| RecordResult::Ended),
             FaultAction::Drop => {
@@ -51,7 +52,7 @@ impl EngineContext {
             FaultAction::Retry(_)
             | FaultAction::RetryNow
             | FaultAction::DivideBatch
-            | FaultAction::Stop => Err(failed.fault),
+            | FaultAction::Stop => Err(failure.fault),
         }
     }
 
@@ -63,7 +64,7 @@ impl EngineContext {
     pub(super) async fn set_aside(
         &self,
         in_flight: InFlightRecord,
-        failed: &FinalFault,
+        failure: &FinalFault,
     ) -> Result<(), Fault> {
         let InFlightRecord {
             record,
@@ -81,31 +82,36 @@ impl EngineContext {
                 .map_or(ticket.offset(), |defect| defect.first_offset),
             timestamp_ms: timestamp.map(Timestamp::as_millis),
         };
+
         ticket.wait_for(Awaited::DeadLetter);
-        trace::fail(ticket.span(), &failed.fault.detail);
-        if let Some(ordering) = self.ordering.as_ref().filter(|_| defect.is_none())
+        trace::fail(ticket.span(), &failure.fault.detail);
+        if defect.is_none()
+            && let Some(ordering) = &self.ordering
             && let Some(feature_id) = feature_of(&record)
         {
             ordering.note_failure(&feature_id).await;
         }
+
         if let Some(purpose) = self.rows {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
             {
                 let mut faults = self.row_faults.lock();
                 faults.count += 1;
-                let first = || (id.to_string(), failed.fault.clone());
-                faults.first.get_or_insert_with(first);
+                faults
+                    .first
+                    .get_or_insert_with(|| (id.to_string(), failure.fault.clone()));
             }
             // A redrive of a letter without a value would delete the feature for everybody.
             if purpose != RowPurpose::Fill || record.value.is_none() {
-                telemetry::feature_left_out(&id, &failed.fault);
+                telemetry::feature_left_out(&id, &failure.fault);
                 self.end(ticket, Outcome::DeadLettered);
                 return Ok(());
             }
         }
+
         telemetry::dead_lettered_for(
             feature_of(&record).as_deref(),
-            &failed.fault,
+            &failure.fault,
             &origin.topic,
             origin.partition,
             origin.offset,
@@ -115,7 +121,7 @@ impl EngineContext {
                 record,
                 defect.and_then(|defect| defect.value),
                 &origin,
-                failed,
+                failure,
             )
             .await?;
         // The offset advances only after the dead letter is durable.

@@ -16,7 +16,7 @@ use futures_util::{
     future::Either,
     stream::{self, FuturesOrdered, FuturesUnordered},
 };
-use geoclaim_common::{Fault, telemetry};
+use geoclaim_common::Fault;
 use tokio::sync::{mpsc, watch};
 
 use super::{
@@ -40,10 +40,11 @@ pub(super) async fn run(
     let incoming = stream::unfold(records, |mut records| async move {
         records.recv().await.map(|record| (record, records))
     });
+
     let mut latest = None;
     let (is_full, room) = watch::channel(false);
     // `then` starts one record at a time, so that memory is reserved in offset order.
-    let started = incoming.then(move |record: InFlightRecord| {
+    let started_records = incoming.then(move |record: InFlightRecord| {
         latest = latest.max(record.timestamp);
         let mut room = room.clone();
         async move {
@@ -56,26 +57,29 @@ pub(super) async fn run(
             }
         }
     });
-    let mut started = std::pin::pin!(started);
+    let mut started_records = std::pin::pin!(started_records);
+
     let keeps_newest = context.sink.keeps_newest();
     // Records with slow work, and those behind them.
     let mut queued = FuturesOrdered::new();
     // Records whose bodies are missing.
     let mut waiting = FuturesUnordered::new();
     let mut has_more = true;
+
     loop {
         // Records in flight still pass, because the waiting ones may need their memory.
         is_full.send_if_modified(|is_full| {
             let was_full = std::mem::replace(is_full, waiting.len() >= MAX_WAITING);
             was_full != *is_full
         });
+
         let may_pass = keeps_newest || waiting.is_empty();
         let may_start = has_more && may_pass && queued.len() < MAX_WAITING;
-        let (processed, slot) = tokio::select! {
+        let (result, slot) = tokio::select! {
             biased;
-            Some(ended) = waiting.next() => (ended, None),
+            Some(result) = waiting.next() => (result, None),
             // Before the results, so that the next fetches run while the sink works.
-            next = started.next(), if may_start => match next {
+            next = started_records.next(), if may_start => match next {
                 Some(Either::Left(result)) if queued.is_empty() => (Ok(result), None),
                 Some(Either::Left(result)) => {
                     queued.push_back(Either::Left(future::ready((Ok(result), None))));
@@ -93,7 +97,8 @@ pub(super) async fn run(
             Some(next) = queued.next(), if may_pass => next,
             else => break,
         };
-        match processed? {
+
+        match result? {
             RecordResult::Ended => {}
             // The next owner would apply the earlier record after this one.
             RecordResult::PendingChange(change)
@@ -115,13 +120,13 @@ pub(super) async fn run(
                 // Before any later record continues: a sink that commits offsets must not commit
                 // past this one.
                 context.overtaken.add(&record.request.in_flight.ticket);
-                // One line for an outage: others can start to wait while this one does.
+                // Only the first waiting record is logged, so that an outage does not flood the log.
                 if waiting.is_empty() {
-                    let feature_id = &record.request.wanted.envelope.feature_id;
-                    let longest = context.retry.fresh_window;
-                    telemetry::body_awaited(feature_id, &record.failed.fault, longest);
+                    record.log_wait(context);
                 }
-                // A record that keeps its memory needs its slot for the same reason.
+
+                // A record that keeps its memory also keeps its slot. Otherwise the later records, which
+                // wait for this one, could take all slots.
                 let slot = record.reservation.as_ref().and(slot);
                 waiting.push(async move {
                     let result = context.wait_for_body(*record, slots).await;

@@ -72,7 +72,7 @@ impl AreaPrefilter {
         record: &RecordView<'_>,
         value: &[u8],
         areas: &AreaSet,
-        known: &mut FeatureLookup<'_>,
+        lookup: &mut FeatureLookup<'_>,
     ) -> Decision {
         if let Peek::Placed(bbox) = peek(value) {
             let reach = areas.reach(&bbox);
@@ -81,46 +81,43 @@ impl AreaPrefilter {
                 return Decision::Skip;
             }
             if let Some(identity) = peek_identity(value) {
-                return self
-                    .ask_ordering(record, Some(reach), identity, known)
-                    .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
+                return self.judge_event(record, reach, false, identity, lookup);
             }
         }
+
         // Other producers may order the members differently or omit the cover: decode the value.
         let Ok(envelope) = Envelope::decode(value) else {
-            known.enter(record.key.filter(|_| self.ordering.is_none()));
+            lookup.enter(if self.ordering.is_none() {
+                record.key
+            } else {
+                None
+            });
             return Decision::Process;
         };
+
+        let is_deletion = envelope.content == Content::Deleted;
+        let lacks_geometry = envelope.vertex_count == Some(0) && !is_deletion;
         // Without a bbox, the body must be measured. Invalid cells are reported in a later step.
-        let is_placeless = envelope.vertex_count == Some(0) && envelope.content != Content::Deleted;
         let reach = match envelope.cover() {
             Ok(Some(cover)) => areas.reach_of_cover(&cover),
-            Ok(None) if is_placeless => AreaMatch::None,
+            Ok(None) if lacks_geometry => AreaMatch::None,
             _ => AreaMatch::Selected,
         };
-        let Envelope {
-            feature_id,
-            event_id,
-            version,
-            ..
-        } = &envelope;
+
         let identity = Identity {
-            feature_id: feature_id.as_bytes(),
-            event_id: event_id.as_bytes(),
-            version: *version,
+            feature_id: envelope.feature_id.as_bytes(),
+            event_id: envelope.event_id.as_bytes(),
+            version: envelope.version,
         };
-        let exists = envelope.content != Content::Deleted;
-        let decision = self
-            .ask_ordering(record, exists.then_some(reach), identity, known)
-            .unwrap_or_else(|| judge_envelope(record, reach, identity, known));
-        if is_placeless && decision == Decision::Skip {
+        let decision = self.judge_event(record, reach, is_deletion, identity, lookup);
+        if lacks_geometry && decision == Decision::Skip {
             self.counters.omissions.count_without_geometry();
         }
         decision
     }
 
     /// Skips a tombstone if its feature is not in the sink.
-    fn judge_tombstone(&self, record: &RecordView<'_>, known: &mut FeatureLookup<'_>) -> Decision {
+    fn judge_tombstone(&self, record: &RecordView<'_>, lookup: &mut FeatureLookup<'_>) -> Decision {
         let event_id = tombstone_event_id(&self.topic, &record.position);
         let Some(feature_id) = record.key else {
             return Decision::Process;
@@ -130,31 +127,35 @@ impl AreaPrefilter {
             event_id: event_id.as_bytes(),
             version: None,
         };
-        self.ask_ordering(record, None, identity, known)
-            .unwrap_or_else(|| judge_envelope(record, AreaMatch::None, identity, known))
+        self.judge_event(record, AreaMatch::None, true, identity, lookup)
     }
 
-    /// Returns the decision of the ordering filter, if there is one. A deletion has no `reach`.
+    /// Lets the ordering filter decide on an event. Without one, the areas and the feature index decide.
     #[inline]
-    fn ask_ordering(
+    fn judge_event(
         &self,
         record: &RecordView<'_>,
-        reach: Option<AreaMatch>,
+        reach: AreaMatch,
+        is_deletion: bool,
         identity: Identity<'_>,
-        known: &FeatureLookup<'_>,
-    ) -> Option<Decision> {
-        let is_skipped = self.ordering.as_ref()?.skips(&SubmittedRecord {
+        lookup: &mut FeatureLookup<'_>,
+    ) -> Decision {
+        let Some(ordering) = &self.ordering else {
+            return judge_envelope(record, reach, identity, lookup);
+        };
+
+        let is_skipped = ordering.skips(&SubmittedRecord {
             identity,
             position: record.position,
-            is_near: reach == Some(AreaMatch::Selected),
-            is_deletion: reach.is_none(),
-            is_listed: known.has(identity.feature_id),
+            is_near: !is_deletion && reach == AreaMatch::Selected,
+            is_deletion,
+            is_listed: lookup.has(identity.feature_id),
         });
-        Some(if is_skipped {
+        if is_skipped {
             Decision::Skip
         } else {
             Decision::Process
-        })
+        }
     }
 }
 
@@ -163,13 +164,13 @@ fn judge_envelope(
     record: &RecordView<'_>,
     reach: AreaMatch,
     identity: Identity<'_>,
-    known: &mut FeatureLookup<'_>,
+    lookup: &mut FeatureLookup<'_>,
 ) -> Decision {
     match reach {
         AreaMatch::Unselected => Decision::Skip,
         AreaMatch::None
-            if known.discards(
-                features(record.key, identity.feature_id),
+            if lookup.discards(
+                feature_ids(record.key, identity.feature_id),
                 identity.event_id,
                 identity.version,
                 &record.position,
@@ -181,7 +182,10 @@ fn judge_envelope(
         AreaMatch::Selected => {
             // Before the change reaches the sink: a later envelope outside the areas must not be
             // skipped, because it removes the feature.
-            known.enter_by(features(record.key, identity.feature_id), identity.event_id);
+            lookup.enter_by(
+                feature_ids(record.key, identity.feature_id),
+                identity.event_id,
+            );
             Decision::Process
         }
     }
@@ -191,7 +195,7 @@ fn judge_envelope(
 struct Burst<'a> {
     prefilter: &'a AreaPrefilter,
     areas: Arc<AreaSet>,
-    known: FeatureLookup<'a>,
+    lookup: FeatureLookup<'a>,
     received: u64,
     discarded: u64,
     bytes_not_fetched: u64,
@@ -202,7 +206,7 @@ impl<'a> Burst<'a> {
         Self {
             prefilter,
             areas: prefilter.areas.now(),
-            known: prefilter.features.known(),
+            lookup: prefilter.features.known(),
             received: 0,
             discarded: 0,
             bytes_not_fetched: 0,
@@ -213,13 +217,14 @@ impl<'a> Burst<'a> {
         let Self {
             prefilter,
             areas,
-            known,
+            lookup,
             ..
         } = self;
         let decision = match record.value {
-            Some(value) => prefilter.judge_value(record, value, areas, known),
-            None => prefilter.judge_tombstone(record, known),
+            Some(value) => prefilter.judge_value(record, value, areas, lookup),
+            None => prefilter.judge_tombstone(record, lookup),
         };
+
         self.received += 1;
         if decision == Decision::Skip {
             self.discarded += 1;
@@ -256,6 +261,7 @@ impl Prefilter for AreaPrefilter {
         // The last owner of these partitions may have added features. Until they are known, no
         // feature counts as absent from the sink.
         self.features.suspend();
+
         let features = Arc::clone(&self.features);
         let sink = Arc::clone(&self.sink);
         wait_for_task(&self.runtime, LONGEST_WAIT, async move {
@@ -272,6 +278,7 @@ impl Prefilter for AreaPrefilter {
             }
             features.resume();
         });
+
         if let Some(keeper) = &self.keeper {
             keeper.refresh();
         }
@@ -284,18 +291,23 @@ impl Prefilter for AreaPrefilter {
 
 /// Reads the notes of discarded events and the feature ids from the sink.
 pub(super) async fn learn(features: &FeatureIndex, sink: &Arc<dyn Sink>) -> Result<(), Fault> {
-    sink.load_discarded()
-        .await?
-        .iter()
-        .for_each(|note| features.recall(note));
-    // Only a replica is known to have one cursor for what all members of its group write.
-    let cursor = sink.replica().map_or(0, |_| features.cursor());
+    for note in sink.load_discarded().await? {
+        features.recall(&note);
+    }
+
+    // Only a copy has one cursor for the writes of all members of its group. Any other sink is read
+    // from the start.
+    let cursor = if sink.replica().is_some() {
+        features.cursor()
+    } else {
+        0
+    };
     features.learn(sink.features(cursor).await?);
     Ok(())
 }
 
 /// Returns the feature ids of a record: its key, and the id in its value if that differs.
-fn features<'a>(key: Option<&'a [u8]>, feature_id: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+fn feature_ids<'a>(key: Option<&'a [u8]>, feature_id: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
     key.filter(|key| *key != feature_id)
         .into_iter()
         .chain([feature_id])

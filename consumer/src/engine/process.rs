@@ -24,12 +24,12 @@ const SMALL_BODY_BYTES: usize = 64 << 10;
 /// Checks a body against its envelope and the areas. Returns the change for the sink, if there is
 /// one.
 fn compare(
-    wanted: MatchedEnvelope,
+    event: MatchedEnvelope,
     body: BodyBytes,
     position: LogPosition,
 ) -> Result<Option<Change>, Fault> {
-    let kind = check_body::examine(&wanted.envelope, wanted.crs, body, &wanted.areas)?;
-    Ok(kind.map(|kind| wanted.into_change(position, kind)))
+    let kind = check_body::examine(&event.envelope, event.crs, body, &event.areas)?;
+    Ok(kind.map(|kind| event.into_change(position, kind)))
 }
 
 impl EngineContext {
@@ -43,11 +43,11 @@ impl EngineContext {
         }
 
         in_flight.ticket.begin_work(match &parsed.step {
-            // It counts as progress, but never waits.
+            // The id only serves to report a stuck record, and this one ends at once.
             RecordStep::End(_) => String::new(),
-            RecordStep::Tell(change) => change.feature_id.clone(),
-            RecordStep::Examine(wanted, _) | RecordStep::Fetch(wanted, _) => {
-                wanted.envelope.feature_id.clone()
+            RecordStep::Apply(change) => change.feature_id.clone(),
+            RecordStep::Examine(event, _) | RecordStep::Fetch(event, _) => {
+                event.envelope.feature_id.clone()
             }
             _ => String::from_utf8_lossy(in_flight.record.key.as_deref().unwrap_or_default())
                 .into_owned(),
@@ -59,61 +59,64 @@ impl EngineContext {
                 self.end(in_flight.ticket, outcome);
                 return Processing::Done(RecordResult::Ended);
             }
-            RecordStep::Tell(change) => {
-                let change = PendingChange { change, in_flight };
-                return Processing::Done(RecordResult::PendingChange(Box::new(change)));
+            RecordStep::Apply(change) => {
+                return Processing::Done(self.pass_on_or_discard(in_flight, Some(change)));
             }
-            RecordStep::Examine(wanted, body) if body.bytes().len() <= SMALL_BODY_BYTES => {
-                match compare(*wanted, body, position) {
-                    Ok(change) => return Processing::Done(self.examined(in_flight, change)),
+            RecordStep::Examine(event, body) if body.bytes().len() <= SMALL_BODY_BYTES => {
+                match compare(*event, body, position) {
+                    Ok(change) => {
+                        return Processing::Done(self.pass_on_or_discard(in_flight, change));
+                    }
                     Err(fault) => fault,
                 }
             }
-            RecordStep::Examine(wanted, body) => {
-                let examining =
-                    async move { context.examine(in_flight, *wanted, body, position).await };
-                return Processing::Slow(SlowWork::Other(examining.boxed()));
+            RecordStep::Examine(event, body) => {
+                let work = async move { context.examine(in_flight, *event, body, position).await };
+                return Processing::Slow(SlowWork::Other(work.boxed()));
             }
-            RecordStep::Bad(fault) => fault,
-            RecordStep::Fetch(wanted, claim) => {
+            RecordStep::Fail(fault) => fault,
+            RecordStep::Fetch(event, claim) => {
                 let request = BodyRequest {
                     in_flight,
                     since: parsed.since,
                     position,
-                    wanted: *wanted,
+                    event: *event,
                     claim,
                 };
                 return Processing::Slow(SlowWork::Fetch(Box::new(request)));
             }
         };
-        let giving_up = async move { context.give_up(in_flight, fault.into()).await };
-        Processing::Slow(SlowWork::Other(giving_up.boxed()))
+
+        let work = async move { context.give_up(in_flight, fault.into()).await };
+        Processing::Slow(SlowWork::Other(work.boxed()))
     }
 
     /// Checks a body against its envelope and the areas.
     pub(super) async fn examine(
         &self,
         in_flight: InFlightRecord,
-        wanted: MatchedEnvelope,
+        event: MatchedEnvelope,
         body: BodyBytes,
         position: LogPosition,
     ) -> Result<RecordResult, Fault> {
         let is_small = body.bytes().len() <= SMALL_BODY_BYTES;
-        let compare = move || compare(wanted, body, position);
-        let examined = match is_small {
-            true => compare(),
-            false => task::spawn_blocking(compare).await.unwrap_or_else(|error| {
+        let compare = move || compare(event, body, position);
+        let result = if is_small {
+            compare()
+        } else {
+            task::spawn_blocking(compare).await.unwrap_or_else(|error| {
                 Err(Fault::malformed(format!("cannot check the body: {error}")))
-            }),
+            })
         };
-        match examined {
-            Ok(change) => Ok(self.examined(in_flight, change)),
+
+        match result {
+            Ok(change) => Ok(self.pass_on_or_discard(in_flight, change)),
             Err(fault) => self.give_up(in_flight, fault.into()).await,
         }
     }
 
     /// Passes a change on to the sink, or ends the record if there is none.
-    pub(super) fn examined(
+    pub(super) fn pass_on_or_discard(
         &self,
         in_flight: InFlightRecord,
         change: Option<Change>,

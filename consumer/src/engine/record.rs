@@ -9,6 +9,7 @@ use geoclaim_common::{
     clock::Stopwatch,
     fault::RetrySettings,
     stream::{LogPosition, OutgoingRecord, RecordDefect},
+    telemetry,
 };
 
 use super::{
@@ -25,7 +26,7 @@ use crate::{
     sink::{Change, MatchedEnvelope, Sink},
 };
 
-/// Why rows of the state pass the engine.
+/// Why rows of the state are passed through the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowPurpose {
     /// The rows stand for records that the sink does not read. A row that fails gets a dead letter.
@@ -65,8 +66,8 @@ pub(super) struct EngineContext {
     pub(super) reports_progress: bool,
     /// Whether a full disk is retried without a limit.
     pub(super) waits_for_room: bool,
-    pub(super) removal_guard: Option<Arc<dyn super::removal_guard::RemovalGuard>>,
-    pub(super) ordering: Option<Arc<dyn super::ordering::OrderingFilter>>,
+    pub(super) removal_guard: Option<Arc<dyn super::RemovalGuard>>,
+    pub(super) ordering: Option<Arc<dyn super::OrderingFilter>>,
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Minimum stored length of a body that is fetched in part, in bytes.
     pub(super) partial_fetch_bytes: u64,
@@ -105,18 +106,18 @@ pub(super) enum RecordStep {
     /// End with this outcome.
     End(Outcome),
     /// Pass a change without a body to the sink.
-    Tell(Change),
+    Apply(Change),
     /// Fetch the body, then check it.
     Fetch(Box<MatchedEnvelope>, ClaimCheck),
     /// Check the inline body.
     Examine(Box<MatchedEnvelope>, BodyBytes),
     /// Handle the fault.
-    Bad(Fault),
+    Fail(Fault),
 }
 
 /// A record after its next step.
 pub(super) enum Processing {
-    /// It needed no I/O. It has no future, because one of all steps has several KiB.
+    /// The step needed no I/O. It is not wrapped in a future, which would take several KiB per record.
     Done(RecordResult),
     Slow(SlowWork),
 }
@@ -134,7 +135,7 @@ pub(super) struct BodyRequest {
     /// Start of the retry window of a missing body.
     pub(super) since: Timestamp,
     pub(super) position: LogPosition,
-    pub(super) wanted: MatchedEnvelope,
+    pub(super) event: MatchedEnvelope,
     pub(super) claim: ClaimCheck,
 }
 
@@ -143,7 +144,18 @@ pub(super) struct DelayedRecord {
     pub(super) request: BodyRequest,
     /// Memory for the body, if later records wait for this one.
     pub(super) reservation: Option<Arc<BodyReservation>>,
-    pub(super) failed: FinalFault,
+    pub(super) failure: FinalFault,
+}
+
+impl DelayedRecord {
+    /// Logs which body is missing, and for how long the consumer will wait.
+    pub(super) fn log_wait(&self, context: &EngineContext) {
+        telemetry::body_awaited(
+            &self.request.event.envelope.feature_id,
+            &self.failure.fault,
+            context.retry.fresh_window,
+        );
+    }
 }
 
 /// Result of processing a record.

@@ -60,16 +60,17 @@ impl StateRow {
         if areas.reach_of_cover(&cover) != AreaMatch::Selected {
             return None;
         }
+
         let crs = check_body::crs_of(&envelope).ok()?;
         let body = BodyBytes::Inline(inline.bytes.clone());
         let kind = check_body::examine(&envelope, crs, body, areas).ok()??;
-        let matched = MatchedEnvelope {
+        let event = MatchedEnvelope {
             envelope,
             crs,
             areas: Arc::clone(areas),
             near_areas: None,
         };
-        Some(matched.into_change(position, kind))
+        Some(event.into_change(position, kind))
     }
 
     /// Compares a body with the areas as the engine does. Returns `None` if it meets no selected one. `bbox` is the
@@ -83,21 +84,20 @@ impl StateRow {
         bbox: Option<geoclaim_geometry::Bbox>,
         areas: &Arc<AreaSet>,
     ) -> Result<Option<crate::sink::FeatureState>, Fault> {
-        Ok(
-            match check_body::examine_alone(BodyBytes::Inline(body), crs, bbox, areas)? {
-                Some(crate::sink::ChangeKind::Upsert(state)) => Some(*state),
-                _ => None,
-            },
-        )
+        match check_body::examine_alone(BodyBytes::Inline(body), crs, bbox, areas)? {
+            Some(crate::sink::ChangeKind::Upsert(state)) => Ok(Some(*state)),
+            _ => Ok(None),
+        }
     }
 
-    /// Small rows share a lane, because a database takes them fastest in the order of their ids.
+    /// Returns the lane, which is the number of the task that processes the row. Small rows share one,
+    /// because a database takes them fastest in the order of their ids.
     fn lane(&self) -> i32 {
         match self {
-            Self::Present(_, value, at)
+            Self::Present(_, value, position)
                 if value.len() > SMALL_BYTES || peek_body_bytes(value).is_some() =>
             {
-                at.partition
+                position.partition
             }
             _ => i32::MIN,
         }
@@ -125,38 +125,42 @@ impl Consumer {
         self.counters.announce();
         let has_unfinished = Arc::new(AtomicBool::new(false));
         let mut tasks = ConsumerTasks::start(&self, Some(purpose));
-        let (room, assignment) = (Arc::new(Semaphore::new(IN_FLIGHT_BYTES)), Arc::default());
-        let take = |bytes: usize| Arc::clone(&room).acquire_many_owned(bytes as u32);
-        let stopped = 'rows: loop {
+        let assignment = Arc::default();
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
+        let reserve = |bytes: usize| Arc::clone(&room).acquire_many_owned(bytes as u32);
+
+        let first_fault = 'rows: loop {
             let batch = tokio::select! {
                 biased;
-                fault = tasks.failed() => break fault,
+                fault = tasks.next_fault() => break Some(fault),
                 batch = batches.recv() => batch,
             };
             tasks.update_gauges();
             let Some(batch) = batch else {
                 // All room is free only when no row is in flight.
                 break tokio::select! {
-                    fault = tasks.failed() => fault,
-                    _ = take(IN_FLIGHT_BYTES) => None,
+                    fault = tasks.next_fault() => Some(fault),
+                    _ = reserve(IN_FLIGHT_BYTES) => None,
                 };
             };
+
             for row in batch {
                 let permit = tokio::select! {
                     biased;
-                    Ok(permit) = take(row.bytes()) => permit,
-                    fault = tasks.failed() => break 'rows fault,
+                    Ok(permit) = reserve(row.bytes()) => permit,
+                    fault = tasks.next_fault() => break 'rows Some(fault),
                 };
                 let lane = row.lane();
                 let record = self.admit(row, purpose, permit, &assignment, &has_unfinished);
-                tasks.pass(lane, record);
+                tasks.send_to_lane(lane, record);
             }
         };
+
         drop(batches);
-        if stopped.is_some() {
+        if first_fault.is_some() {
             tasks.abort();
         }
-        if let Some(fault) = stopped.or(tasks.finish().await) {
+        if let Some(fault) = first_fault.or(tasks.finish().await) {
             return Err(fault);
         }
         tasks.update_gauges();
@@ -168,6 +172,7 @@ impl Consumer {
         Ok(tasks.row_faults())
     }
 
+    /// Makes a record in flight of a row.
     fn admit(
         &self,
         row: StateRow,
@@ -178,7 +183,12 @@ impl Consumer {
     ) -> InFlightRecord {
         let (id, value, position, absence) = match row {
             StateRow::Present(id, envelope, position) => (id, Some(envelope), position, None),
-            StateRow::Absent(it) => (it.feature_id.clone(), None, it.position, Some(it)),
+            StateRow::Absent(change) => (
+                change.feature_id.clone(),
+                None,
+                change.position,
+                Some(change),
+            ),
         };
         let receipt = Receipt::Row {
             position,
@@ -186,17 +196,20 @@ impl Consumer {
             has_unfinished: Arc::clone(has_unfinished),
             _room,
         };
+
         let since = position.timestamp.unwrap_or_else(|| self.clock.now());
         // A handler gets a row as an event. The load of a copy would only flood the traces.
-        let span = match self.ordering {
-            Some(_) => trace::process(
+        let span = if self.ordering.is_some() {
+            trace::process(
                 &self.settings.topic,
                 position.partition,
                 position.offset,
                 &[],
-            ),
-            None => tracing::Span::none(),
+            )
+        } else {
+            tracing::Span::none()
         };
+
         InFlightRecord {
             record: OutgoingRecord {
                 key: Some(id.into()),

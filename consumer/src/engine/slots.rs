@@ -55,11 +55,11 @@ impl PartitionSlots {
 fn in_task(
     work: impl Future<Output = Result<RecordResult, Fault>> + Send + 'static,
 ) -> BoxFuture<'static, Result<RecordResult, Fault>> {
-    let failed = |error| {
-        let detail = format!("cannot fetch the body: its task failed: {error}");
-        Err(Fault::unavailable(detail))
-    };
-    Box::pin(spawned(work).map(move |done| done.unwrap_or_else(failed)))
+    Box::pin(spawned(work).map(|result| {
+        result.map_err(|error| {
+            Fault::unavailable(format!("cannot fetch the body: its task failed: {error}"))
+        })?
+    }))
 }
 
 impl EngineContext {
@@ -80,17 +80,21 @@ impl EngineContext {
                 });
             }
         };
+
         let slot = slots.for_fetch().await;
-        let (claim, envelope) = (request.claim, &request.wanted.envelope);
-        let applying = self.sink.memory_for(claim.length, envelope.vertex_count);
+        let envelope = &request.event.envelope;
+        let sink_bytes = self
+            .sink
+            .memory_for(request.claim.length, envelope.vertex_count);
         let patch = PatchCheck::of(envelope);
-        let admitted = self.resolver.admit(claim, patch, applying).await;
+        let admission = self.resolver.admit(request.claim, patch, sink_bytes).await;
+
         let context = Arc::clone(self);
-        let work = match admitted {
+        let work = match admission {
             // Fencing: the partition was revoked during the wait.
             _ if request.in_flight.ticket.is_fenced() => ready(Ok(RecordResult::Ended)).boxed(),
-            Ok(admitted) => {
-                in_task(async move { context.fetch_and_examine(*request, admitted).await })
+            Ok(admission) => {
+                in_task(async move { context.fetch_and_examine(*request, admission).await })
             }
             Err(fault) => {
                 let in_flight = request.in_flight;

@@ -19,7 +19,7 @@ use super::{
 use crate::{ConsumeOrder, resolve::Resolver};
 
 /// Maximum time that the tasks and the source get to end after the last record.
-pub(super) const LAST_WORK: Duration = Duration::from_secs(5);
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Running tasks.
 pub(super) struct ConsumerTasks {
@@ -48,6 +48,7 @@ impl ConsumerTasks {
             Arc::clone(&consumer.counters),
         )
         .cache(consumer.cache);
+
         let applied_check = AppliedCheck::start(Arc::clone(&consumer.sink));
         let context = Arc::new(EngineContext {
             topic: settings.topic.clone(),
@@ -59,8 +60,12 @@ impl ConsumerTasks {
             clock: consumer.clock,
             retry: settings.retry,
             counters: consumer.counters,
-            // Each row has another feature, and the offsets of rows can repeat.
-            order: rows.map_or(consumer.order, |_| ConsumeOrder::Partition),
+            // The order by feature does not suit rows: no two have the same feature, and their offsets can repeat.
+            order: if rows.is_some() {
+                ConsumeOrder::Partition
+            } else {
+                consumer.order
+            },
             overtaken: Default::default(),
             area_labels: Default::default(),
             applied_check,
@@ -74,11 +79,13 @@ impl ConsumerTasks {
             rows,
             row_faults: Default::default(),
         });
+
         settings.batch_events = settings.batch_events_of(&*context.sink);
-        let (ready, applied) = mpsc::channel(settings.batch_events);
+        let (ready, changes) = mpsc::channel(settings.batch_events);
         let concurrency = settings.concurrency;
         let mut tasks = JoinSet::new();
-        tasks.spawn(apply::run(Arc::clone(&context), applied, settings));
+        tasks.spawn(apply::run(Arc::clone(&context), changes, settings));
+
         Self {
             context,
             concurrency,
@@ -95,47 +102,50 @@ impl ConsumerTasks {
     ///
     /// After an abort, the record is dropped. Its offset does not advance, so it will be delivered
     /// again.
-    pub(super) fn give(&mut self, record: IncomingRecord) {
-        let waiting = self.context.receive(record);
-        self.pass(waiting.ticket.partition(), waiting);
+    pub(super) fn dispatch(&mut self, record: IncomingRecord) {
+        let in_flight = self.context.receive(record);
+        self.send_to_lane(in_flight.ticket.partition(), in_flight);
     }
 
-    /// Does the same for a record or a row that has been accepted. Those of one lane keep their order.
-    pub(super) fn pass(&mut self, lane: i32, waiting: InFlightRecord) {
-        let Some(ready) = self.ready.as_ref().filter(|_| !self.is_aborted) else {
+    /// Passes an accepted record or row to the task with the number `lane`, which keeps their order.
+    pub(super) fn send_to_lane(&mut self, lane: i32, in_flight: InFlightRecord) {
+        if self.is_aborted {
+            return;
+        }
+        let Some(ready) = &self.ready else {
             return;
         };
+
         let lane = self.lanes.entry(lane).or_insert_with(|| {
             let (sender, records) = mpsc::unbounded_channel();
             let context = Arc::clone(&self.context);
             let ready = ready.clone();
             let slots = PartitionSlots::new(self.concurrency);
-            let tasks = &mut self.tasks;
             match context.order {
-                ConsumeOrder::Partition => {
-                    tasks.spawn(partition::run(context, records, ready, slots))
-                }
-                ConsumeOrder::Feature => {
-                    tasks.spawn(by_feature::run(context, records, ready, slots))
-                }
+                ConsumeOrder::Partition => self
+                    .tasks
+                    .spawn(partition::run(context, records, ready, slots)),
+                ConsumeOrder::Feature => self
+                    .tasks
+                    .spawn(by_feature::run(context, records, ready, slots)),
             };
             sender
         });
-        let _ = lane.send(waiting);
+        let _ = lane.send(in_flight);
     }
 
     /// Waits for a task to fail. Does not return if no task fails.
-    pub(super) async fn failed(&mut self) -> Option<Fault> {
+    pub(super) async fn next_fault(&mut self) -> Fault {
         match self.first_fault().await {
-            Some(fault) => Some(fault),
+            Some(fault) => fault,
             None => std::future::pending().await,
         }
     }
 
     /// Returns the first fault of a task, or `None` once all tasks have ended without one.
     async fn first_fault(&mut self) -> Option<Fault> {
-        while let Some(ended) = self.tasks.join_next().await {
-            match ended {
+        while let Some(result) = self.tasks.join_next().await {
+            match result {
                 Ok(Ok(())) => {}
                 Ok(Err(fault)) => return Some(fault),
                 Err(error) if error.is_cancelled() => {}
@@ -154,12 +164,15 @@ impl ConsumerTasks {
         let context = &self.context;
         let (count, oldest) = context.counters.in_flight.oldest();
         let age = oldest.map_or(Duration::ZERO, |oldest| context.clock.now().since(oldest));
-        let gauges = &self.gauges;
-        gauges.set_in_sum(metrics::IN_FLIGHT_EVENTS, count as f64);
-        gauges.set_in_max(metrics::OLDEST_EVENT_AGE, age.as_secs_f64());
+
+        self.gauges
+            .set_in_sum(metrics::IN_FLIGHT_EVENTS, count as f64);
+        self.gauges
+            .set_in_max(metrics::OLDEST_EVENT_AGE, age.as_secs_f64());
         if !self.borrows_memory {
-            let reserved = context.resolver.budgets().reserved_bytes();
-            gauges.set_in_sum(metrics::IN_FLIGHT_BYTES, reserved as f64);
+            let reserved_bytes = context.resolver.budgets().reserved_bytes();
+            self.gauges
+                .set_in_sum(metrics::IN_FLIGHT_BYTES, reserved_bytes as f64);
         }
     }
 
@@ -181,7 +194,7 @@ impl ConsumerTasks {
         self.lanes.clear();
         self.ready = None;
         // Records that are unfinished after the timeout will be delivered again.
-        let fault = tokio::time::timeout(LAST_WORK, self.first_fault())
+        let fault = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.first_fault())
             .await
             .unwrap_or(None);
         self.tasks.shutdown().await;

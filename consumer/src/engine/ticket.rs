@@ -27,8 +27,8 @@ pub(super) enum Receipt {
         position: LogPosition,
         /// Whether the row is counted if it changes nothing.
         counts_unchanged: bool,
-        /// Shared by the rows of one call. The counters cannot tell this, because they also count the records
-        /// that another engine gives up in a rebalance.
+        /// Set if any row of one load is dropped without an outcome. The counter of unfinished records
+        /// cannot tell this, because it includes those that another engine drops in a rebalance.
         has_unfinished: Arc<AtomicBool>,
         _room: OwnedSemaphorePermit,
     },
@@ -70,6 +70,7 @@ impl RecordTicket {
             Receipt::Record(ticket) => (ticket.partition(), ticket.offset()),
             Receipt::Row { position, .. } => (position.partition, position.offset),
         };
+
         Self {
             receipt: Some(receipt),
             partition,
@@ -81,7 +82,7 @@ impl RecordTicket {
         }
     }
 
-    /// Notes that the work on the record begins. From now on, it can make its job stuck.
+    /// Notes that the work on the record begins. From now on, a long wait counts as being stuck.
     pub(super) fn begin_work(&self, feature_id: String) {
         self.counters.in_flight.begin_work(self.key, feature_id);
     }
@@ -125,6 +126,7 @@ impl RecordTicket {
     pub(super) fn end(mut self, outcome: Outcome) {
         self.span.record("outcome", outcome.name());
         let is_unchanged = matches!(outcome, Outcome::Duplicate | Outcome::Discarded);
+
         match self.receipt.take() {
             Some(Receipt::Record(ticket)) => {
                 self.counters.count(outcome);
@@ -149,7 +151,7 @@ impl Drop for RecordTicket {
         if let Some(receipt) = &self.receipt {
             if let Receipt::Row { has_unfinished, .. } = receipt {
                 has_unfinished.store(true, Ordering::Relaxed);
-                // The prefilter has counted a record, but no row.
+                // Rows bypass the prefilter, which counts the received records.
                 add(&self.counters.received, 1);
             }
             add(&self.counters.unfinished, 1);

@@ -32,34 +32,36 @@ impl BodyBudgets {
             from_bytes: spool.from_bytes.min(memory_bytes / 4),
             ..spool
         };
-        let memory = Budget::new(memory_bytes);
-        let files = Budget::new(spool.max_bytes);
         Self {
             max_bytes,
-            memory,
+            memory: Budget::new(memory_bytes),
+            files: Budget::new(spool.max_bytes),
             spool,
-            files,
         }
     }
 
     /// Checks the declared length, then waits for memory and disk space for the body.
     ///
-    /// `applying` is the additional memory that the sink needs, in bytes. Callers reserve in offset
+    /// `sink_bytes` is the additional memory that the sink needs, in bytes. Callers reserve in offset
     /// order, so that the first unfinished record can always proceed.
     ///
     /// # Errors
     /// [`FaultKind::TooLarge`] if the body exceeds the limit for one body, or if the sink needs
     /// more memory for it than the budget has. Nothing has been fetched or allocated then.
-    pub async fn admit(&self, claim: ClaimCheck, applying: u64) -> Result<BodyReservation, Fault> {
-        self.admit_at_least(claim, applying, 0).await
+    pub async fn admit(
+        &self,
+        claim: ClaimCheck,
+        sink_bytes: u64,
+    ) -> Result<BodyReservation, Fault> {
+        self.admit_at_least(claim, sink_bytes, 0).await
     }
 
-    /// Does the same, and reserves at least `least_bytes` of memory. They serve work that ends before
-    /// that of the sink begins. All memory is taken at once, because a second wait could deadlock.
+    /// Like [`Self::admit`], but reserves at least `least_bytes` of memory, for work that ends before the
+    /// sink begins, such as a patch. All memory is taken at once, because a second wait could deadlock.
     pub(super) async fn admit_at_least(
         &self,
         claim: ClaimCheck,
-        applying: u64,
+        sink_bytes: u64,
         least_bytes: u64,
     ) -> Result<BodyReservation, Fault> {
         if claim.length > self.max_bytes {
@@ -69,16 +71,17 @@ impl BodyBudgets {
             );
             return Err(Fault::new(FaultKind::TooLarge, detail).about(Setting::BodyBytes));
         }
-        let most = self.memory.all_bytes();
-        if applying > most + most.min(limits::MEMORY_SLACK_BYTES) / 2 {
+        let budget_bytes = self.memory.all_bytes();
+        if sink_bytes > budget_bytes + budget_bytes.min(limits::MEMORY_SLACK_BYTES) / 2 {
             return Err(Fault::new(
                 FaultKind::TooLarge,
                 format!(
-                    "cannot apply a body of {} bytes: the sink needs {applying} bytes of memory for it, and may use {most}; hint: raise the memory budget",
+                    "cannot apply a body of {} bytes: the sink needs {sink_bytes} bytes of memory for it, and may use {budget_bytes}; hint: raise the memory budget",
                     claim.length
                 ),
             ).about(Setting::BudgetBytes));
         }
+
         let is_spooled = self.spool.takes(claim.length);
         // Always disk space before memory. A holder of memory then waits for nothing, which rules
         // out a deadlock.
@@ -87,17 +90,21 @@ impl BodyBudgets {
         } else {
             None
         };
-        let decoding = claim
-            .encoded
-            .map_or(0, |_| claim.length.min(encoding::DECODER_BYTES));
-        let held = decoding
-            + if is_spooled {
-                limits::SPOOLED_COST_BYTES
-            } else {
-                claim.length
-            };
-        let needed = held.saturating_add(applying).max(least_bytes);
-        let memory = self.memory.take(needed).await;
+
+        let decoder_bytes = if claim.encoded.is_some() {
+            claim.length.min(encoding::DECODER_BYTES)
+        } else {
+            0
+        };
+        let body_bytes = if is_spooled {
+            limits::SPOOLED_COST_BYTES
+        } else {
+            claim.length
+        };
+        let needed_bytes = (decoder_bytes + body_bytes)
+            .saturating_add(sink_bytes)
+            .max(least_bytes);
+        let memory = self.memory.take(needed_bytes).await;
         Ok(BodyReservation { memory, files })
     }
 
@@ -113,7 +120,7 @@ impl BodyBudgets {
 
     /// Returns the spool if the body is stored on disk, or `None` if it stays in memory.
     pub(super) fn spool_for(&self, claim: ClaimCheck) -> Option<&Spool> {
-        Some(&self.spool).filter(|spool| spool.takes(claim.length))
+        self.spool.takes(claim.length).then_some(&self.spool)
     }
 }
 

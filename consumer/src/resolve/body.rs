@@ -74,7 +74,7 @@ impl BodyBytes {
         match self {
             Self::Inline(bytes) => bytes,
             Self::Clipped(clipped) => &clipped.text,
-            Self::Fetched(held) => held.body.bytes(),
+            Self::Fetched(fetched_body) => fetched_body.body.bytes(),
             Self::Partial(part) => &part.text,
         }
     }
@@ -89,7 +89,7 @@ impl BodyBytes {
     pub fn claim(&self) -> Option<ClaimCheck> {
         match self {
             Self::Inline(_) => None,
-            Self::Fetched(held) => Some(held.claim),
+            Self::Fetched(fetched_body) => Some(fetched_body.claim),
             Self::Partial(part) => Some(part.claim),
             Self::Clipped(clipped) => clipped.claim,
         }
@@ -99,7 +99,7 @@ impl BodyBytes {
     pub(crate) fn reservation(&self) -> Option<Arc<BodyReservation>> {
         match self {
             Self::Inline(_) => None,
-            Self::Fetched(held) => Some(Arc::clone(&held.reservation)),
+            Self::Fetched(fetched_body) => Some(Arc::clone(&fetched_body.reservation)),
             Self::Partial(part) => Some(Arc::clone(&part.reservation)),
             Self::Clipped(clipped) => clipped.reservation.clone(),
         }

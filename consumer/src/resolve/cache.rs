@@ -27,11 +27,11 @@ use object_store::{ObjectStoreExt as _, local::LocalFileSystem};
 const FOLDER: &str = "geoclaim-bodies";
 
 /// Part of the maximum size to which the cache shrinks when it is full.
-const SHRUNK: f64 = 0.9;
+const SHRUNK_SHARE: f64 = 0.9;
 
 /// Part of the maximum size that a process adds before it measures the cache again. Other processes
 /// can also have added bodies.
-const UNMEASURED: f64 = 1.0 / 16.0;
+const UNMEASURED_SHARE: f64 = 1.0 / 16.0;
 
 /// Time for which a replaced body counts as unused: ten years.
 const REPLACED_AGE: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -59,13 +59,15 @@ impl BodyCache {
     /// [`FaultKind::Configuration`] if the directory cannot be used.
     pub fn open(directory: &Path, max_bytes: u64) -> Result<Self, Fault> {
         let folder = directory.join(FOLDER);
-        let cannot = |error: &dyn std::fmt::Display| {
+        let cache_fault = |error: &dyn std::fmt::Display| {
             let directory = directory.display();
             Fault::configuration(format!("cannot use {directory} as a cache: {error}"))
         };
-        fs::create_dir_all(&folder).map_err(|error| cannot(&error))?;
-        let files = LocalFileSystem::new_with_prefix(&folder).map_err(|error| cannot(&error))?;
+        fs::create_dir_all(&folder).map_err(|error| cache_fault(&error))?;
+        let files =
+            LocalFileSystem::new_with_prefix(&folder).map_err(|error| cache_fault(&error))?;
         let files = Arc::new(files);
+
         let spool = Spool {
             directory: folder.clone(),
             ..Spool::default()
@@ -83,23 +85,24 @@ impl BodyCache {
 
     /// Returns whether the cache has a body.
     pub(super) async fn has(&self, claim: ClaimCheck) -> bool {
-        self.files.head(&plain(claim).key()).await.is_ok()
+        self.files.head(&uncompressed(claim).key()).await.is_ok()
     }
 
     /// Returns a verified body, or `None` if the cache does not have it. Deletes a damaged one.
     pub(super) async fn get(
         &self,
         claim: ClaimCheck,
-        keeping: BodyDestination<'_>,
+        destination: BodyDestination<'_>,
     ) -> Option<Body> {
-        let claim = plain(claim);
-        let fault = match fetch(&self.store, claim, keeping).await {
+        let claim = uncompressed(claim);
+        let fault = match fetch(&self.store, claim, destination).await {
             Ok(body) => {
-                self.mark_used(claim).await;
+                self.set_last_use(claim, Duration::ZERO).await;
                 return body;
             }
             Err(fault) => fault,
         };
+
         match fault.kind {
             FaultKind::Missing => return None,
             FaultKind::Corrupt => {
@@ -115,11 +118,11 @@ impl BodyCache {
 
     /// Deletes a body unless its own bytes have the right digest.
     async fn delete_damaged(&self, claim: ClaimCheck) {
-        let Ok(found) = self.files.head(&claim.key()).await else {
+        let Ok(file) = self.files.head(&claim.key()).await else {
             return;
         };
-        let as_found = ClaimCheck::new(claim.digest, found.size);
-        if fetch(&self.store, as_found, BodyDestination::Nothing)
+        let file_claim = ClaimCheck::new(claim.digest, file.size);
+        if fetch(&self.store, file_claim, BodyDestination::Nothing)
             .await
             .is_err()
         {
@@ -129,7 +132,7 @@ impl BodyCache {
 
     /// Adds a body. A failure is only logged, because the cache is optional.
     pub(super) async fn put(&self, body: &Body) {
-        let claim = plain(body.claim());
+        let claim = uncompressed(body.claim());
         if claim.length > self.max_bytes {
             return;
         }
@@ -140,25 +143,22 @@ impl BodyCache {
         self.limit(claim.length).await;
     }
 
-    /// Sets the time at which a body was last used.
-    async fn mark_used(&self, claim: ClaimCheck) {
-        self.set_last_use(claim, Duration::ZERO).await;
-    }
-
     /// Makes a body one of the first to be deleted, because a later one has replaced it. Otherwise the
     /// old versions of a feature that changes often would displace the bases of all others.
     pub(super) async fn mark_replaced(&self, claim: ClaimCheck) {
-        self.set_last_use(plain(claim), REPLACED_AGE).await;
+        self.set_last_use(uncompressed(claim), REPLACED_AGE).await;
     }
 
+    /// Records that a body was last used `age` ago.
     async fn set_last_use(&self, claim: ClaimCheck, age: Duration) {
         let Ok(path) = self.files.path_to_filesystem(&claim.key()) else {
             return;
         };
         let since_epoch = SystemClock.now().as_millis().unsigned_abs();
         let time = UNIX_EPOCH + Duration::from_millis(since_epoch).saturating_sub(age);
-        let mark = move || File::open(path)?.set_modified(time);
-        if let Ok(Err(error)) = task::spawn_blocking(mark).await {
+        if let Ok(Err(error)) =
+            task::spawn_blocking(move || File::open(path)?.set_modified(time)).await
+        {
             telemetry::minor_failure("mark a body of the cache as used", &error);
         }
     }
@@ -166,21 +166,21 @@ impl BodyCache {
     /// Deletes old bodies if the cache is too large after `added` bytes.
     async fn limit(&self, added: u64) {
         let unmeasured = self.unmeasured.fetch_add(added, Ordering::Relaxed) + added;
-        if (unmeasured as f64) < self.max_bytes as f64 * UNMEASURED {
+        if (unmeasured as f64) < self.max_bytes as f64 * UNMEASURED_SHARE {
             return;
         }
+
         self.unmeasured.store(0, Ordering::Relaxed);
         let folder = self.folder.clone();
         let max_bytes = self.max_bytes;
-        let shrinking = task::spawn_blocking(move || shrink(&folder, max_bytes));
-        if let Ok(Err(error)) = shrinking.await {
+        if let Ok(Err(error)) = task::spawn_blocking(move || shrink(&folder, max_bytes)).await {
             telemetry::minor_failure("delete old bodies from the cache", &error);
         }
     }
 }
 
 /// Returns the claim check of the uncompressed body.
-fn plain(claim: ClaimCheck) -> ClaimCheck {
+fn uncompressed(claim: ClaimCheck) -> ClaimCheck {
     ClaimCheck::new(claim.digest, claim.length)
 }
 
@@ -201,13 +201,15 @@ fn shrink(root: &Path, max_bytes: u64) -> io::Result<()> {
             }
         }
     }
+
     let mut size: u64 = files.iter().map(|(_, length, _)| length).sum();
     if size <= max_bytes {
         return Ok(());
     }
+
     files.sort_unstable();
     for (_, length, path) in files {
-        if size as f64 <= max_bytes as f64 * SHRUNK {
+        if size as f64 <= max_bytes as f64 * SHRUNK_SHARE {
             break;
         }
         let _ = fs::remove_file(path);

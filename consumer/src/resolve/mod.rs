@@ -43,13 +43,13 @@ type SharedFetch = OnceCell<Arc<FetchedBody>>;
 
 /// Number of failed fetches of a body after which the consumer checks whether the store fails for
 /// this body only.
-const BEFORE_LOOK: u32 = 3;
+const FAILURES_BEFORE_CHECK: u32 = 3;
 
 /// Interval at which a waiting task checks whether its partition is still assigned.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout for marking a body as damaged.
-const LONGEST_MARK: Duration = Duration::from_secs(5);
+const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reason why a fetch returned no verified body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,16 +67,14 @@ impl From<Fault> for FetchFailure {
 }
 
 /// Sleeps for `pause`. Returns `false` early if the partition is revoked or about to be.
-pub(crate) async fn rest_while_assigned(assignment: &Assignment, pause: Duration) -> bool {
-    let resting = Stopwatch::start();
+pub(crate) async fn sleep_while_assigned(assignment: &Assignment, pause: Duration) -> bool {
+    let stopwatch = Stopwatch::start();
     while !assignment.is_ending() {
-        let Some(left) = pause
-            .checked_sub(resting.elapsed())
-            .filter(|left| !left.is_zero())
-        else {
+        let time_left = pause.saturating_sub(stopwatch.elapsed());
+        if time_left.is_zero() {
             return true;
-        };
-        tokio::time::sleep(left.min(CHECK_INTERVAL)).await;
+        }
+        tokio::time::sleep(time_left.min(CHECK_INTERVAL)).await;
     }
     false
 }
@@ -89,7 +87,7 @@ pub struct Resolver {
     retry: RetrySettings,
     budgets: BodyBudgets,
     cache: Option<Arc<BodyCache>>,
-    flights: Mutex<HashMap<Digest, Weak<SharedFetch>>>,
+    shared_fetches: Mutex<HashMap<Digest, Weak<SharedFetch>>>,
     running: RunningFetches,
     patch_pause: PatchPause,
     counters: Arc<ConsumeCounters>,
@@ -110,7 +108,7 @@ impl Resolver {
             retry,
             budgets,
             cache: None,
-            flights: Mutex::default(),
+            shared_fetches: Mutex::default(),
             running: RunningFetches::default(),
             patch_pause: PatchPause::default(),
             counters,
@@ -146,8 +144,8 @@ impl Resolver {
         reservation: Arc<BodyReservation>,
         assignment: &Assignment,
     ) -> Result<Arc<FetchedBody>, FetchFailure> {
-        let flight = self.flight(claim.digest);
-        let held = flight
+        let shared_fetch = self.shared_fetch(claim.digest);
+        let shared_body = shared_fetch
             .get_or_try_init(|| async {
                 let body = self.cached_or_fetched(claim, since, assignment).await?;
                 Ok::<_, FetchFailure>(Arc::new(FetchedBody {
@@ -157,15 +155,16 @@ impl Resolver {
                 }))
             })
             .await?;
-        if held.body.claim().length != claim.length {
+
+        if shared_body.body.claim().length != claim.length {
             let detail = format!(
                 "cannot use the body: it has {} bytes, but the envelope declares {}",
-                held.body.claim().length,
+                shared_body.body.claim().length,
                 claim.length
             );
             return Err(Fault::new(FaultKind::Mismatch, detail).into());
         }
-        Ok(Arc::clone(held))
+        Ok(Arc::clone(shared_body))
     }
 
     /// Returns a body from the cache, or fetches it and adds it to the cache.
@@ -178,6 +177,7 @@ impl Resolver {
         if let Some(body) = self.cached(claim).await {
             return Ok(body);
         }
+
         let started = Stopwatch::start();
         let body = self.fetch_with_retries(claim, since, assignment).await?;
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());
@@ -190,7 +190,11 @@ impl Resolver {
 
     /// Returns a body from the cache.
     async fn cached(&self, claim: ClaimCheck) -> Option<Body> {
-        let body = self.cache.as_ref()?.get(claim, self.keeping(claim)).await?;
+        let body = self
+            .cache
+            .as_ref()?
+            .get(claim, self.destination(claim))
+            .await?;
         self.counters.count_saved(claim.stored_length());
         Some(body)
     }
@@ -208,7 +212,7 @@ impl Resolver {
     }
 
     /// Returns where the bytes of a body are kept.
-    fn keeping(&self, claim: ClaimCheck) -> BodyDestination<'_> {
+    fn destination(&self, claim: ClaimCheck) -> BodyDestination<'_> {
         self.budgets
             .spool_for(claim)
             .map_or(BodyDestination::Memory, BodyDestination::File)
@@ -235,17 +239,20 @@ impl Resolver {
             Some(_) => limits::SPOOLED_COST_BYTES.max(max_bytes),
             None => claim.length,
         };
+
         let reader = ChunkReader::open(&self.store, claim).await?;
         let table_bytes = reader.fetched_bytes();
-        let are_shorter = |boxes: &Vec<[f64; 4]>| match patch_bytes {
-            Some(patch) => reader.bytes_of_chunks(boxes).is_some_and(|it| it < patch),
-            None => true,
+        let body = if let Some(boxes) = boxes(reader.table())?
+            && patch_bytes.is_none_or(|patch_bytes| {
+                reader
+                    .bytes_of_chunks(&boxes)
+                    .is_some_and(|chunk_bytes| chunk_bytes < patch_bytes)
+            }) {
+            reader.read(&boxes, max_bytes).await?
+        } else {
+            None
         };
-        let boxes = boxes(reader.table())?.filter(are_shorter);
-        let body = match boxes {
-            Some(boxes) => reader.read(&boxes, max_bytes).await?,
-            None => None,
-        };
+
         if body.is_none() {
             self.counters.count_fetched_bytes(table_bytes);
         }
@@ -272,15 +279,15 @@ impl Resolver {
     }
 
     /// Returns the fetch in progress for this digest, or starts one.
-    fn flight(&self, digest: Digest) -> Arc<SharedFetch> {
-        let mut flights = self.flights.lock();
-        if let Some(flight) = flights.get(&digest).and_then(Weak::upgrade) {
-            return flight;
+    fn shared_fetch(&self, digest: Digest) -> Arc<SharedFetch> {
+        let mut shared_fetches = self.shared_fetches.lock();
+        if let Some(shared_fetch) = shared_fetches.get(&digest).and_then(Weak::upgrade) {
+            return shared_fetch;
         }
-        flights.retain(|_, flight| flight.strong_count() > 0);
-        let flight = Arc::new(SharedFetch::new());
-        flights.insert(digest, Arc::downgrade(&flight));
-        flight
+        shared_fetches.retain(|_, shared_fetch| shared_fetch.strong_count() > 0);
+        let shared_fetch = Arc::new(SharedFetch::new());
+        shared_fetches.insert(digest, Arc::downgrade(&shared_fetch));
+        shared_fetch
     }
 
     /// Fetches a body, and retries as [`action_after`] decides.
@@ -290,13 +297,13 @@ impl Resolver {
         since: Timestamp,
         assignment: &Assignment,
     ) -> Result<Body, FetchFailure> {
-        let waiting = Stopwatch::start();
+        let stopwatch = Stopwatch::start();
         let mut failures: HashMap<FaultKind, u32> = HashMap::new();
         loop {
             if assignment.is_revoked() {
                 return Err(Fault::new(FaultKind::Fenced, "the partition has been revoked").into());
             }
-            let fault = match fetch(&self.store, claim, self.keeping(claim)).await {
+            let fault = match fetch(&self.store, claim, self.destination(claim)).await {
                 Ok(Some(body)) => return Ok(body),
                 Ok(None) => Fault::unavailable("cannot keep the body: the fetch returned no bytes"),
                 Err(fault) if fault.kind == FaultKind::Missing => {
@@ -304,25 +311,25 @@ impl Resolver {
                 }
                 Err(fault) => fault,
             };
+
             let count = failures.entry(fault.kind).or_default();
             *count += 1;
             // If the timestamp lies in the future, the computed age is too low. The time since the
             // first attempt then counts instead.
-            let age = self.clock.now().since(since).max(waiting.elapsed());
+            let age = self.clock.now().since(since).max(stopwatch.elapsed());
             let state = RetryState {
                 failures: *count,
                 age,
             };
-            let step = action_after(fault.kind, state, &self.retry);
-            let count = *count;
             let attempts = failures.values().sum();
-            let wait = match step {
+
+            let wait = match action_after(fault.kind, state, &self.retry) {
                 FaultAction::Retry(_) if fault.kind == FaultKind::Missing => {
                     return Err(FetchFailure::NotYet(FinalFault { fault, attempts }));
                 }
                 // The store fails for this body only: it must not delay later records.
                 FaultAction::Retry(_)
-                    if count >= BEFORE_LOOK
+                    if state.failures >= FAILURES_BEFORE_CHECK
                         && fault.kind == FaultKind::Unavailable
                         && self.withholds(claim).await =>
                 {
@@ -349,8 +356,9 @@ impl Resolver {
                     return Err(FetchFailure::Never(FinalFault { fault, attempts }));
                 }
             };
-            telemetry::retried("fetch", &fault, count);
-            if !rest_while_assigned(assignment, wait).await {
+
+            telemetry::retried("fetch", &fault, state.failures);
+            if !sleep_while_assigned(assignment, wait).await {
                 return Err(
                     Fault::new(FaultKind::Fenced, "the partition is about to be revoked").into(),
                 );
@@ -362,8 +370,9 @@ impl Resolver {
     ///
     /// Best effort: if the consumer cannot write to the store, an audit can find the body.
     async fn mark_damaged(&self, claim: ClaimCheck) {
-        let marked = tokio::time::timeout(LONGEST_MARK, mark_damaged(&self.store, claim)).await;
-        if let Ok(Err(fault)) = marked {
+        if let Ok(Err(fault)) =
+            tokio::time::timeout(MARK_TIMEOUT, mark_damaged(&self.store, claim)).await
+        {
             telemetry::minor_failure("mark a damaged body", &fault);
         }
     }
@@ -374,11 +383,8 @@ impl Resolver {
     /// whether it has the body. Asks the store for the body again after the check, because the
     /// store may have recovered in the meantime.
     pub(crate) async fn withholds(&self, claim: ClaimCheck) -> bool {
-        self.has(claim).await.is_err() && self.answers().await && self.has(claim).await.is_err()
-    }
-
-    /// Returns whether the store passes its check, regardless of a single body.
-    async fn answers(&self) -> bool {
-        check_access(&self.store).await.is_ok()
+        self.has(claim).await.is_err()
+            && check_access(&self.store).await.is_ok()
+            && self.has(claim).await.is_err()
     }
 }

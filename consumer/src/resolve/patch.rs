@@ -27,7 +27,7 @@ pub(crate) struct AdmittedFetch {
     pub(crate) reservation: BodyReservation,
     pub(crate) patch: Option<OfferedPatch>,
     /// Keep it until the fetch has ended.
-    pub(crate) announced: Option<AnnouncedFetch>,
+    pub(crate) announcement: Option<AnnouncedFetch>,
 }
 
 /// The patch of an envelope, whose base may not be in the cache.
@@ -45,8 +45,8 @@ fn base_of(patch: PatchCheck) -> ClaimCheck {
 }
 
 impl Resolver {
-    /// Waits for the memory of a body, and for that of its patch if the base is within reach.
-    /// `applying` is the memory that the sink needs, in bytes.
+    /// Waits for the memory of a body, and for that of its patch if the base is cached or being fetched.
+    /// `sink_bytes` is the memory that the sink needs, in bytes.
     ///
     /// The caller must start the fetch at once and in a task of its own, because later records can
     /// wait for it.
@@ -57,23 +57,27 @@ impl Resolver {
         &self,
         claim: ClaimCheck,
         patch: Option<PatchCheck>,
-        applying: u64,
+        sink_bytes: u64,
     ) -> Result<AdmittedFetch, Fault> {
         let patch = match patch {
             Some(check) => Some(self.offer(claim, check).await),
             None => None,
         };
-        let patching = match patch.as_ref().and_then(|patch| patch.memory.as_ref()) {
+        let patch_memory = match patch.as_ref().and_then(|patch| patch.memory.as_ref()) {
             Some(Ok(bytes)) => *bytes,
             _ => 0,
         };
-        let admitting = self.budgets.admit_at_least(claim, applying, patching);
-        let reservation = admitting.await?;
-        let announce = || self.running.announce(claim.digest);
+        let reservation = self
+            .budgets
+            .admit_at_least(claim, sink_bytes, patch_memory)
+            .await?;
+
         Ok(AdmittedFetch {
             reservation,
             patch,
-            announced: self.has_cache().then(announce),
+            announcement: self
+                .has_cache()
+                .then(|| self.running.announce(claim.digest)),
         })
     }
 
@@ -88,24 +92,26 @@ impl Resolver {
         }
     }
 
-    /// Returns the memory for patch, base and result together. The result is also the window.
+    /// Returns the memory for patch, base and result together. The decoder needs no more, because the
+    /// result serves as its window.
     fn memory_for(&self, claim: ClaimCheck, patch: PatchCheck) -> Result<u64, Fault> {
         if patch.length >= claim.stored_length() {
             let detail = "cannot use the patch: it is not shorter than the stored body";
             return Err(Fault::new(FaultKind::TooLarge, detail));
         }
-        let needed = patch
+
+        let needed_bytes = patch
             .length
             .saturating_add(patch.base_length)
             .saturating_add(claim.length);
-        let most = self.budgets.memory_bytes();
-        if needed > most {
+        let budget_bytes = self.budgets.memory_bytes();
+        if needed_bytes > budget_bytes {
             let detail = format!(
-                "cannot apply the patch: with its base and its result, it needs {needed} bytes of memory, and may use {most}; hint: raise the memory budget"
+                "cannot apply the patch: with its base and its result, it needs {needed_bytes} bytes of memory, and may use {budget_bytes}; hint: raise the memory budget"
             );
             return Err(Fault::new(FaultKind::TooLarge, detail));
         }
-        Ok(needed)
+        Ok(needed_bytes)
     }
 
     /// Waits for the earlier fetches of the base. Returns the patch if it can then be applied.
@@ -116,11 +122,16 @@ impl Resolver {
     ) -> Option<PatchCheck> {
         patch.fetches_of_base.end().await;
         let has_base = self.is_cached(base_of(patch.check)).await;
-        match patch.memory.filter(|_| has_base) {
-            Some(Ok(_)) => return Some(patch.check),
-            _ if self.is_cached(claim).await => {}
-            Some(Err(fault)) => self.refuse(claim, patch.check, &fault),
-            None => self.counters.patches.count_without_base(),
+        if has_base && matches!(patch.memory, Some(Ok(_))) {
+            return Some(patch.check);
+        }
+
+        // The patch is no loss if the cache has the body itself.
+        if !self.is_cached(claim).await {
+            match patch.memory {
+                Some(Err(fault)) if has_base => self.refuse(claim, patch.check, &fault),
+                _ => self.counters.patches.count_without_base(),
+            }
         }
         None
     }
@@ -133,21 +144,26 @@ impl Resolver {
         reservation: &Arc<BodyReservation>,
     ) -> Option<Arc<FetchedBody>> {
         let cache = self.cache.as_deref()?;
-        let flight = self.flight(claim.digest);
-        let held = flight.get_or_try_init(|| async {
-            let body = match self.cached(claim).await {
-                Some(body) => body,
-                None => self.patched(claim, patch, cache).await?,
-            };
-            Ok::<_, Fault>(Arc::new(FetchedBody {
-                body,
-                claim,
-                reservation: Arc::clone(reservation),
-            }))
-        });
-        match held.await {
+        let shared_fetch = self.shared_fetch(claim.digest);
+        let result = shared_fetch
+            .get_or_try_init(|| async {
+                let body = match self.cached(claim).await {
+                    Some(body) => body,
+                    None => self.patched(claim, patch, cache).await?,
+                };
+                Ok::<_, Fault>(Arc::new(FetchedBody {
+                    body,
+                    claim,
+                    reservation: Arc::clone(reservation),
+                }))
+            })
+            .await;
+
+        match result {
             // The fetch of the body reports a wrong length in the envelope.
-            Ok(held) => (held.claim.length == claim.length).then(|| Arc::clone(held)),
+            Ok(shared_body) => {
+                (shared_body.claim.length == claim.length).then(|| Arc::clone(shared_body))
+            }
             Err(fault) => {
                 self.refuse(claim, patch, &fault);
                 None
@@ -163,19 +179,25 @@ impl Resolver {
         cache: &BodyCache,
     ) -> Result<Body, Fault> {
         let started = Stopwatch::start();
-        let base = cache.get(base_of(check), BodyDestination::Memory).await;
-        let base = base.ok_or_else(|| {
-            let detail = "cannot apply the patch: its base in the cache is damaged or gone";
-            Fault::new(FaultKind::Corrupt, detail)
-        })?;
+        let base = cache
+            .get(base_of(check), BodyDestination::Memory)
+            .await
+            .ok_or_else(|| {
+                let detail = "cannot apply the patch: its base in the cache is damaged or gone";
+                Fault::new(FaultKind::Corrupt, detail)
+            })?;
         let bytes = self.download(claim, check).await?;
         let length = bytes.len() as u64;
         self.counters.count_fetched_bytes(length);
+
         let spool = self.budgets.spool_for(claim).cloned();
-        let apply = move || apply_patch(&bytes, base.bytes(), claim, spool.as_ref());
-        let body = task::spawn_blocking(apply)
-            .await
-            .map_err(|error| Fault::unavailable(format!("cannot apply the patch: {error}")))??;
+        let body =
+            task::spawn_blocking(move || apply_patch(&bytes, base.bytes(), claim, spool.as_ref()))
+                .await
+                .map_err(|error| {
+                    Fault::unavailable(format!("cannot apply the patch: {error}"))
+                })??;
+
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());
         self.counters
             .count_patched(claim.stored_length().saturating_sub(length));
@@ -191,13 +213,14 @@ impl Resolver {
             return Err(Fault::unavailable(detail));
         }
         let started = Stopwatch::start();
-        let fetched = fetch_patch(&self.store, &check.key(&claim.digest), check.length).await;
-        match (&fetched, started.elapsed()) {
-            (Ok(_), _) => self.patch_pause.note_success(),
-            (Err(_), waited) if waited >= PATCH_SILENCE => self.patch_pause.note_timeout(waited),
-            (Err(_), _) => {}
+        let result = fetch_patch(&self.store, &check.key(&claim.digest), check.length).await;
+        let duration = started.elapsed();
+        if result.is_ok() {
+            self.patch_pause.note_success();
+        } else if duration >= PATCH_SILENCE {
+            self.patch_pause.note_timeout(duration);
         }
-        fetched
+        result
     }
 
     fn refuse(&self, claim: ClaimCheck, patch: PatchCheck, fault: &Fault) {

@@ -35,11 +35,14 @@ impl RunningFetches {
 
     /// Returns the fetches of a body that are in progress now.
     pub(super) fn of(&self, digest: Digest) -> EarlierFetches {
-        let fetches = self.0.lock();
-        let found = fetches
-            .iter()
-            .filter(|(of, fetch)| *of == digest && is_running(fetch));
-        EarlierFetches(found.map(|(_, fetch)| fetch.clone()).collect())
+        EarlierFetches(
+            self.0
+                .lock()
+                .iter()
+                .filter(|(other, fetch)| *other == digest && is_running(fetch))
+                .map(|(_, fetch)| fetch.clone())
+                .collect(),
+        )
     }
 }
 
@@ -69,7 +72,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_record_waits_for_all_earlier_fetches_of_its_base_and_for_no_later_one() {
-        let (running, base) = (RunningFetches::default(), Digest::of(b"base"));
+        let running = RunningFetches::default();
+        let base = Digest::of(b"base");
         let _other = running.announce(Digest::of(b"other"));
         assert!(running.of(base).is_empty());
         let (first, second) = (running.announce(base), running.announce(base));

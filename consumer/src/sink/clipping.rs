@@ -231,7 +231,7 @@ fn is_clipped_away(state: &FeatureState) -> bool {
 
 /// Returns the digest of the areas near a feature that is clipped to them.
 fn of_clipping(near_areas: AreaSetDigest) -> AreaSetDigest {
-    near_areas.mixed_with("clipped")
+    near_areas.salted_with("clipped")
 }
 
 #[async_trait]

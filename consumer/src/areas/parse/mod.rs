@@ -107,35 +107,41 @@ pub(super) fn parse_written(
     filter: Option<&FeatureFilter>,
     system: Option<&ReferenceSystem>,
 ) -> Option<Arc<WrittenAreas>> {
-    let names_system = || {
-        [&b"\"crs\""[..], b"SRID", b"srid"]
-            .iter()
-            .any(|it| memchr::memmem::find(text, it).is_some())
-    };
-    if system.is_none() && !names_system() {
+    if system.is_none() && !may_name_system(text) {
         return None;
     }
-    let found = RefCell::new(system.cloned());
+
+    let common_system = RefCell::new(system.cloned());
     let crs = system.map_or(BodyCrs::Wgs84, ReferenceSystem::body_crs);
     let areas = parse(
         text,
         Nesting {
             filter,
             crs,
-            written: Some(&found),
+            written: Some(&common_system),
             ..Nesting::default()
         },
     )
     .ok()?;
-    Some(Arc::new(WrittenAreas::new(found.into_inner()?, areas)))
+    Some(Arc::new(WrittenAreas::new(
+        common_system.into_inner()?,
+        areas,
+    )))
+}
+
+/// Returns whether a text has one of the words by which GeoJSON and WKT name a reference system.
+fn may_name_system(text: &[u8]) -> bool {
+    ["\"crs\"", "SRID", "srid"]
+        .iter()
+        .any(|word| memchr::memmem::find(text, word.as_bytes()).is_some())
 }
 
 fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
-    let mended = Mending::of(text).apply(text);
-    let text = mended.as_deref().unwrap_or(text);
+    let mended_text = Mending::of(text).apply(text);
+    let text = mended_text.as_deref().unwrap_or(text);
     let text = std::str::from_utf8(text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)).map_err(
         |error| {
-            wrong(
+            area_error(
                 "the file",
                 format!(
                     "{error}; hint: if it is in Latin-1, convert it with iconv -f CP1252 -t UTF-8"
@@ -143,32 +149,34 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
             )
         },
     )?;
-    let converted = match typed::box_numbers(text).filter(|numbers| numbers.len() > 1) {
-        Some(numbers) => Some(serde_json::json!(numbers).to_string()),
-        None => typed::is_wkt(text)
-            .then(|| typed::wkt_as_geojson(text))
-            .transpose()?,
+
+    let text = if let Some(numbers) = typed::box_numbers(text)
+        && numbers.len() > 1
+    {
+        serde_json::json!(numbers).to_string()
+    } else if typed::is_wkt(text) {
+        typed::wkt_as_geojson(text)?
+    } else {
+        // A GeoJSON text sequence has this separator before each document.
+        text.replace('\u{1e}', " ")
     };
-    let text = converted.unwrap_or_else(|| text.replace('\u{1e}', " "));
-    let mut found = Vec::new();
+
+    let mut areas = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>() {
-        let document = document.map_err(|error| wrong("the file", error))?;
-        take(document.get(), nesting, &mut found)?;
+        let document = document.map_err(|error| area_error("the file", error))?;
+        parse_value(document.get(), nesting, &mut areas)?;
     }
-    if found.is_empty() {
-        let of_filter = |filter| {
-            format!(
+
+    if areas.is_empty() {
+        let problem = match nesting.filter {
+            Some(filter) => format!(
                 "no area matches {filter}; hint: check the names and the values of its properties"
-            )
+            ),
+            None => "no areas found".to_owned(),
         };
-        return Err(wrong(
-            "the file",
-            nesting
-                .filter
-                .map_or_else(|| "no areas found".to_owned(), of_filter),
-        ));
+        return Err(area_error("the file", problem));
     }
-    Ok(merged(found))
+    Ok(merge_by_id(areas))
 }
 
 /// What a value gets from the lists and objects around it.
@@ -177,7 +185,7 @@ struct Nesting<'a> {
     filter: Option<&'a FeatureFilter>,
     depth: usize,
     crs: BodyCrs,
-    /// If the areas keep their coordinates, the system of those so far.
+    /// Set if the areas are read without a transformation. Holds the system that all of them must share.
     written: Option<&'a RefCell<Option<ReferenceSystem>>>,
 }
 
@@ -190,25 +198,31 @@ impl Nesting<'_> {
     }
 
     /// Takes the system of a `crs` member, if there is one.
-    fn with_crs(self, place: &str, member: Option<&[u8]>) -> Result<Self, AreaError> {
+    fn with_crs(self, label: &str, member: Option<&[u8]>) -> Result<Self, AreaError> {
         let Some(name) = member.and_then(crs_name) else {
             return Ok(self);
         };
-        if let Some(found) = self.written {
-            let named = if name.eq_ignore_ascii_case("SRID=0") {
+
+        if let Some(common_system) = self.written {
+            let system = if name.eq_ignore_ascii_case("SRID=0") {
                 ReferenceSystem::of_code(NO_CODE)
             } else {
                 ReferenceSystem::parse(&name)
             };
-            let is_usable = named.is_unknown() || !named.is_local();
-            let crs = named.body_crs();
-            let is_same = *found.borrow_mut().get_or_insert_with(|| named.clone()) == named;
-            return (is_usable && is_same)
-                .then_some(Self { crs, ..self })
-                .ok_or_else(|| no_polygon(place));
+            let is_usable = system.is_unknown() || !system.is_local();
+            let crs = system.body_crs();
+            let is_same = *common_system
+                .borrow_mut()
+                .get_or_insert_with(|| system.clone())
+                == system;
+            if !is_usable || !is_same {
+                return Err(no_polygon(label));
+            }
+            return Ok(Self { crs, ..self });
         }
+
         let epsg = reproject::named(&name)
-            .map_err(|cause| wrong(place, format!("{cause}; hint: {TRANSFORM}")))?;
+            .map_err(|cause| area_error(label, format!("{cause}; hint: {TRANSFORM}")))?;
         let crs = epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
         Ok(Self { crs, ..self })
     }
@@ -236,7 +250,7 @@ impl Document<'_> {
     fn properties_with_id(&self) -> String {
         let rest = self
             .properties
-            .and_then(|it| it.get().strip_prefix('{'))
+            .and_then(|properties| properties.get().strip_prefix('{'))
             .map_or("}", str::trim_start);
         let comma = if rest == "}" { "" } else { "," };
         format!(
@@ -247,11 +261,11 @@ impl Document<'_> {
 }
 
 /// Parses the areas of a JSON text.
-fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), AreaError> {
-    let place = format!("area {}", found.len() + 1);
+fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Result<(), AreaError> {
+    let label = format!("area {}", areas.len() + 1);
     if nesting.depth > limits::COLLECTION_DEPTH {
-        return Err(wrong(
-            &place,
+        return Err(area_error(
+            &label,
             format!(
                 "lists or collections are nested deeper than {} levels",
                 limits::COLLECTION_DEPTH
@@ -259,59 +273,57 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
         ));
     }
     if text.starts_with('[') {
-        return take_boxes(text, &place, nesting, found);
+        return parse_array(text, &label, nesting, areas);
     }
+
     let document: Document<'_> =
-        serde_json::from_str(text).map_err(|error| wrong(&place, error))?;
-    let nesting = nesting.with_crs(&place, document.crs.map(|crs| crs.get().as_bytes()))?;
+        serde_json::from_str(text).map_err(|error| area_error(&label, error))?;
+    let nesting = nesting.with_crs(&label, document.crs.map(|crs| crs.get().as_bytes()))?;
     if document.kind.as_deref() == Some("FeatureCollection") {
         let features = document
             .features
-            .ok_or_else(|| wrong(&place, "the FeatureCollection has no features"))?;
+            .ok_or_else(|| area_error(&label, "the FeatureCollection has no features"))?;
         return features
             .into_iter()
-            .try_for_each(|feature| take(feature.get(), nesting.deeper(), found));
+            .try_for_each(|feature| parse_value(feature.get(), nesting.deeper(), areas));
     }
-    if nesting
-        .filter
-        .is_some_and(|it| !it.matches("", &document.properties_with_id()))
+    if let Some(filter) = nesting.filter
+        && !filter.matches("", &document.properties_with_id())
     {
         return Ok(());
     }
-    let name = document
+
+    let id = document
         .id
         .and_then(text_of)
-        .or_else(|| document.properties.and_then(name_of));
-    let id = name.unwrap_or_else(|| (found.len() + 1).to_string());
+        .or_else(|| document.properties.and_then(name_of))
+        .unwrap_or_else(|| (areas.len() + 1).to_string());
     let geometry = document
         .geometry
         .map(RawValue::get)
         .filter(|geometry| *geometry != "null");
-    let metres = || {
-        Ok(document
-            .properties
-            .map(|properties| distance_of(&id, properties))
-            .transpose()?
-            .flatten())
-    };
+
     let area = match (document.kind.as_deref(), geometry, &document.bbox) {
-        (Some("Feature") | None, Some(geometry), _) => {
-            geometry_area(&id, geometry, nesting, metres()?)?
-        }
+        (Some("Feature") | None, Some(geometry), _) => geometry_area(
+            &id,
+            geometry,
+            nesting,
+            distance_of(&id, document.properties)?,
+        )?,
         (Some("Feature") | None, None, Some(_))
             if matches!(nesting.crs, BodyCrs::Epsg(_)) || nesting.written.is_some() =>
         {
-            return Err(wrong(
+            return Err(area_error(
                 &id,
                 "a bbox is an area only in WGS 84; hint: give the area a polygon",
             ));
         }
         (Some("Feature") | None, None, Some(bbox)) => {
-            let area = boxed(&id, bbox)?;
-            match metres()? {
+            let area = box_area(&id, bbox)?;
+            match distance_of(&id, document.properties)? {
                 Some(metres) => area
                     .widened(metres)
-                    .map_err(|error| wrong(&id, error.problem))?,
+                    .map_err(|error| area_error(&id, error.problem))?,
                 None => area,
             }
         }
@@ -322,35 +334,39 @@ fn take(text: &str, nesting: Nesting<'_>, found: &mut Vec<Area>) -> Result<(), A
             return Ok(());
         }
         (None, None, None) => {
-            return Err(wrong(&id, "the area has neither a geometry nor a bbox"));
+            return Err(area_error(
+                &id,
+                "the area has neither a geometry nor a bbox",
+            ));
         }
         (Some(_), _, _) => geometry_area(&id, text, nesting, None)?,
     };
-    found.push(area);
+    areas.push(area);
     Ok(())
 }
 
 /// Parses a JSON array: one box, or a list of areas.
-fn take_boxes(
+fn parse_array(
     text: &str,
-    place: &str,
+    label: &str,
     nesting: Nesting<'_>,
-    found: &mut Vec<Area>,
+    areas: &mut Vec<Area>,
 ) -> Result<(), AreaError> {
     if let Ok(numbers) = serde_json::from_str::<Vec<f64>>(text) {
         if nesting.written.is_some() {
-            return Err(no_polygon(place));
+            return Err(no_polygon(label));
         }
-        if nesting.filter.is_none_or(|it| it.matches("", "")) {
-            found.push(boxed(&(found.len() + 1).to_string(), &numbers)?);
+        if nesting.filter.is_none_or(|filter| filter.matches("", "")) {
+            areas.push(box_area(&(areas.len() + 1).to_string(), &numbers)?);
         }
         return Ok(());
     }
+
     let elements: Vec<&RawValue> =
-        serde_json::from_str(text).map_err(|error| wrong(place, error))?;
+        serde_json::from_str(text).map_err(|error| area_error(label, error))?;
     elements
         .into_iter()
-        .try_for_each(|element| take(element.get(), nesting.deeper(), found))
+        .try_for_each(|element| parse_value(element.get(), nesting.deeper(), areas))
 }
 
 fn geometry_area(
@@ -360,37 +376,40 @@ fn geometry_area(
     metres: Option<f64>,
 ) -> Result<Area, AreaError> {
     let mut geometry = geometry.as_bytes().to_vec();
-    let own = member(&geometry, 0..geometry.len(), "crs");
-    let nesting = nesting.with_crs(id, own.clone().map(|range| &geometry[range]))?;
-    // The scan would refuse some spellings.
-    own.into_iter()
-        .for_each(|range| drop(geometry.splice(range, *b"null")));
-    if nesting.written.is_some() {
-        let is_polygon = matches!(nesting.crs, BodyCrs::Epsg(_)) && metres.is_none();
-        return is_polygon
-            .then(|| Area::as_written(id.into(), &geometry, nesting.crs))
-            .flatten()
-            .ok_or_else(|| no_polygon(id));
+    let crs_range = member(&geometry, 0..geometry.len(), "crs");
+    let nesting = nesting.with_crs(id, crs_range.clone().map(|range| &geometry[range]))?;
+    // The member is blanked, because the scan would refuse some spellings of a CRS that are valid here.
+    if let Some(range) = crs_range {
+        geometry.splice(range, *b"null");
     }
-    let area = Area::in_system(id.into(), &geometry, nesting.crs, metres);
-    area.map_err(|error| {
+
+    if nesting.written.is_some() {
+        if !matches!(nesting.crs, BodyCrs::Epsg(_)) || metres.is_some() {
+            return Err(no_polygon(id));
+        }
+        return Area::as_written(id.into(), &geometry, nesting.crs).ok_or_else(|| no_polygon(id));
+    }
+
+    Area::in_system(id.into(), &geometry, nesting.crs, metres).map_err(|error| {
         // Areas have no setting for the reference system.
         let transform = TRANSFORM.replace("-t_srs", "-s_srs EPSG:n -t_srs");
-        wrong(id, error.with_crs_advice(&transform))
+        area_error(id, error.with_crs_advice(&transform))
     })
 }
 
 /// Returns the distance around an area from its properties, in metres.
-fn distance_of(id: &str, properties: &RawValue) -> Result<Option<f64>, AreaError> {
-    let Ok(properties) = serde_json::from_str::<BTreeMap<String, &RawValue>>(properties.get())
-    else {
+fn distance_of(id: &str, properties: Option<&RawValue>) -> Result<Option<f64>, AreaError> {
+    let Some(properties) = properties.and_then(members_of) else {
         return Ok(None);
     };
-    let is_distance = |name: &str| DISTANCES.iter().any(|it| name.eq_ignore_ascii_case(it));
+
     let mut largest = None;
-    for (name, value) in properties.iter().filter(|(name, _)| is_distance(name)) {
+    for (name, value) in properties {
+        if !DISTANCES.iter().any(|key| name.eq_ignore_ascii_case(key)) {
+            continue;
+        }
         let metres = serde_json::from_str::<Option<f64>>(value.get()).map_err(|_| {
-            wrong(
+            area_error(
                 id,
                 format!("{name} is {}; it must be a number of metres", value.get()),
             )
@@ -400,35 +419,34 @@ fn distance_of(id: &str, properties: &RawValue) -> Result<Option<f64>, AreaError
     Ok(largest)
 }
 
-fn boxed(id: &str, numbers: &[f64]) -> Result<Area, AreaError> {
-    let [west, south, east, north] = match *numbers {
-        [west, south, east, north] | [west, south, _, east, north, _] => [west, south, east, north],
-        _ => {
-            return Err(wrong(
-                id,
-                format!(
-                    "a box has 4 numbers, [west, south, east, north], but this one has {}",
-                    numbers.len()
-                ),
-            ));
-        }
+fn box_area(id: &str, numbers: &[f64]) -> Result<Area, AreaError> {
+    let ([west, south, east, north] | [west, south, _, east, north, _]) = *numbers else {
+        return Err(area_error(
+            id,
+            format!(
+                "a box has 4 numbers, [west, south, east, north], but this one has {}",
+                numbers.len()
+            ),
+        ));
     };
     if south.abs().min(north.abs()) > 360.0 {
         let problem = "the box is not in degrees; hint: for other coordinates, give a polygon such as 'SRID=2056;POLYGON((…))'";
-        return Err(wrong(id, problem));
+        return Err(area_error(id, problem));
     }
+
     if west <= east && (east > 180.0 || west < -180.0) {
         // A box can extend beyond ±180: 170 to 190 is the same as 170 to -170.
-        let pieces = geoclaim_geometry::extent::planar_longitudes(west, east);
-        let areas: Result<Vec<_>, _> = pieces
-            .map(|[west, east]| boxed(id, &[west, south, east, north]))
-            .collect();
+        let mut polygons = Vec::new();
+        for [west, east] in geoclaim_geometry::extent::planar_longitudes(west, east) {
+            polygons.extend(box_area(id, &[west, south, east, north])?.polygons);
+        }
         return Ok(Area {
             id: id.into(),
-            polygons: areas?.into_iter().flat_map(|area| area.polygons).collect(),
+            polygons,
         });
     }
-    let bbox = Bbox::new(west, south, east, north).map_err(|error| wrong(id, error))?;
+
+    let bbox = Bbox::new(west, south, east, north).map_err(|error| area_error(id, error))?;
     Ok(Area::from_bbox(id, &bbox))
 }
 
@@ -436,22 +454,27 @@ fn text_of(raw: &RawValue) -> Option<String> {
     scalar_text(raw.get().as_bytes())
 }
 
+/// Returns the members of a JSON object, or `None` for another value.
+fn members_of(raw: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
+    serde_json::from_str(raw.get()).ok()
+}
+
 fn name_of(properties: &RawValue) -> Option<String> {
-    let properties: BTreeMap<String, &RawValue> = serde_json::from_str(properties.get()).ok()?;
+    let properties = members_of(properties)?;
     ["id", "name"]
         .iter()
         .find_map(|name| properties.get(*name).and_then(|raw| text_of(raw)))
 }
 
 /// Merges areas with the same id. Keeps the order of their first occurrence.
-fn merged(found: Vec<Area>) -> Vec<Area> {
-    let mut places: BTreeMap<Arc<str>, usize> = BTreeMap::new();
-    let mut areas: Vec<Area> = Vec::with_capacity(found.len());
-    for area in found {
-        match places.get(&area.id) {
-            Some(place) => areas[*place].polygons.extend(area.polygons),
+fn merge_by_id(parts: Vec<Area>) -> Vec<Area> {
+    let mut index_by_id: BTreeMap<Arc<str>, usize> = BTreeMap::new();
+    let mut areas: Vec<Area> = Vec::with_capacity(parts.len());
+    for area in parts {
+        match index_by_id.get(&area.id) {
+            Some(index) => areas[*index].polygons.extend(area.polygons),
             None => {
-                places.insert(Arc::clone(&area.id), areas.len());
+                index_by_id.insert(Arc::clone(&area.id), areas.len());
                 areas.push(area);
             }
         }
@@ -459,12 +482,12 @@ fn merged(found: Vec<Area>) -> Vec<Area> {
     areas
 }
 
-/// Ends the search for the areas as they were written.
+/// Returns the error by which [`parse_written`] gives up. No user sees it.
 fn no_polygon(area: &str) -> AreaError {
-    wrong(area, "it is no polygon in the system of the others")
+    area_error(area, "it is no polygon in the system of the others")
 }
 
-fn wrong(area: &str, problem: impl ToString) -> AreaError {
+fn area_error(area: &str, problem: impl ToString) -> AreaError {
     AreaError {
         area: area.to_owned(),
         problem: problem.to_string(),

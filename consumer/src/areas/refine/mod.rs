@@ -73,12 +73,12 @@ pub(crate) fn refine_around(
     index: &AreaIndex,
     options: &ScanOptions,
 ) -> Result<BTreeSet<usize>, ScanError> {
-    let mut refine = RefineVisitor::new(bbox, index, EdgeTracker::default());
-    refine.middle = middle;
-    if !refine.unmet.is_empty() {
-        scan(body, options, &mut refine)?;
+    let mut visitor = RefineVisitor::new(bbox, index, EdgeTracker::default());
+    visitor.middle = middle;
+    if !visitor.unmet.is_empty() {
+        scan(body, options, &mut visitor)?;
     }
-    Ok(refine.places())
+    Ok(visitor.met_areas())
 }
 
 /// Finds areas like [`refine_places`], for a geometry in WKB with straight edges. `declared` is its
@@ -97,15 +97,16 @@ pub(super) fn refine_wkb(
     let Some(extent) = measure_wkb(geometry, &options)? else {
         return Ok(BTreeSet::new());
     };
+
     let bbox = match declared {
         Some(declared) if extent.suspect => declared,
         _ => extent.bbox,
     };
-    let mut refine = RefineVisitor::new(&bbox, index, EdgeTracker::default());
-    if !refine.unmet.is_empty() {
-        scan_wkb(geometry, &options.scan, &mut refine)?;
+    let mut visitor = RefineVisitor::new(&bbox, index, EdgeTracker::default());
+    if !visitor.unmet.is_empty() {
+        scan_wkb(geometry, &options.scan, &mut visitor)?;
     }
-    Ok(refine.places())
+    Ok(visitor.met_areas())
 }
 
 /// Finds areas like [`refine_places`], for a body that lacks chunks outside the areas.
@@ -117,10 +118,10 @@ pub(crate) fn refine_reduced(
     bbox: &Bbox,
     index: &AreaIndex,
 ) -> Result<(BTreeSet<usize>, MemberRanges), ScanError> {
-    let mut refine = RefineVisitor::planar(bbox, index);
+    let mut visitor = RefineVisitor::planar(bbox, index);
     let options = ScanOptions::for_crs(BodyCrs::IgnoredMember);
-    let members = scan(body, &options, &mut refine)?;
-    Ok((refine.places(), members))
+    let members = scan(body, &options, &mut visitor)?;
+    Ok((visitor.met_areas(), members))
 }
 
 /// Visitor that compares a body with the areas near its bbox.
@@ -129,7 +130,7 @@ pub(super) struct RefineVisitor<'a> {
     /// Numbers of the shapes whose boxes meet the bbox of the body.
     candidates: Vec<u32>,
     /// Planar box around all candidates.
-    around: [f64; 4],
+    candidate_bounds: [f64; 4],
     /// Candidates that are not met so far.
     unmet: HashSet<u32, foldhash::fast::FixedState>,
     probes: Probes,
@@ -155,9 +156,14 @@ impl<'a> RefineVisitor<'a> {
         let mut unmet = HashSet::default();
         let mut candidates = Vec::new();
         let mut probes = Vec::new();
-        let mut around = NOWHERE;
+        let mut candidate_bounds = NOWHERE;
         let mut parts = bbox.planar();
-        let whole = parts.next().filter(|_| parts.next().is_none());
+        // A bbox has two parts if it crosses the antimeridian.
+        let whole = match (parts.next(), parts.next()) {
+            (only_part, None) => only_part,
+            _ => None,
+        };
+
         for shape in bbox
             .planar()
             .chain(bbox.aliases())
@@ -170,17 +176,18 @@ impl<'a> RefineVisitor<'a> {
             }
             // A bbox that crosses the antimeridian can find a shape twice.
             if unmet.insert(shape.number) {
-                around = join(around, shape.bounds);
+                candidate_bounds = join(candidate_bounds, shape.bounds);
                 candidates.push(shape.number);
                 probes.push(Probe {
-                    at: shape.probe(),
+                    point: shape.probe(),
                     shape: shape.number,
                 });
             }
         }
+
         Self {
             index,
-            around,
+            candidate_bounds,
             unmet,
             probes: Probes::new(probes),
             candidates,
@@ -193,16 +200,18 @@ impl<'a> RefineVisitor<'a> {
         }
     }
 
-    /// Returns the positions of the areas that the body meets.
-    pub(super) fn places(&self) -> BTreeSet<usize> {
-        let is_met = |shape: &&u32| !self.unmet.contains(*shape);
-        let met = self.candidates.iter().filter(is_met);
-        met.map(|shape| self.index.area_of(*shape)).collect()
+    /// Returns the indices of the areas that the body meets.
+    pub(super) fn met_areas(&self) -> BTreeSet<usize> {
+        self.candidates
+            .iter()
+            .filter(|shape| !self.unmet.contains(*shape))
+            .map(|shape| self.index.area_of(*shape))
+            .collect()
     }
 
     /// Marks the body as ambiguous. It meets all candidates, so no further tests are needed.
     /// Does nothing if its long edges are known to cross.
-    fn be_ambiguous(&mut self) {
+    fn mark_ambiguous(&mut self) {
         if self.middle.is_some() {
             return;
         }
@@ -211,10 +220,12 @@ impl<'a> RefineVisitor<'a> {
     }
 
     /// Tests which shapes contain a vertex of the body.
-    fn vertex(&mut self, at: Coord) {
-        for turn in turns(at.x, at.x) {
-            let at = shifted(at, turn);
-            self.meet([at.x, at.y, at.x, at.y], |shape| shape.holds(at));
+    fn vertex(&mut self, point: Coord) {
+        for turn in turns(point.x, point.x) {
+            let point = shifted(point, turn);
+            self.meet([point.x, point.y, point.x, point.y], |shape| {
+                shape.holds(point)
+            });
         }
     }
 
@@ -229,11 +240,12 @@ impl<'a> RefineVisitor<'a> {
         if self.unmet.is_empty() {
             return;
         }
+
         // Each end is shifted only once, so it is exact on the side where it was written.
         let middle = self.middle;
         let turned = |turn| {
-            let place = |at| shifted(at, turn + turns_from(middle, at));
-            Line::new(place(segment.start), place(segment.end))
+            let shift = |point| shifted(point, turn + turns_from(middle, point));
+            Line::new(shift(segment.start), shift(segment.end))
         };
         let segment = turned(0);
         let west = segment.start.x.min(segment.end.x);
@@ -242,6 +254,7 @@ impl<'a> RefineVisitor<'a> {
             let turned = turned(turn);
             self.meet(bounds_of(&turned), |shape| shape.meets_segment(&turned));
         }
+
         if self.in_rings {
             self.probes
                 .segment(&segment, |shape| !self.unmet.contains(&shape));
@@ -253,7 +266,8 @@ impl<'a> RefineVisitor<'a> {
         if self.unmet.is_empty() {
             return;
         }
-        let ([west, south, east, north], [w, s, e, n]) = (near, self.around);
+        let [west, south, east, north] = near;
+        let [w, s, e, n] = self.candidate_bounds;
         if east < w || west > e || north < s || south > n {
             return;
         }
@@ -281,21 +295,22 @@ impl Visitor for RefineVisitor<'_> {
 
     #[inline]
     fn position(&mut self, Position { x, y, .. }: Position) {
-        let at = Coord { x, y };
+        let point = Coord { x, y };
         if self.edges.as_mut().is_some_and(|edges| edges.take(x)) {
-            self.be_ambiguous();
+            self.mark_ambiguous();
         }
         if y.abs() == 90.0 {
             self.pole(y);
         }
+
         match self.line {
             Some((first, previous)) => {
-                self.segment(Line::new(previous, at));
-                self.line = Some((first, at));
+                self.segment(Line::new(previous, point));
+                self.line = Some((first, point));
             }
             None => {
-                self.vertex(at);
-                self.line = self.edges.is_some().then_some((at, at));
+                self.vertex(point);
+                self.line = self.edges.is_some().then_some((point, point));
             }
         }
     }
@@ -310,7 +325,7 @@ impl Visitor for RefineVisitor<'_> {
         if self.in_rings {
             let end = edges.close();
             if end.closes_long || end.may_be_cap {
-                self.be_ambiguous();
+                self.mark_ambiguous();
             }
             if first != last {
                 self.segment(Line::new(last, first));
@@ -340,15 +355,15 @@ pub(crate) fn turns(west: f64, east: f64) -> RangeInclusive<i32> {
 }
 
 /// Returns the whole turns by which a position is east of a longitude; 0 without one.
-pub(crate) fn turns_from(middle: Option<f64>, at: Coord) -> i32 {
-    middle.map_or(0, |middle| ((at.x - middle) / 360.0).round() as i32)
+pub(crate) fn turns_from(middle: Option<f64>, point: Coord) -> i32 {
+    middle.map_or(0, |middle| ((point.x - middle) / 360.0).round() as i32)
 }
 
 /// Returns the position shifted west by `turns` times 360 degrees.
-pub(crate) fn shifted(at: Coord, turns: i32) -> Coord {
+pub(crate) fn shifted(point: Coord, turns: i32) -> Coord {
     Coord {
-        x: at.x - 360.0 * f64::from(turns),
-        y: at.y,
+        x: point.x - 360.0 * f64::from(turns),
+        y: point.y,
     }
 }
 

@@ -17,7 +17,7 @@ const TURN_COUNT: usize = (2 * TURNS + 1) as usize;
 /// Position on the boundary of a shape.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe {
-    pub(super) at: Coord,
+    pub(super) point: Coord,
     pub(super) shape: u32,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Probes {
 
 impl Probes {
     pub(super) fn new(mut probes: Vec<Probe>) -> Self {
-        probes.sort_unstable_by(|a, b| a.at.y.total_cmp(&b.at.y));
+        probes.sort_unstable_by(|a, b| a.point.y.total_cmp(&b.point.y));
         Self {
             probes,
             windings: Default::default(),
@@ -57,27 +57,20 @@ impl Probes {
 
     /// Adds a segment of a ring. Skips probes of shapes for which `is_met` returns true.
     pub(super) fn segment(&mut self, segment: &Line, is_met: impl Fn(u32) -> bool) {
-        let (low, high) = if segment.start.y < segment.end.y {
-            (segment.start, segment.end)
+        let (low, high, winding) = if segment.start.y < segment.end.y {
+            (segment.start, segment.end, 1)
         } else {
-            (segment.end, segment.start)
+            (segment.end, segment.start, -1)
         };
-        let from = self.probes.partition_point(|probe| probe.at.y < low.y);
-        for at in from..self.probes.len() {
-            let probe = self.probes[at];
-            if probe.at.y >= high.y {
+
+        let from = self.probes.partition_point(|probe| probe.point.y < low.y);
+        for index in from..self.probes.len() {
+            let probe = self.probes[index];
+            if probe.point.y >= high.y {
                 break;
             }
             if !is_met(probe.shape) {
-                self.count(
-                    at,
-                    (low, high),
-                    if segment.start.y < segment.end.y {
-                        1
-                    } else {
-                        -1
-                    },
-                );
+                self.count(index, (low, high), winding);
             }
         }
     }
@@ -86,8 +79,8 @@ impl Probes {
     ///
     /// The segment must include the latitude of the probe. The ray runs east for turns of 0 and
     /// above, and west for turns below 0. So a segment within ±180 affects only turn 0.
-    fn count(&mut self, at: usize, (low, high): (Coord, Coord), winding: i32) {
-        let probe = self.probes[at].at;
+    fn count(&mut self, index: usize, (low, high): (Coord, Coord), winding: i32) {
+        let probe = self.probes[index].point;
         let in_range = low.x.abs() <= 180.0 && high.x.abs() <= 180.0 && probe.x.abs() <= 180.0;
         let turns = if in_range { 0..=0 } else { -TURNS..=TURNS };
         for turn in turns {
@@ -98,30 +91,30 @@ impl Probes {
             let is_left = probe.x < low.x.min(high.x)
                 || probe.x <= low.x.max(high.x) && is_left_of(low, high, probe);
             if is_left == (turn >= 0) {
-                self.touch((turn + TURNS) as usize, at).count += winding;
+                self.touch((turn + TURNS) as usize, index).count += winding;
             }
         }
     }
 
-    fn touch(&mut self, turn: usize, at: usize) -> &mut Winding {
+    fn touch(&mut self, turn: usize, index: usize) -> &mut Winding {
         let windings = &mut self.windings[turn];
         if windings.is_empty() {
             windings.resize(self.probes.len(), Winding::default());
         }
-        let winding = &mut windings[at];
+        let winding = &mut windings[index];
         if !std::mem::replace(&mut winding.is_touched, true) {
-            self.touched.push((turn, at));
+            self.touched.push((turn, index));
         }
         winding
     }
 
     /// Ends a ring. A probe lies in the ring if the winding number is not 0, as in `geo`.
     pub(super) fn end_ring(&mut self, is_exterior: bool) {
-        for (turn, at) in self.touched.drain(..) {
-            if std::mem::take(&mut self.windings[turn][at]).count != 0 {
+        for (turn, index) in self.touched.drain(..) {
+            if std::mem::take(&mut self.windings[turn][index]).count != 0 {
                 if is_exterior {
-                    *self.part.entry(at).or_default() |= 1 << turn;
-                } else if let Some(turns) = self.part.get_mut(&at) {
+                    *self.part.entry(index).or_default() |= 1 << turn;
+                } else if let Some(turns) = self.part.get_mut(&index) {
                     *turns &= !(1 << turn);
                 }
             }
@@ -130,10 +123,10 @@ impl Probes {
 
     /// Ends a polygon. Returns the shapes whose probes lie in it.
     pub(super) fn end_part(&mut self) -> impl Iterator<Item = u32> {
-        let part = std::mem::take(&mut self.part);
-        part.into_iter()
+        std::mem::take(&mut self.part)
+            .into_iter()
             .filter(|(_, turns)| *turns != 0)
-            .map(|(at, _)| self.probes[at].shape)
+            .map(|(index, _)| self.probes[index].shape)
     }
 }
 
@@ -144,7 +137,7 @@ mod tests {
     #[test]
     fn a_ring_that_crosses_often_takes_no_more_room() {
         let probe = |n: u32| Probe {
-            at: Coord {
+            point: Coord {
                 x: f64::from(n) / 100.0,
                 y: 0.5,
             },

@@ -297,7 +297,7 @@ proptest! {
             Area { id: n.to_string().into(), polygons: vec![Polygon::new(corners.into(), vec![])] }
         }).collect();
         let theirs: BTreeSet<usize> =
-            areas.iter().enumerate().filter(|(_, area)| body.intersects(&area.polygons[0])).map(|(place, _)| place).collect();
+            areas.iter().enumerate().filter(|(_, area)| body.intersects(&area.polygons[0])).map(|(index, _)| index).collect();
         let (extent, _) = measure(text.as_bytes(), &MeasureOptions::default()).unwrap();
         let index = AreaIndex::new(areas);
         let ours = refine_places(text.as_bytes(), &extent.bbox.unwrap(), &index, &ScanOptions::default()).unwrap();
