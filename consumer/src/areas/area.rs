@@ -13,8 +13,7 @@ use geoclaim_geometry::{
 
 use super::{
     buffer::{MAX_METRES, buffer},
-    planar::bounds_of_positions,
-    shifted,
+    planar::{bounds_of_positions, box_polygon, shifted},
 };
 
 /// Area of interest: a named geometry, stored as polygons that do not cross the antimeridian.
@@ -139,18 +138,6 @@ impl Area {
             polygons: polygons.into_iter().flat_map(in_range).collect(),
         })
     }
-}
-
-/// Returns a planar box as a polygon.
-pub(crate) fn box_polygon([west, south, east, north]: [f64; 4]) -> Polygon {
-    let corners = [
-        (west, south),
-        (east, south),
-        (east, north),
-        (west, north),
-        (west, south),
-    ];
-    Polygon::new(LineString::from(corners.to_vec()), Vec::new())
 }
 
 /// Returns the polygon once for each shift by 360 degrees that moves a part of it between -180 and

@@ -11,8 +11,9 @@ use geoclaim_geometry::{Bbox, cover::Cover};
 
 use super::{
     Area, AreaSetDigest,
-    area::{bounds_of_rings, box_polygon, rings},
+    area::{bounds_of_rings, rings},
     bitmap::AreaBitmap,
+    box_polygon,
     box_tree::BoxTree,
     boxes::{Bounds, separate_boxes, widened},
     shape::{AreaShape, PolygonOutline},

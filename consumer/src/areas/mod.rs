@@ -30,7 +30,7 @@ mod within;
 mod written;
 
 pub use area::Area;
-pub(crate) use area::{bounds_of_rings, box_polygon};
+pub(crate) use area::bounds_of_rings;
 pub(crate) use boxes::{Bounds, separate_boxes, widened, widened_by};
 pub use digest::AreaSetDigest;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
@@ -38,9 +38,9 @@ pub(crate) use digest::{bytes_of, digests_of};
 pub use index::{AreaIndex, AreaMatch};
 pub use live::{AreaSet, LiveAreas};
 pub use parse::{AreaError, box_numbers, parse_areas, parse_areas_where, parse_box, parse_typed};
-pub(crate) use planar::{bounds_of_positions, boxes_meet};
+pub(crate) use planar::{bounds_of_positions, box_polygon, boxes_meet, shifted};
 pub use refine::{refine, refine_places};
-pub(crate) use refine::{refine_around, refine_reduced, shifted, turns, turns_from};
+pub(crate) use refine::{refine_around, refine_reduced, turns, turns_from};
 #[cfg(feature = "clip")]
 pub(crate) use runs::{AreaPolygon, PolygonRuns};
 pub(crate) use shape::is_own_box;

@@ -3,9 +3,29 @@
 //! The sign of an orientation is exact (Shewchuk's predicates in `robust`), so segments that only
 //! touch are found as well.
 
-use geo_types::{Coord, Line};
+use geo_types::{Coord, Line, LineString, Polygon};
 use geoclaim_geometry::wkb::NOWHERE;
 use robust::{Coord as Exact, orient2d};
+
+/// Returns a planar box as a polygon.
+pub(crate) fn box_polygon([west, south, east, north]: [f64; 4]) -> Polygon {
+    let corners = [
+        (west, south),
+        (east, south),
+        (east, north),
+        (west, north),
+        (west, south),
+    ];
+    Polygon::new(LineString::from(corners.to_vec()), Vec::new())
+}
+
+/// Returns the position shifted west by `turns` times 360 degrees.
+pub(crate) fn shifted(point: Coord, turns: i32) -> Coord {
+    Coord {
+        x: point.x - 360.0 * f64::from(turns),
+        y: point.y,
+    }
+}
 
 /// Returns a number above 0 if `point` is to the left of the line from `a` to `b`, below 0 if it is to
 /// the right, and 0 if it is on the line.

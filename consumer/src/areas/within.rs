@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use geo::{Area as _, BooleanOps as _, Euclidean, Length as _, Polygon};
 
-use super::{
-    Area, AreaIndex,
-    area::{bounds_of_rings, box_polygon},
-};
+use super::{Area, AreaIndex, area::bounds_of_rings, box_polygon};
 
 /// Distance by which a border may lie outside, in degrees. That is about 10 cm, and covers rounded coordinates.
 const TOLERANCE: f64 = 1e-6;

@@ -29,7 +29,7 @@ use geoclaim_geometry::{
 
 use super::{
     AreaIndex,
-    planar::{bounds_of, join},
+    planar::{bounds_of, join, shifted},
     shape::AreaShape,
 };
 use probes::{Probe, Probes};
@@ -357,14 +357,6 @@ pub(crate) fn turns(west: f64, east: f64) -> RangeInclusive<i32> {
 /// Returns the whole turns by which a position is east of a longitude; 0 without one.
 pub(crate) fn turns_from(middle: Option<f64>, point: Coord) -> i32 {
     middle.map_or(0, |middle| ((point.x - middle) / 360.0).round() as i32)
-}
-
-/// Returns the position shifted west by `turns` times 360 degrees.
-pub(crate) fn shifted(point: Coord, turns: i32) -> Coord {
-    Coord {
-        x: point.x - 360.0 * f64::from(turns),
-        y: point.y,
-    }
 }
 
 #[cfg(test)]
