@@ -50,6 +50,8 @@ fn few_files_search_the_text_of_an_error() {
         "common/src/postgres/refusal.rs",
         // Has the texts that the scanner writes, and reads them back.
         "geometry/src/geojson/problems.rs",
+        // Rewords a hint, whose text it takes from the function that writes it.
+        "producer/src/publish/from_topic/batch.rs",
         // Rewords a message.
         "shard/src/base/area_reader.rs",
         // Asks whether two attempts have found the same problem.
