@@ -4,6 +4,7 @@
 //!
 //! - The *filter* compares the bbox and the cells of an envelope with the areas, before the body is
 //!   fetched. It finds every area that the geometry meets, but can also report other areas.
+//!   See [`AreaSet::reach`] and [`AreaSet::reach_of_cover`].
 //! - The *refinement* compares the exact geometry after the fetch. It reads the body once, and its
 //!   memory does not grow with the body.
 

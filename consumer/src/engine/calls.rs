@@ -97,7 +97,7 @@ impl BatchCalls {
             .any(|record| record.position == change.position)
     }
 
-    /// Returns the index of a change in the batch, unless another member has its partition now.
+    /// Returns the index of a change in the batch, unless its partition is revoked.
     fn index_of(&self, change: &Change) -> Option<usize> {
         let index = self.records.iter().position(|record| {
             record.position == change.position

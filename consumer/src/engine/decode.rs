@@ -56,7 +56,8 @@ impl EngineContext {
         }
     }
 
-    /// Decodes the envelope, and filters by bbox and cover.
+    /// Decodes the envelope, asks the ordering filter, and filters by bbox and cover. During a takeover,
+    /// the record waits here.
     ///
     /// `latest` is the latest broker timestamp in the partition so far, this record included.
     pub(super) async fn decode(

@@ -1,6 +1,7 @@
 //! Offsets of records that wait while later records of the partition continue.
 //!
 //! A sink that commits offsets in its own transaction must not commit past these records.
+//! Records that are left to the next owner are listed too, so that later ones can be dropped with them.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -4,7 +4,7 @@
 //! prefilter.rs   on the polling thread: skips records that meet no area ───▶ offset advances
 //!      │
 //! partition.rs   one task for each partition, in offset order; or by_feature.rs
-//!      ├─ decode.rs    decodes the envelope, and decides on the next step
+//!      ├─ decode.rs    decodes the envelope, asks the job (ordering.rs), and decides on the next step
 //!      ├─ process.rs   executes this step
 //!      │    ├─ slots.rs          waits until the partition may fetch another body, and for its memory
 //!      │    ├─ applied_check.rs  asks the sink whether it has applied the event before

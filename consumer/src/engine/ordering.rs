@@ -1,4 +1,6 @@
 //! Lets the job decide which events win, for a sink that keeps no histories of its features.
+//!
+//! The job's side is `shard/src/order/filter.rs`, and `ConsumerBuilder::referee` sets it.
 
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ pub struct SubmittedRecord<'a> {
     pub identity: Identity<'a>,
     /// Where the record is. For a redriven one, that is not where its original was.
     pub position: LogPosition,
-    /// Whether its envelope meets the areas.
+    /// Whether its feature may meet the areas, as far as the envelope can tell.
     pub is_near: bool,
     /// Whether it deletes its feature.
     pub is_deletion: bool,
@@ -31,7 +33,7 @@ pub enum Admission {
     Passes,
     /// The record ends here, and its body is not fetched.
     Ends(Outcome),
-    /// The ordering filter must first read more of the state.
+    /// The ordering filter must first finish a takeover, or read more of the state. The engine asks again.
     Undecided,
 }
 

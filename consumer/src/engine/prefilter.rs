@@ -1,5 +1,5 @@
 //! Filters on the polling thread: skips records that match no area and whose feature is not in the
-//! sink.
+//! sink. If the engine has an [`OrderingFilter`], that says which of them can be skipped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -76,7 +76,8 @@ impl AreaPrefilter {
     ) -> Decision {
         if let Peek::Placed(bbox) = peek(value) {
             let reach = areas.reach(&bbox);
-            // The fast path: most records end here.
+            // Near only areas that are not selected. A record outside all areas goes on to
+            // `judge_event`, because it can remove its feature from the sink.
             if reach == AreaMatch::Unselected {
                 return Decision::Skip;
             }

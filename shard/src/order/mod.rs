@@ -8,7 +8,7 @@
 //! 2. Before the committed offset of a partition, the sink has the state within the selection that
 //!    the checkpoint of that partition names. The checkpoint lists the exceptions.
 //! 3. Only the member that has a partition passes on its features. It first *takes the partition
-//!    over*: it acquires the checkpoint, which fences the last owner, and *resyncs* what trimmed
+//!    over*: it acquires and saves the checkpoint, which fences the last owner, and *resyncs* what trimmed
 //!    records, dead letters, a moved border, a reset or added partitions have left out.
 //! 4. A member starts no call for a revoked partition. If one has ended after another member has
 //!    acquired the partition, the run is incomplete.

@@ -19,7 +19,7 @@ pub(super) enum MemberPartition {
     Assigned(AssignedOffset),
     /// A takeover reads its checkpoint.
     Acquiring(AssignedOffset),
-    /// The takeover resyncs the sink. Its records still wait.
+    /// The takeover saves its checkpoint, fills the histories, and resyncs if needed. Its records still wait.
     Acquired(OwnedPartition),
     /// Its records are judged, and its offset advances.
     Ready(OwnedPartition),
