@@ -31,9 +31,9 @@ impl AreaReader {
         areas: Arc<LiveAreas>,
         report: impl Fn(Reload),
     ) -> Infallible {
-        let whole = path.to_owned();
+        let path_with_layer = path.to_owned();
         let load = move || {
-            (self.read)(&whole, filter.as_ref(), true)
+            (self.read)(&path_with_layer, filter.as_ref(), true)
                 .map(AreaForms::into_set)
                 .map_err(without_file)
         };
@@ -63,7 +63,10 @@ pub fn begins_like_wkt(start: &[u8]) -> bool {
     let start = String::from_utf8_lossy(start).to_ascii_uppercase();
     let start = start.trim_start_matches('\u{feff}').trim();
     let word = start.split(['(', '=']).next().unwrap_or_default();
-    let is_word = word.len() < 25 && word.chars().all(|it| it.is_ascii_alphabetic() || it == ' ');
+    let is_word = word.len() < 25
+        && word
+            .chars()
+            .all(|letter| letter.is_ascii_alphabetic() || letter == ' ');
     // The hint `sep=;` of Excel, or a title such as `Districts (2024)`, begins a CSV file.
     let is_title = start[word.len()..].starts_with('(')
         && word.ends_with(' ')

@@ -27,7 +27,9 @@ pub struct SinkOwner {
 impl fmt::Display for SinkOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} with {}", self.id, counted(self.rows, "row", "rows"))?;
-        let topic = self.topic.as_ref();
-        topic.map_or(Ok(()), |topic| write!(f, " from the topic {topic}"))
+        if let Some(topic) = &self.topic {
+            write!(f, " from the topic {topic}")?;
+        }
+        Ok(())
     }
 }

@@ -9,9 +9,9 @@ pub(crate) type RingPositions = Vec<[f64; 2]>;
 pub(crate) type PolygonRings = Vec<RingPositions>;
 
 pub(crate) fn rings_of(polygon: &Polygon) -> PolygonRings {
-    let rings = std::iter::once(polygon.exterior()).chain(polygon.interiors());
-    rings
-        .map(|ring| ring.coords().map(|at| [at.x, at.y]).collect())
+    std::iter::once(polygon.exterior())
+        .chain(polygon.interiors())
+        .map(|ring| ring.coords().map(|coord| [coord.x, coord.y]).collect())
         .collect()
 }
 

@@ -15,33 +15,42 @@ pub type StoredWritten = (ReferenceSystem, Vec<StoredArea>);
 
 /// Returns all areas of a set in WGS 84, and as they were written.
 pub fn stored_areas(set: &AreaSet) -> (Vec<StoredArea>, Option<StoredWritten>) {
-    let stored = |area: &Area| {
-        (
-            area.id.to_string(),
-            area.polygons.iter().map(rings_of).collect(),
-        )
-    };
-    let written = set.written();
     (
-        set.all().areas().iter().map(stored).collect(),
-        written.map(|it| (it.system().clone(), it.areas().iter().map(stored).collect())),
+        to_stored(&set.all().areas()),
+        set.written()
+            .map(|written| (written.system().clone(), to_stored(written.areas()))),
     )
+}
+
+fn to_stored(areas: &[Area]) -> Vec<StoredArea> {
+    areas
+        .iter()
+        .map(|area| {
+            (
+                area.id.to_string(),
+                area.polygons.iter().map(rings_of).collect(),
+            )
+        })
+        .collect()
+}
+
+fn from_stored(areas: &[StoredArea]) -> Vec<Area> {
+    areas
+        .iter()
+        .map(|(id, polygons)| Area {
+            id: id.as_str().into(),
+            polygons: polygons
+                .iter()
+                .filter_map(|rings| polygon_of(rings.iter().filter(|ring| ring.len() > 3).cloned()))
+                .collect(),
+        })
+        .collect()
 }
 
 /// Returns the set with exactly these areas.
 pub fn restored_areas(areas: &[StoredArea], written: Option<&StoredWritten>) -> AreaSet {
-    let polygon =
-        |rings: &PolygonRings| polygon_of(rings.iter().filter(|ring| ring.len() > 3).cloned());
-    let area = |(id, polygons): &StoredArea| Area {
-        id: id.as_str().into(),
-        polygons: polygons.iter().filter_map(polygon).collect(),
-    };
-    let written = written.map(|(system, areas)| {
-        Arc::new(WrittenAreas::new(
-            system.clone(),
-            areas.iter().map(area).collect(),
-        ))
-    });
+    let written = written
+        .map(|(system, areas)| Arc::new(WrittenAreas::new(system.clone(), from_stored(areas))));
     let in_wgs84 = match &written {
         Some(written) if areas.is_empty() => Err(AreaError {
             area: "the areas".to_owned(),
@@ -50,7 +59,7 @@ pub fn restored_areas(areas: &[StoredArea], written: Option<&StoredWritten>) -> 
                 written.system()
             ),
         }),
-        _ => Ok(areas.iter().map(area).collect()),
+        _ => Ok(from_stored(areas)),
     };
     AreaForms { in_wgs84, written }.into_set()
 }

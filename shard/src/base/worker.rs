@@ -24,7 +24,7 @@ static PIECES: LazyLock<usize> = LazyLock::new(|| {
         * 2
 });
 
-/// Size of the pieces that run from which the worker waits for the oldest one, in bytes.
+/// Once the running pieces have this size, in bytes, the worker waits for the oldest one.
 const RUNNING_BYTES: usize = 16 << 20;
 
 /// Progress of a job that reads or writes the state of a topic. Other tasks can read it.
@@ -75,7 +75,8 @@ impl StateProgress {
     #[doc(hidden)]
     pub fn step(&self) -> Option<(&'static str, u64, Option<u64>)> {
         let step = (*self.0.step.lock())?;
-        let [count, total] = [&self.0.count, &self.0.total].map(|it| it.load(Ordering::Relaxed));
+        let count = self.0.count.load(Ordering::Relaxed);
+        let total = self.0.total.load(Ordering::Relaxed);
         Some((step, count, (total > 0).then_some(total.max(count))))
     }
 
@@ -152,14 +153,14 @@ impl Worker {
             abandonment: Arc::clone(&abandon.0),
         };
         blocking(move || {
-            let done = work(&worker);
+            let result = work(&worker);
             *worker.progress.0.step.lock() = None;
-            done
+            result
         })
         .await
     }
 
-    /// Returns the place for temporary files.
+    /// Returns the spool for temporary files.
     pub fn spool(&self) -> &Spool {
         self.progress.spool()
     }
@@ -281,13 +282,17 @@ impl<'w, T: Send + 'static> OrderedWork<'w, T> {
     pub fn take(&mut self, is_ending: bool) -> Result<Option<T>, Fault> {
         let bytes: usize = self.running.iter().map(|piece| piece.bytes).sum();
         let is_due = is_ending || self.running.len() >= *PIECES || bytes >= RUNNING_BYTES;
-        let oldest = self.running.pop_front_if(|_| is_due);
-        let stopped = |error| Fault::unavailable(format!("cannot read the state: {error}"));
-        let result = |piece: WorkPiece<T>| {
-            self.worker
-                .wait(async { piece.task.await.map_err(stopped) })
-        };
-        oldest.map(result).transpose()
+        if is_due && let Some(oldest) = self.running.pop_front() {
+            self.worker.wait(async {
+                oldest
+                    .task
+                    .await
+                    .map(Some)
+                    .map_err(|error| Fault::unavailable(format!("cannot read the state: {error}")))
+            })
+        } else {
+            Ok(None)
+        }
     }
 }
 

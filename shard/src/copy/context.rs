@@ -47,8 +47,13 @@ impl CopyContext {
 
     /// Reads the bookmarks of the sink. Returns `None` if it keeps none.
     pub(crate) async fn bookmarks(&self, state: &CurrentState) -> Result<Option<Bookmarks>, Fault> {
-        let (sink, digest) = (Arc::clone(&self.sink), self.selection.digest());
-        Bookmarks::open(sink, self.identity(state), digest, state.span.starts()).await
+        Bookmarks::open(
+            Arc::clone(&self.sink),
+            self.identity(state),
+            self.selection.digest(),
+            state.span.starts(),
+        )
+        .await
     }
 
     /// Lets the state stand for the latest release of a dataset, unless the records that the copy has
@@ -88,7 +93,11 @@ impl CopyContext {
 
     /// Returns what a comparison with this state would hold for.
     pub(crate) async fn compared_with(&self, state: &CurrentState) -> Result<ComparedWith, Fault> {
-        let table = match self.sink.replica().and_then(|it| it.bookkeeping()) {
+        let table = match self
+            .sink
+            .replica()
+            .and_then(|replica| replica.bookkeeping())
+        {
             Some(bookkeeping) => bookkeeping.table_identity().await?,
             None => String::new(),
         };
@@ -110,13 +119,19 @@ impl CopyContext {
             return Ok(None);
         }
         let state = CurrentState::find(&self.connection, &self.store).await?;
-        let next = self.bookmarks(&state).await?.map_or(0, |it| it.reached(0));
+        let next = self
+            .bookmarks(&state)
+            .await?
+            .map_or(0, |bookmarks| bookmarks.reached(0));
         let connection = self.connection.clone();
-        let found = blocking(move || {
-            let (place, topic) = (connection.place(), connection.topic_name());
-            place.last_records(topic, &state.span, &[(0, next)].into())
+        let digests = blocking(move || {
+            connection.place().last_records(
+                connection.topic_name(),
+                &state.span,
+                &[(0, next)].into(),
+            )
         });
-        Ok(found.await?.get(&0).map(|digest| (next, *digest)))
+        Ok(digests.await?.get(&0).map(|digest| (next, *digest)))
     }
 
     /// Returns whether the topic still has a result of [`Self::last_record`], as far as it can tell.
@@ -125,10 +140,15 @@ impl CopyContext {
         state: &CurrentState,
         (next, digest): (i64, i64),
     ) -> Result<bool, Fault> {
-        let (connection, span) = (self.connection.clone(), state.span.clone());
+        let connection = self.connection.clone();
+        let span = state.span.clone();
         blocking(move || {
-            let (place, topic) = (connection.place(), connection.topic_name());
-            place.continues(topic, &span, &[(0, next)].into(), &[(0, digest)].into())
+            connection.place().continues(
+                connection.topic_name(),
+                &span,
+                &[(0, next)].into(),
+                &[(0, digest)].into(),
+            )
         })
         .await
     }

@@ -28,7 +28,7 @@ const PAGE: u32 = 2_000;
 
 /// Rows that are not known to belong to the copy. They stay.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Strangers {
+pub(crate) struct UnownedRows {
     /// Rows of other owners.
     pub(crate) foreign: u64,
     /// Rows of an earlier release, in a layer without a sign of other datasets.
@@ -49,7 +49,7 @@ struct Diff<'a> {
     is_release: bool,
     /// Whether the engine of the copy skips no area of the region.
     has_all_areas: bool,
-    strangers: Strangers,
+    unowned_rows: UnownedRows,
 }
 
 impl Diff<'_> {
@@ -61,6 +61,7 @@ impl Diff<'_> {
         if let Some(entry) = &entry {
             self.note_outdated(entry, last);
         }
+
         let is_last = |event: &Option<String>| event.as_ref() == Some(&last.event_id);
         // The row has its own event, so a table that was restored alone does not pass.
         let has_event = entry.as_ref().is_some_and(|entry| {
@@ -70,27 +71,29 @@ impl Diff<'_> {
                 && (self.marks || !entry.is_marked)
                 && (!is_in_areas || is_last(&entry.row_event_id))
         });
-        let needs_event = |entry: &CopyEntry| {
-            !entry.is_foreign && ((entry.has_row && !entry.is_marked) || row.has_claim())
-        };
+
         // Usually the engine has applied a later event, so the body of this one is not worth a download.
         if let Some(findings) = self.sink.live_findings()
             && !has_event
             && self.has_all_areas
-            && entry.as_ref().is_some_and(needs_event)
+            && let Some(entry) = &entry
+            && !entry.is_foreign
+            && ((entry.has_row && !entry.is_marked) || row.has_claim())
         {
-            let found = RowDifference::Different;
             findings
                 .lock()
-                .name(&last.feature_id, &last.event_id, found);
+                .name(&last.feature_id, &last.event_id, RowDifference::Different);
             return Ok(());
         }
-        let wanted = last.history();
-        let history = entry.as_ref().and_then(|it| it.history.as_ref());
-        let has_history = history.is_some_and(|it| {
+
+        let state_history = last.history();
+        let history = entry.as_ref().and_then(|entry| entry.history.as_ref());
+        let has_history = history.is_some_and(|history| {
             // Without a look-up, the sink can know more of a feature that returns than its row does.
-            let has_more = it.last == wanted.last && it.earlier.ends_with(&wanted.earlier);
-            *it == wanted || (self.scope.omits_histories && last.version.is_none() && has_more)
+            let has_more = history.last == state_history.last
+                && history.earlier.ends_with(&state_history.earlier);
+            *history == state_history
+                || (self.scope.omits_histories && last.version.is_none() && has_more)
         });
         // A stored body is not downloaded for its history alone.
         let spares_body = has_event && row.has_claim() && self.depth != Depth::Bodies;
@@ -101,6 +104,7 @@ impl Diff<'_> {
             let history = (last.feature_id.clone(), last.history());
             self.worker.wait(sink.remember(vec![history]))?;
         }
+
         let is_remembered = spares_body || (has_event && has_history);
         match self.depth {
             Depth::Events(_) if is_remembered => return Ok(()),
@@ -111,10 +115,11 @@ impl Diff<'_> {
             }
             _ => {}
         }
+
         if !is_remembered && (entry.is_some() || row.has_claim()) {
-            self.teach(last, true);
+            self.queue_history(last, true);
         } else if last.has_past() {
-            self.teach(last, false);
+            self.queue_history(last, false);
         }
         self.rows.feature(row)
     }
@@ -122,12 +127,13 @@ impl Diff<'_> {
     fn outside(&mut self, entry: CopyEntry) -> Result<(), Fault> {
         let id = entry.feature_id.clone();
         if entry.is_foreign {
-            self.strangers.foreign += u64::from(entry.has_row);
+            self.unowned_rows.foreign += u64::from(entry.has_row);
             return Ok(());
         }
         if !(entry.has_row || entry.is_held) {
             return Ok(());
         }
+
         let records = self.state.records_of(&id)?;
         if (entry.is_marked || !records.is_empty()) && self.scope.leaves_out(records) {
             return Ok(());
@@ -138,15 +144,16 @@ impl Diff<'_> {
         {
             return Ok(());
         }
+
         let is_legacy = last.is_none() && entry.dataset.is_none() && entry.event_id.is_some();
         if is_legacy && self.is_shared {
-            self.strangers.foreign += u64::from(entry.has_row);
+            self.unowned_rows.foreign += u64::from(entry.has_row);
         } else if is_legacy && self.depth != Depth::Bodies {
-            self.strangers.unknown += u64::from(entry.has_row);
+            self.unowned_rows.unknown += u64::from(entry.has_row);
         } else {
             if let Some(last) = &last {
                 self.note_outdated(&entry, last);
-                self.teach(last, entry.is_held || entry.history != Some(last.history()));
+                self.queue_history(last, entry.is_held || entry.history != Some(last.history()));
             }
             self.rows.absence(id, last)?;
         }
@@ -158,28 +165,35 @@ impl Diff<'_> {
         if let (Some(findings), Some(history)) = (&self.sink.findings, &entry.history)
             && entry.event_id.as_ref() != Some(&last.event_id)
         {
-            let mut findings = findings.lock();
-            findings.note_outdated(&last.feature_id, history, &last.history());
+            findings
+                .lock()
+                .note_outdated(&last.feature_id, history, &last.history());
         }
     }
 
     /// Lets the sink store the history of a feature when it writes its change. With `is_due`, it writes
     /// that even if the row is right.
-    fn teach(&self, last: &StateEntry, is_due: bool) {
-        let mut histories = self.sink.histories.lock();
-        histories.insert(last.feature_id.clone(), (last.history(), is_due));
+    fn queue_history(&self, last: &StateEntry, is_due: bool) {
+        self.sink
+            .histories
+            .lock()
+            .insert(last.feature_id.clone(), (last.history(), is_due));
     }
 
     /// Returns whether the copy has yet to read the last change of a feature. A repeated or outdated record
     /// does not count, because it would not correct a wrong row.
     fn is_pending(&mut self, last: &StateEntry) -> Result<bool, Fault> {
-        let Some(next) = self.depth.position().filter(|_| !self.is_release) else {
+        if self.is_release {
+            return Ok(false);
+        }
+        let Some(next) = self.depth.position() else {
             return Ok(false);
         };
-        let at = last.position;
+
+        let position = last.position;
         let is_unread = next
-            .get(&at.partition)
-            .is_none_or(|next| at.offset >= *next);
+            .get(&position.partition)
+            .is_none_or(|next| position.offset >= *next);
         if !is_unread {
             return Ok(false);
         }
@@ -194,7 +208,8 @@ pub(super) fn entries_of<'a>(
     replica: &'a dyn Replica,
     worker: &'a Worker,
 ) -> impl Iterator<Item = Result<CopyEntry, Fault>> + 'a {
-    let (mut page, mut last) = (Vec::new().into_iter(), None);
+    let mut page = Vec::new().into_iter();
+    let mut last = None;
     let mut next = move || {
         if page.len() == 0 {
             // The engine writes only ids that the walk has passed, so no page has them.
@@ -216,7 +231,7 @@ impl CopyContext {
         region: Region,
         depth: Depth,
         writes: bool,
-    ) -> Result<(Findings, Strangers), Fault> {
+    ) -> Result<(Findings, UnownedRows), Fault> {
         let sink = Arc::new(Reconciler {
             sink: Arc::clone(&self.sink),
             copy: copy.clone(),
@@ -225,6 +240,7 @@ impl CopyContext {
             expects_equal: depth.position().is_some(),
             findings: (!writes).then(Mutex::default),
         });
+
         let mut context = self.clone();
         // The caller has wrapped its own sink for clipping.
         if self.sink.takes_parts() {
@@ -236,11 +252,13 @@ impl CopyContext {
             Depth::Rows => RowPurpose::Fill,
             Depth::Bodies => RowPurpose::Read,
         };
-        let (reconciler, marks) = (Arc::clone(&sink), self.marks);
+
+        let reconciler = Arc::clone(&sink);
+        let marks = self.marks;
         let areas = &self.selection.areas;
         let has_all_areas = areas.selected_digests().count() == areas.digests().len();
         let walk = move |rows: &mut RowSender, worker: &Worker| {
-            let (replica, dataset) = (reconciler.copy.replica()?, reconciler.copy.dataset);
+            let replica = reconciler.copy.replica()?;
             let mut diff = Diff {
                 state: region.reader.lookup(worker),
                 scope: &region.scope,
@@ -249,15 +267,16 @@ impl CopyContext {
                 rows,
                 worker,
                 marks,
-                is_shared: worker.wait(replica.is_shared(dataset))?,
+                is_shared: worker.wait(replica.is_shared(reconciler.copy.dataset))?,
                 is_release: region.reader.state.ahead.is_some(),
                 has_all_areas,
-                strangers: Strangers::default(),
+                unowned_rows: UnownedRows::default(),
             };
+
             worker.begin("features compared");
             for delta in difference(
                 entries_of(replica, worker),
-                |it| &it.feature_id,
+                |entry| &entry.feature_id,
                 region.rows()?,
             ) {
                 match worker.count().and(delta)? {
@@ -265,11 +284,14 @@ impl CopyContext {
                     Delta::Unwanted(entry) => diff.outside(entry)?,
                 }
             }
-            Ok(diff.strangers)
+            Ok(diff.unowned_rows)
         };
-        let (strangers, _) = apply_rows(engine, purpose, &self.progress, walk).await?;
-        let findings = sink.findings.as_ref();
-        let findings = findings.map(|findings| std::mem::take(&mut *findings.lock()));
-        Ok((findings.unwrap_or_default(), strangers))
+
+        let (unowned_rows, _) = apply_rows(engine, purpose, &self.progress, walk).await?;
+        let findings = sink
+            .findings
+            .as_ref()
+            .map(|findings| std::mem::take(&mut *findings.lock()));
+        Ok((findings.unwrap_or_default(), unowned_rows))
     }
 }

@@ -25,6 +25,7 @@ pub(crate) async fn without_applied_changes(
     if findings.named.is_empty() {
         return Ok(findings);
     }
+
     let copy = copy.clone();
     // Before the end of the log is read, so that the log has each of these events.
     let (mut findings, events) = Worker::run(progress, move |worker| {
@@ -35,13 +36,14 @@ pub(crate) async fn without_applied_changes(
     if events.is_empty() {
         return Ok(findings);
     }
-    let mut later = state.again().await?.span.offsets;
-    for (partition, range) in &mut later {
+
+    let mut later_ranges = state.again().await?.span.offsets;
+    for (partition, range) in &mut later_ranges {
         let end = state.span.offsets.get(partition).map_or(0, |old| old.end);
         range.start = end.clamp(range.start, range.end);
     }
     Worker::run(progress, move |worker| {
-        state.entries_in(&later, worker, |record| {
+        state.entries_in(&later_ranges, worker, |record| {
             if events.get(&record.feature_id) == Some(&event_hash(&record.event_id)) {
                 findings.named.remove(&record.feature_id);
             }

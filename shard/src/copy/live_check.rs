@@ -1,6 +1,6 @@
 //! Comparison of a copy beside its running engine.
 //!
-//! It takes no turn and changes no row, so it can be dropped at any point. A [load](super::load) repairs
+//! It fences no writer and changes no row, so it can be dropped at any point. A [load](super::load) repairs
 //! what it finds.
 
 use std::sync::Arc;
@@ -59,22 +59,24 @@ impl CopyContext {
     pub(crate) async fn check_live(
         &self,
         copy: &RegionalCopy,
-        found: &CurrentState,
+        current: &CurrentState,
         kind: LoadKind,
         record_run: impl Fn(&mut CopyStamp),
     ) -> Result<LiveCheckEnd, Fault> {
         let before = copy.status("").await?;
-        let stamped = CopyStamp::of(&before.basis);
-        if !found.has_basis(&stamped.basis) {
+        let old_stamp = CopyStamp::of(&before.basis);
+        if !current.has_basis(&old_stamp.basis) {
             return Ok(LiveCheckEnd::Outdated);
         }
+
         // Before the rows are read, so that a table that is replaced meanwhile stays due.
-        let compared = self.compared_with(found).await?;
-        let scope = self.scope_of(kind, found, &stamped);
-        let region = self.region_with(found.clone(), scope).await?;
+        let compared = self.compared_with(current).await?;
+        let scope = self.scope_of(kind, current, &old_stamp);
+        let region = self.region_with(current.clone(), scope).await?;
         if !region.reader.is_complete() {
             return Ok(LiveCheckEnd::Unreadable);
         }
+
         let state = region.reader.state.clone();
         let latest = region.reader.latest;
         let Some(bookmarks) = self.bookmarks(&state).await? else {
@@ -87,6 +89,7 @@ impl CopyContext {
         let Some(next) = position_within(&bookmarks, &state) else {
             return Ok(LiveCheckEnd::Outdated);
         };
+
         let has_omitted = region.scope.omits_histories;
         let mut checked = region.scope.checked.clone();
         checked.judged = next.clone();
@@ -94,27 +97,29 @@ impl CopyContext {
             LoadKind::Events => Depth::Events(next),
             _ => Depth::Values(next),
         };
-        let written = Timestamp::from_millis(state.manifest.written_ms);
-        let (findings, strangers) = self.reconcile(copy, region, depth, false).await?;
+        let snapshot_time = Timestamp::from_millis(state.manifest.written_ms);
+        let (findings, unowned_rows) = self.reconcile(copy, region, depth, false).await?;
         let findings = without_applied_changes(findings, state, copy, &self.progress).await?;
+
         let now = copy.status("").await?;
         if now.token != before.token || now.phase != CopyPhase::Current {
             return Ok(LiveCheckEnd::Outdated);
         }
         let unreadable = self.counters.report(0.0).dead_lettered;
-        if !findings.is_empty() || unreadable + strangers.unknown > 0 {
+        if !findings.is_empty() || unreadable + unowned_rows.unknown > 0 {
             return Ok(LiveCheckEnd::Different);
         }
+
         if let Some(bookkeeping) = copy.replica()?.bookkeeping() {
-            bookkeeping.forget_removed(written).await?;
+            bookkeeping.forget_removed(snapshot_time).await?;
         }
         let last_record = self.last_record().await?;
-        let restamp = |stamp: &mut CopyStamp| {
+        copy.restamp(|stamp| {
             // Another member has compared the copy meanwhile, or has asked for a further comparison.
-            if stamp.compared != stamped.compared || stamp.basis != stamped.basis {
+            if stamp.compared != old_stamp.compared || stamp.basis != old_stamp.basis {
                 return;
             }
-            stamp.basis = found.basis();
+            stamp.basis = current.basis();
             stamp.last_record = last_record;
             stamp.checked = checked.clone();
             stamp.may_lack_versions |= has_omitted;
@@ -123,8 +128,8 @@ impl CopyContext {
                 stamp.compared = compared.clone();
                 record_run(stamp);
             }
-        };
-        copy.restamp(restamp).await?;
+        })
+        .await?;
         Ok(LiveCheckEnd::Equal { is_whole })
     }
 }

@@ -62,23 +62,25 @@ impl CopyContext {
         let Some(turn) = copy.begin_load().await? else {
             return Ok(LoadEnd::Left);
         };
-        let loaded = tokio::select! {
-            loaded = self.compare_if_readable(copy, &turn, kind) => loaded,
+        let result = tokio::select! {
+            result = self.compare_if_readable(copy, &turn, kind) => result,
             fenced = turn.beat() => Err(fenced),
             () = stop => Ok(LoadEnd::Left),
         };
-        if !matches!(loaded, Ok(LoadEnd::Compared { .. })) {
+
+        if !matches!(result, Ok(LoadEnd::Compared { .. })) {
             turn.abandon(kind == LoadKind::Routine).await;
         }
-        // After the turn, because the load could not show meanwhile that it is alive.
-        if loaded.as_ref().is_ok_and(|end| *end != LoadEnd::Left)
+        // Only after the load has ended, because it could send no heartbeat while an index is built.
+        if result.as_ref().is_ok_and(|end| *end != LoadEnd::Left)
             && let Err(fault) = copy.replica()?.build_indexes().await
         {
             telemetry::index_not_built(&fault);
         }
-        match loaded {
+
+        match result {
             Err(fault) if fault.kind == FaultKind::Fenced => Ok(LoadEnd::Left),
-            loaded => loaded,
+            result => result,
         }
     }
 
@@ -89,15 +91,15 @@ impl CopyContext {
         turn: &LoadTurn<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
-        let found = CurrentState::find(&self.connection, &self.store).await?;
-        let found = self.with_release(found).await?;
+        let current = CurrentState::find(&self.connection, &self.store).await?;
+        let current = self.with_release(current).await?;
         let is_precaution =
-            matches!(kind, LoadKind::Events | LoadKind::Routine) && found.ahead.is_none();
-        match self.compare(&found, copy, turn, kind).await {
+            matches!(kind, LoadKind::Events | LoadKind::Routine) && current.ahead.is_none();
+        match self.compare(&current, copy, turn, kind).await {
             Err(fault) if fault.kind == FaultKind::Corrupt && is_precaution => {
                 let cause = fault.one_line();
                 self.notices.give(Notice::NotCompared { cause });
-                Ok(LoadEnd::Unreadable(found.identity()))
+                Ok(LoadEnd::Unreadable(current.identity()))
             }
             compared => compared,
         }
@@ -116,6 +118,7 @@ impl CopyContext {
         };
         scope.checked.state = state.identity();
         scope.checked.selection = self.selection.digest();
+
         if matches!(kind, LoadKind::Events | LoadKind::Routine)
             && stamp.checked.state == scope.checked.state
             && stamp.checked.selection == scope.checked.selection
@@ -129,51 +132,61 @@ impl CopyContext {
         scope
     }
 
-    /// `found` stands for the state, also if a damaged part makes the load use an earlier snapshot.
+    /// `current` stands for the state, also if a damaged part makes the load use an earlier snapshot.
     async fn compare(
         &self,
-        found: &CurrentState,
+        current: &CurrentState,
         copy: &RegionalCopy,
         turn: &LoadTurn<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
-        let (before, bytes_before) = (self.counters.report(0.0), self.progress.bytes_read());
-        let followed = self.bookmarks(found).await?;
-        let position = followed.and_then(|it| position_in_tail(&it, found));
-        let stamped = CopyStamp::of(&copy.status("").await?.basis);
-        let scope = self.scope_of(position.map_or(LoadKind::Fill, |_| kind), found, &stamped);
-        let region = self.region_with(found.clone(), scope).await?;
+        let before = self.counters.report(0.0);
+        let bytes_before = self.progress.bytes_read();
+        let bookmarks = self.bookmarks(current).await?;
+        let position = bookmarks.and_then(|bookmarks| position_in_tail(&bookmarks, current));
+        let old_stamp = CopyStamp::of(&copy.status("").await?.basis);
+        let scope_kind = if position.is_some() {
+            kind
+        } else {
+            LoadKind::Fill
+        };
+        let scope = self.scope_of(scope_kind, current, &old_stamp);
+        let region = self.region_with(current.clone(), scope).await?;
         if !region.reader.is_complete() {
-            return Ok(LoadEnd::Unreadable(found.identity()));
+            return Ok(LoadEnd::Unreadable(current.identity()));
         }
-        let (state, latest) = (region.reader.state.clone(), region.reader.latest);
-        let followed = self.bookmarks(&state).await?;
-        let depth = match (kind, followed.and_then(|it| position_in_tail(&it, &state))) {
+
+        let state = region.reader.state.clone();
+        let latest = region.reader.latest;
+        let bookmarks = self.bookmarks(&state).await?;
+        let position = bookmarks.and_then(|bookmarks| position_in_tail(&bookmarks, &state));
+        let depth = match (kind, position) {
             (LoadKind::Events, Some(next)) => Depth::Events(next),
             (LoadKind::Routine, Some(next)) => Depth::Values(next),
             (LoadKind::Check, Some(next)) => Depth::Doubts(next),
             (LoadKind::Repair, _) => Depth::Bodies,
             _ => Depth::Rows,
         };
-        let jumps = depth.position().is_none();
+        let moves_to_end = depth.position().is_none();
         let reads_values = !matches!(depth, Depth::Events(_));
         let has_omitted = region.scope.omits_histories;
         let mut checked = region.scope.checked.clone();
         checked.judged = depth.position().cloned().unwrap_or(state.span.ends());
-        if jumps {
+
+        if moves_to_end {
             turn.forget(&self.identity(&state)).await?;
         }
         let far_bytes = region.far_bytes;
-        let (_, strangers) = self.reconcile(copy, region, depth, true).await?;
-        if jumps {
+        let (_, unowned_rows) = self.reconcile(copy, region, depth, true).await?;
+        if moves_to_end {
             self.counters.count_saved(far_bytes);
         }
         if let Some(bookkeeping) = copy.replica()?.bookkeeping() {
             // At this time, the snapshot has forgotten the same features.
-            let written = Timestamp::from_millis(state.manifest.written_ms);
-            bookkeeping.forget_removed(written).await?;
+            let snapshot_time = Timestamp::from_millis(state.manifest.written_ms);
+            bookkeeping.forget_removed(snapshot_time).await?;
         }
-        if jumps && let Some(bookmarks) = self.bookmarks(&state).await? {
+        if moves_to_end && let Some(bookmarks) = self.bookmarks(&state).await? {
             let ends = state
                 .span
                 .offsets
@@ -181,31 +194,41 @@ impl CopyContext {
                 .map(|(id, range)| (*id, range.end..range.end));
             bookmarks.set(ends.collect()).await?;
         }
+
         let after = self.counters.report(0.0);
         let failed = after.dead_lettered + after.rejected - before.dead_lettered - before.rejected;
-        let gap = match (failed, strangers.unknown) {
+        let gap = match (failed, unowned_rows.unknown) {
             (0, 0) => None,
             (0, rows) => Some(CopyGap::UnknownRows(rows)),
             _ => Some(CopyGap::FailedFeatures),
         };
-        let (compared, last_record) = (self.compared_with(found).await?, self.last_record().await?);
-        let restamp = |stamp: &mut CopyStamp| {
-            (stamp.basis, stamp.last_record) = (found.basis(), last_record);
+        let compared = self.compared_with(current).await?;
+        let last_record = self.last_record().await?;
+        let phase = if gap.is_some() {
+            CopyPhase::Doubtful
+        } else {
+            CopyPhase::Current
+        };
+        turn.finish(phase, |stamp| {
+            stamp.basis = current.basis();
+            stamp.last_record = last_record;
             stamp.known_since_ms = Some(latest.as_millis());
             stamp.checked = checked.clone();
             // A comparison of values has stored all other histories.
             stamp.may_lack_versions = has_omitted || (stamp.may_lack_versions && !reads_values);
             if reads_values {
-                (stamp.compared, stamp.open_run) = (compared.clone(), None);
+                stamp.compared = compared.clone();
+                stamp.open_run = None;
             }
-        };
-        let phase = gap.map_or(CopyPhase::Current, |_| CopyPhase::Doubtful);
-        turn.finish(phase, restamp).await?;
+        })
+        .await?;
         self.counters
             .may_lack_versions
             .fetch_and(!reads_values, Ordering::Relaxed);
-        let (applied, left) = (after.applied - before.applied, after.left - before.left);
-        let has_changed = jumps || applied + left > 0;
+
+        let applied = after.applied - before.applied;
+        let left = after.left - before.left;
+        let has_changed = moves_to_end || applied + left > 0;
         if has_changed {
             self.notices.give(Notice::Loaded {
                 applied,

@@ -1,6 +1,6 @@
 //! Keeps an output topic equal to the state within the areas, so that copies behind it are right.
 //!
-//! A topic has no place for a status, so the store has it: the areas and the state that the output was
+//! A topic cannot hold a status, so the store has it: the areas and the state that the output was
 //! last made to agree with. After a change of these, the state passes through the sink's ledger again.
 
 use std::collections::BTreeMap;
@@ -145,16 +145,20 @@ impl Output {
         let is_trimmed = written.state.span.is_trimmed();
         // The snapshots are those of an earlier output, and the log has all of this one.
         let is_recreated = written.state.is_kept() && !written.state.is_complete() && !is_trimmed;
+
         let state = CurrentState::find(&context.connection, &context.store).await?;
         let region = context.region(state).await?;
-        let (state, is_complete) = (region.reader.state.clone(), region.reader.is_complete());
+        let state = region.reader.state.clone();
+        let is_complete = region.reader.is_complete();
         let status = self.status(context, &state).await?;
         let stored = self.stored(context).await?;
         // Since partitions were added, only the state has the events of a feature in their order.
-        let is_ordered = stored.is_some_and(|it| it.starts_with(partitions(&state).as_bytes()));
+        let is_ordered =
+            stored.is_some_and(|status| status.starts_with(partitions(&state).as_bytes()));
         if is_recreated || !(is_ordered || state.is_log_enough()) {
             next = state.span.ends();
         }
+
         let resync = SinkResync {
             ranges: next.iter().map(|(id, next)| (*id, 0..*next)).collect(),
             includes_older: true,
@@ -164,6 +168,7 @@ impl Output {
             written: Some(written),
         };
         context.resync(region, resync).await?;
+
         if is_recreated && is_complete {
             let job = self.connection.snapshot().within(&context.progress);
             if let Err(fault) = job.declare_complete().run_in(&context.store, true).await {

@@ -40,40 +40,48 @@ impl CopyContext {
         let Some(replica) = self.sink.replica() else {
             return Ok(None);
         };
+
         let topic = SoughtTopic::of(&self.connection, topic_id);
         let (dataset, others) = match replica.bookkeeping() {
             Some(sink) => {
-                let known = KnownOwner::all(sink).await?;
-                let dataset = topic.dataset(&known, consumer);
+                let owners = KnownOwner::all(sink).await?;
+                let dataset = topic.dataset(&owners, consumer);
                 replica.bind(dataset, 0);
-                let is_other = |it: &KnownOwner| match it.key().dataset {
-                    Some(of) => it.key().consumer != consumer || of != dataset,
-                    None => it.key().consumer != consumer,
-                };
-                let is_retired = |it: &KnownOwner| {
-                    let is_same = it.key().dataset == Some(dataset) || topic.has_id_of(it);
+
+                let mut retired = Vec::new();
+                let mut others = Vec::new();
+                for owner in owners {
+                    let key = owner.key();
+                    let has_name = key.consumer == consumer;
+                    if has_name && key.dataset.is_none_or(|number| number == dataset) {
+                        continue;
+                    }
+                    let has_topic = key.dataset == Some(dataset) || topic.has_id_of(&owner);
                     let could_be_own =
-                        sink.has_one_row_per_feature() && it.has_areas(self.selection.digest());
-                    is_same && (it.key().consumer == consumer || could_be_own)
-                };
-                let (retired, others): (Vec<_>, Vec<_>) =
-                    known.into_iter().filter(is_other).partition(is_retired);
+                        sink.has_one_row_per_feature() && owner.has_areas(self.selection.digest());
+                    if has_topic && (has_name || could_be_own) {
+                        retired.push(owner.stored);
+                    } else {
+                        others.push(owner);
+                    }
+                }
+
                 if !writes {
-                    sink.read_as(retired.iter().map(|it| it.key().clone()).collect());
+                    sink.read_as(retired.iter().map(|owner| owner.key.clone()).collect());
                 } else if retired.len() + others.len() > 0 {
-                    let retired = retired.into_iter().map(|it| it.stored);
-                    sink.take_over(dataset, retired.collect()).await?;
+                    sink.take_over(dataset, retired).await?;
                 }
                 let mut others = layer.describe(sink, others).await?;
                 others.retain(|owner| owner.rows > 0);
                 (dataset, others)
             }
-            None => (topic.origin.place, Vec::new()),
+            None => (topic.origin.address, Vec::new()),
         };
         if !others.is_empty() {
             let owners = others.clone();
             self.notices.give(Notice::OtherOwners { owners });
         }
+
         let Some(copy) = RegionalCopy::of(&self.sink, dataset, topic.origin) else {
             return Ok(None);
         };
@@ -92,12 +100,13 @@ pub(crate) async fn names_of_copies(
     topic_id: &str,
 ) -> Result<Vec<String>, Fault> {
     let topic = SoughtTopic::of(connection, topic_id);
-    let known = KnownOwner::all(sink).await?;
-    let dataset = Some(topic.dataset(&known, ""));
-    let same = known
+    let owners = KnownOwner::all(sink).await?;
+    let dataset = Some(topic.dataset(&owners, ""));
+    Ok(owners
         .into_iter()
-        .filter(|it| it.key().dataset == dataset || topic.has_id_of(it));
-    Ok(same.map(|it| it.stored.key.consumer).collect())
+        .filter(|owner| owner.key().dataset == dataset || topic.has_id_of(owner))
+        .map(|owner| owner.stored.key.consumer)
+        .collect())
 }
 
 /// Topic whose dataset is looked up.
@@ -113,7 +122,7 @@ impl SoughtTopic {
             origin: CopyOrigin {
                 topic: connection.topic_name().to_owned(),
                 id: id.to_owned(),
-                place: place_of(connection),
+                address: address_of(connection),
             },
             is_local: connection.place().is_local(),
         }
@@ -124,20 +133,25 @@ impl SoughtTopic {
         self.is_local && (owner.origin.id == self.origin.id || has_bookmark)
     }
 
-    /// Returns the dataset with the id of the topic, else that with its place, else a new one. Of
+    /// Returns the dataset with the id of the topic, else that with its address, else a new one. Of
     /// several, it prefers that of `consumer`.
-    fn dataset(&self, known: &[KnownOwner], consumer: &str) -> i64 {
-        let ranked = known.iter().filter_map(|it| {
-            let (has_id, has_place) = (self.has_id_of(it), it.origin.place == self.origin.place);
-            let rank = (has_id, it.key().consumer == consumer, has_place);
-            (has_id || has_place).then_some((rank, it.key().dataset?))
+    fn dataset(&self, owners: &[KnownOwner], consumer: &str) -> i64 {
+        let candidates = owners.iter().filter_map(|owner| {
+            let has_id = self.has_id_of(owner);
+            let has_address = owner.origin.address == self.origin.address;
+            let rank = (has_id, owner.key().consumer == consumer, has_address);
+            (has_id || has_address).then_some((rank, owner.key().dataset?))
         });
-        if let Some((_, dataset)) = ranked.max() {
+        if let Some((_, dataset)) = candidates.max() {
             return dataset;
         }
-        // A topic that has moved away keeps the number of this place.
-        let mut dataset = self.origin.place;
-        while known.iter().any(|it| it.key().dataset == Some(dataset)) {
+
+        // A topic that has moved away keeps the number of this address.
+        let mut dataset = self.origin.address;
+        while owners
+            .iter()
+            .any(|owner| owner.key().dataset == Some(dataset))
+        {
             dataset = number_of(&dataset.to_le_bytes());
         }
         dataset
@@ -145,10 +159,14 @@ impl SoughtTopic {
 }
 
 /// Returns the digest of the path of a local topic, or of the name of another.
-fn place_of(connection: &Connection) -> i64 {
+fn address_of(connection: &Connection) -> i64 {
     let topic = connection.topic_name();
     #[cfg(feature = "gpkg")]
-    if let Some(Ok(file)) = connection.place().directory().map(|it| it.file(topic)) {
+    if let Some(Ok(file)) = connection
+        .place()
+        .directory()
+        .map(|directory| directory.file(topic))
+    {
         let file = std::fs::canonicalize(&file).unwrap_or(file);
         return number_of(file.as_os_str().as_encoded_bytes());
     }
@@ -166,13 +184,15 @@ pub(crate) struct KnownOwner {
 impl KnownOwner {
     pub(crate) async fn all(sink: &dyn Bookkeeping) -> Result<Vec<Self>, Fault> {
         let all = sink.owners().await?;
-        let known = |owner: &StoredOwner| {
-            let same_name = all
-                .iter()
-                .filter(|it| it.key.consumer == owner.key.consumer);
-            Self::of(owner.clone(), same_name.count() == 1)
-        };
-        Ok(all.iter().map(known).collect())
+        Ok(all
+            .iter()
+            .map(|owner| {
+                let same_name = all
+                    .iter()
+                    .filter(|other| other.key.consumer == owner.key.consumer);
+                Self::of(owner.clone(), same_name.count() == 1)
+            })
+            .collect())
     }
 
     /// `is_alone` says that its name has no other dataset.
@@ -183,8 +203,9 @@ impl KnownOwner {
         // An older status has the id at the start of its basis, unless the copy was never compared.
         if origin.id.is_empty() {
             origin.id = basis.split_once(' ').unwrap_or_default().0.to_owned();
-            origin.place = stored.key.dataset.unwrap_or_default();
+            origin.address = stored.key.dataset.unwrap_or_default();
         }
+
         // A bookmark names its topic as `NAME@ID`.
         let is_in_topic = |(topic, _): &(String, i64)| {
             topic.rsplit_once('@').is_some_and(|(name, id)| {
@@ -239,10 +260,10 @@ impl LayerAddress<'_> {
         sink: &dyn Bookkeeping,
         owners: Vec<KnownOwner>,
     ) -> Result<Vec<SinkOwner>, Fault> {
-        let mut described = Vec::new();
+        let mut descriptions = Vec::new();
         for owner in owners {
             let id = owner.key().to_string();
-            described.push(SinkOwner {
+            descriptions.push(SinkOwner {
                 rows: sink.rows_of(owner.key().clone()).await?,
                 consumer: owner.key().consumer.clone(),
                 topic: owner.topic().map(str::to_owned),
@@ -250,7 +271,7 @@ impl LayerAddress<'_> {
                 id,
             });
         }
-        Ok(described)
+        Ok(descriptions)
     }
 
     /// Returns the command that removes an owner.
@@ -305,7 +326,8 @@ mod tests {
             ("postgres://me@db/gis?password=secret", "SINK"),
             ("postgres://me:1/secret@db/gis", "SINK"),
         ] {
-            let (url, layer) = (Some(&SinkUrl::from(url)), Some("roads"));
+            let url = Some(&SinkUrl::from(url));
+            let layer = Some("roads");
             assert_eq!(
                 LayerAddress { url, layer }.removal("-x"),
                 format!("geoclaim owners --sink {sink} --layer roads --remove=-x")

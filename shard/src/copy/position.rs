@@ -20,15 +20,19 @@ pub(crate) fn position_in_tail(
     bookmarks: &Bookmarks,
     state: &CurrentState,
 ) -> Option<BTreeMap<i32, i64>> {
-    let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
-        let next = bookmarks.reached(id);
-        (tail.start..=tail.end)
-            .contains(&next)
-            .then_some((id, next))
-    };
-    let is_mine = has_position(bookmarks);
-    let all: Option<_> = state.tail().into_iter().map(reached).collect();
-    all.filter(|_| is_mine)
+    if !has_position(bookmarks) {
+        return None;
+    }
+    state
+        .tail()
+        .into_iter()
+        .map(|(id, tail)| {
+            let next = bookmarks.reached(id);
+            (tail.start..=tail.end)
+                .contains(&next)
+                .then_some((id, next))
+        })
+        .collect()
 }
 
 /// Does the same for bookmarks that keep moving. One that has passed the end of the state counts as there.
@@ -39,11 +43,14 @@ pub(super) fn position_within(
     if !has_position(bookmarks) {
         return None;
     }
-    let reached = |(id, tail): (i32, std::ops::Range<i64>)| {
-        let next = bookmarks.reached(id);
-        (tail.start <= next).then_some((id, next.min(tail.end)))
-    };
-    state.tail().into_iter().map(reached).collect()
+    state
+        .tail()
+        .into_iter()
+        .map(|(id, tail)| {
+            let next = bookmarks.reached(id);
+            (tail.start <= next).then_some((id, next.min(tail.end)))
+        })
+        .collect()
 }
 
 /// Returns how many records of a state the copy has not read; `None` if it has no position for its
@@ -54,17 +61,23 @@ pub(crate) async fn records_behind(
     patience: Duration,
 ) -> Result<Option<u64>, Fault> {
     let count = || {
-        let ranges = state.span.offsets.iter();
-        let unread = ranges.map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
+        let unread = state
+            .span
+            .offsets
+            .iter()
+            .map(|(id, range)| (range.end - bookmarks.reached(*id)).max(0));
         has_position(bookmarks).then(|| unread.sum::<i64>().unsigned_abs())
     };
-    let mut last = (count(), Stopwatch::start());
-    while last.0 > Some(0) && last.1.elapsed() < patience {
+
+    let mut behind = count();
+    let mut last_move = Stopwatch::start();
+    while behind > Some(0) && last_move.elapsed() < patience {
         tokio::time::sleep(Duration::from_millis(100)).await;
         bookmarks.refresh().await?;
-        if count() != last.0 {
-            last = (count(), Stopwatch::start());
+        if count() != behind {
+            behind = count();
+            last_move = Stopwatch::start();
         }
     }
-    Ok(last.0)
+    Ok(behind)
 }

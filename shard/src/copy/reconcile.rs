@@ -58,8 +58,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Returns the place of a difference in [`Findings::unnamed`].
-    pub(crate) fn place(difference: RowDifference) -> usize {
+    /// Returns the index of a difference in [`Findings::unnamed`].
+    pub(crate) fn index_of(difference: RowDifference) -> usize {
         match difference {
             RowDifference::Missing => 0,
             RowDifference::Extra => 1,
@@ -70,16 +70,16 @@ impl Findings {
     fn add(&mut self, change: &Change, difference: Option<RowDifference>) {
         match difference {
             None => self.equal += u64::from(change.state().is_some()),
-            Some(found) => self.name(&change.feature_id, &change.event_id, found),
+            Some(kind) => self.name(&change.feature_id, &change.event_id, kind),
         }
     }
 
-    pub(super) fn name(&mut self, feature_id: &str, event_id: &str, found: RowDifference) {
+    pub(super) fn name(&mut self, feature_id: &str, event_id: &str, kind: RowDifference) {
         if self.named.len() < MAX_NAMED {
-            let difference = (found, event_hash(event_id));
+            let difference = (kind, event_hash(event_id));
             self.named.insert(feature_id.to_owned(), difference);
         } else {
-            self.unnamed[Self::place(found)] += 1;
+            self.unnamed[Self::index_of(kind)] += 1;
         }
     }
 
@@ -102,6 +102,7 @@ impl Findings {
                 is_overtaken: false,
             })
         };
+
         // After a deletion, a later change can have the version of the state again.
         let has_passed = judge(of_copy, of_state) == Ruling::Repeats;
         let is_earlier = matches!(judge(of_state, of_copy), Ruling::Repeats | Ruling::Loses);
@@ -144,11 +145,13 @@ impl Reconciler {
     /// Stores the histories that the sink lacks, as it does for each feature that has entered the areas.
     /// That needs no fence, because the sink skips a feature with another last event.
     async fn complete_histories(&self, batch: &[Change]) -> Result<(), Fault> {
-        let due = |change: &Change| {
-            let (history, is_due) = self.histories.lock().get(&change.feature_id).cloned()?;
-            is_due.then(|| (change.feature_id.clone(), history))
-        };
-        let histories = Vec::from_iter(batch.iter().filter_map(due));
+        let histories: Vec<_> = batch
+            .iter()
+            .filter_map(|change| {
+                let (history, is_due) = self.histories.lock().get(&change.feature_id).cloned()?;
+                is_due.then(|| (change.feature_id.clone(), history))
+            })
+            .collect();
         match self.copy.replica()?.bookkeeping() {
             Some(bookkeeping) if !histories.is_empty() => bookkeeping.remember(histories).await,
             _ => Ok(()),
@@ -159,12 +162,16 @@ impl Reconciler {
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
         let replica = self.copy.replica()?;
         let effects = replica.overrule(Arc::clone(&batch)).await?;
-        let history = |change: &Change| {
-            let (history, _) = self.histories.lock().get(&change.feature_id).cloned()?;
-            (!history.earlier.is_empty()).then(|| (change.feature_id.clone(), history))
-        };
-        let histories = Vec::from_iter(batch.iter().filter_map(history));
-        if let Some(bookkeeping) = replica.bookkeeping().filter(|_| !histories.is_empty()) {
+        let histories: Vec<_> = batch
+            .iter()
+            .filter_map(|change| {
+                let (history, _) = self.histories.lock().get(&change.feature_id).cloned()?;
+                (!history.earlier.is_empty()).then(|| (change.feature_id.clone(), history))
+            })
+            .collect();
+        if let Some(bookkeeping) = replica.bookkeeping()
+            && !histories.is_empty()
+        {
             bookkeeping.remember(histories).await?;
         }
         Ok(effects)
@@ -172,19 +179,24 @@ impl Reconciler {
 
     /// Writes only those changes of a batch whose row or history differs.
     async fn correct(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
-        let is_wrong = |at: &usize| {
-            let histories = self.histories.lock();
-            let history = histories.get(&batch[*at].feature_id);
-            found[*at].is_some() || history.is_some_and(|(_, is_wrong)| *is_wrong)
-        };
-        let wrong = Vec::from_iter((0..batch.len()).filter(is_wrong));
+        let differences = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
+        let wrong_indices: Vec<_> = (0..batch.len())
+            .filter(|index| {
+                let histories = self.histories.lock();
+                let history = histories.get(&batch[*index].feature_id);
+                differences[*index].is_some() || history.is_some_and(|(_, is_wrong)| *is_wrong)
+            })
+            .collect();
+
         let mut effects = vec![Effect::Duplicate; batch.len()];
-        if !wrong.is_empty() {
-            let changes = wrong.iter().map(|at| batch[*at].clone()).collect();
+        if !wrong_indices.is_empty() {
+            let changes = wrong_indices
+                .iter()
+                .map(|index| batch[*index].clone())
+                .collect();
             let written = self.overrule(Arc::new(changes)).await?;
-            for (at, effect) in wrong.into_iter().zip(written) {
-                effects[at] = effect;
+            for (index, effect) in wrong_indices.into_iter().zip(written) {
+                effects[index] = effect;
             }
         }
         Ok(effects)
@@ -198,17 +210,18 @@ impl Sink for Reconciler {
             None if self.expects_equal => self.correct(Arc::clone(&batch)).await?,
             None => self.overrule(Arc::clone(&batch)).await?,
             Some(findings) => {
-                let found = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
+                let differences = self.copy.replica()?.differences(Arc::clone(&batch)).await?;
                 if self.live_findings().is_some() {
                     self.complete_histories(&batch).await?;
                 }
                 let mut findings = findings.lock();
-                for (change, difference) in batch.iter().zip(found) {
+                for (change, difference) in batch.iter().zip(differences) {
                     findings.add(change, difference);
                 }
                 vec![Effect::Duplicate; batch.len()]
             }
         };
+
         let mut histories = self.histories.lock();
         for change in batch.iter() {
             histories.remove(&change.feature_id);
@@ -219,8 +232,9 @@ impl Sink for Reconciler {
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
         let applied = self.sink.has_applied(Arc::clone(&events)).await?;
         let mut held = self.held.lock();
-        let both = events.iter().zip(applied);
-        Ok(both
+        Ok(events
+            .iter()
+            .zip(applied)
             .map(|(event, is_applied)| held.remove(&event.envelope.feature_id) && is_applied)
             .collect())
     }

@@ -33,11 +33,11 @@ pub(super) struct SinkResync {
 }
 
 impl SinkResync {
-    fn includes(&self, at: LogPosition) -> bool {
-        let range = self.ranges.get(&at.partition);
-        range.map_or(at.partition < 0 && self.includes_older, |range| {
-            range.contains(&at.offset)
-        })
+    fn includes(&self, position: LogPosition) -> bool {
+        match self.ranges.get(&position.partition) {
+            Some(range) => range.contains(&position.offset),
+            None => position.partition < 0 && self.includes_older,
+        }
     }
 }
 
@@ -71,6 +71,7 @@ impl CopyContext {
         // Removals need the whole index.
         let removes = resync.includes_deletions || !held.is_empty();
         let may_hold = held.into_test();
+
         let produce = move |rows: &mut RowSender, worker: &Worker| {
             worker.begin("features compared");
             let matters = |entry: &StateEntry| {
@@ -82,40 +83,49 @@ impl CopyContext {
                 .into_iter()
                 .flatten()
                 .filter(|entry| entry.as_ref().map_or(true, matters));
-            for delta in difference(held, |it| &it.feature_id, region.rows()?) {
+
+            for delta in difference(held, |entry| &entry.feature_id, region.rows()?) {
                 match worker.count().and(delta)? {
                     Delta::Wanted(row, _) if !resync.includes(row.entry.position) => {}
-                    Delta::Wanted(row, _) if resync.renames_events => rows.feature(renamed(row))?,
+                    Delta::Wanted(row, _) if resync.renames_events => {
+                        rows.feature(with_new_event_id(row))?;
+                    }
                     Delta::Wanted(row, _) => rows.feature(row)?,
                     Delta::Unwanted(mut entry) => {
                         if resync.renames_events {
-                            (entry.event_id, entry.is_versioned) = (new_run(), false);
+                            entry.event_id = new_run();
+                            entry.is_versioned = false;
                         }
                         rows.absence(entry.feature_id.clone(), Some(entry))?;
                     }
                 }
             }
-            let Some(written) = resync.written.filter(|_| region.reader.is_complete()) else {
-                return Ok(());
-            };
-            let mut known = region.reader.lookup(worker);
-            for entry in written.entries(worker)? {
-                let entry = entry?;
-                if entry.content.is_some() && known.entry(&entry.feature_id)?.is_none() {
-                    rows.absence(entry.feature_id, None)?;
+
+            if let Some(written) = resync.written
+                && region.reader.is_complete()
+            {
+                let mut lookup = region.reader.lookup(worker);
+                for entry in written.entries(worker)? {
+                    let entry = entry?;
+                    if entry.content.is_some() && lookup.entry(&entry.feature_id)?.is_none() {
+                        rows.absence(entry.feature_id, None)?;
+                    }
                 }
             }
             Ok(())
         };
+
         let engine = self.engine_of(Arc::clone(&self.sink));
-        let applied = apply_rows(engine, RowPurpose::Fill, &self.progress, produce);
-        applied.await.map(drop)
+        apply_rows(engine, RowPurpose::Fill, &self.progress, produce)
+            .await
+            .map(drop)
     }
 }
 
-fn renamed(mut row: FeatureRow) -> FeatureRow {
+fn with_new_event_id(mut row: FeatureRow) -> FeatureRow {
     if let Ok(mut envelope) = Envelope::decode(&row.envelope) {
-        (envelope.event_id, envelope.version) = (new_run(), None);
+        envelope.event_id = new_run();
+        envelope.version = None;
         row.envelope = envelope.encode().into();
     }
     row

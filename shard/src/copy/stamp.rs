@@ -47,10 +47,11 @@ pub(crate) struct CopyOrigin {
     pub(crate) id: String,
     /// Digest of the name of a Kafka topic, or of the path of a local one. It stays when the topic is
     /// recreated.
-    pub(crate) place: i64,
+    #[serde(rename = "place")]
+    pub(crate) address: i64,
 }
 
-/// All whose change makes a copy due for a comparison.
+/// What a comparison holds for. If any of it changes, the next one is due.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ComparedWith {
@@ -70,7 +71,7 @@ impl ComparedWith {
     /// another one, or marked rows are no longer wanted.
     pub(crate) fn is_contradicted_by(&self, now: &Self) -> bool {
         // The part after the slash also changes when a column is widened.
-        let [table, table_now] = [self, now].map(|it| it.table.split('/').next());
+        let [table, table_now] = [self, now].map(|comparison| comparison.table.split('/').next());
         (self.marks && !now.marks) || (!self.table.is_empty() && table != table_now)
     }
 }
@@ -81,8 +82,9 @@ impl CopyStamp {
 
     /// Lets an engine know what earlier runs and other members have recorded.
     pub(crate) fn inform(&self, engine: &ConsumeCounters) {
-        let flag = &engine.may_lack_versions;
-        flag.fetch_or(self.may_lack_versions, Ordering::Relaxed);
+        engine
+            .may_lack_versions
+            .fetch_or(self.may_lack_versions, Ordering::Relaxed);
     }
 
     /// Reads the text of a status.

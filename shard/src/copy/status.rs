@@ -15,7 +15,7 @@ use super::stamp::{CopyOrigin, CopyStamp};
 use crate::{Notice, base::number::number_of, notice::NoticeList};
 
 /// Time between two signs of life of a load.
-const BEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT: Duration = Duration::from_millis(500);
 
 /// Time without such a sign after which a load counts as killed. If it was only slow, it is fenced.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -40,8 +40,9 @@ impl RegionalCopy {
     }
 
     pub(super) fn replica(&self) -> Result<&dyn Replica, Fault> {
-        let lost = || Fault::configuration("cannot use the sink: it is a replica only at times");
-        self.sink.replica().ok_or_else(lost)
+        self.sink.replica().ok_or_else(|| {
+            Fault::configuration("cannot use the sink: it is a replica only at times")
+        })
     }
 
     /// Returns the status, and stores the first one if there is none. `basis` is that of an empty sink.
@@ -54,8 +55,9 @@ impl RegionalCopy {
             let is_empty = replica.entries(None, 1).await?.is_empty();
             let basis = if is_empty { basis } else { "" };
             let first = CopyStatus::new(CopyPhase::Current, token(), 0, basis.to_owned());
-            let stored = replica.replace_status(self.dataset, None, first, None);
-            stored.await?;
+            replica
+                .replace_status(self.dataset, None, first, None)
+                .await?;
         }
     }
 
@@ -90,45 +92,51 @@ impl RegionalCopy {
 
     /// Records that the copy is doubtful or incomplete, unless its status says more already.
     pub(crate) async fn lower(&self, phase: CopyPhase) -> Result<(), Fault> {
-        let lower = |status: &mut CopyStatus| {
+        self.update(None, |status| {
             let before = std::mem::replace(&mut status.phase, phase);
             before == CopyPhase::Current || (before == CopyPhase::Doubtful && phase != before)
-        };
-        self.update(None, lower).await.map(drop)
+        })
+        .await
+        .map(drop)
     }
 
     /// Changes the stamp of the copy. Writes nothing if it stays the same.
     pub(crate) async fn restamp(&self, change: impl Fn(&mut CopyStamp)) -> Result<(), Fault> {
-        let restamp = |status: &mut CopyStatus| {
+        self.update(None, |status| {
             let before = CopyStamp::of(&status.basis);
             let mut stamp = before.clone();
             change(&mut stamp);
             stamp.origin = self.origin.clone();
             status.basis = stamp.to_string();
             stamp != before
-        };
-        self.update(None, restamp).await.map(drop)
+        })
+        .await
+        .map(drop)
     }
 
     /// Waits for the end of another process's load.
     pub(crate) async fn wait_for_load(&self, notices: &NoticeList) -> Result<(), Fault> {
-        let (mut last, mut silent) = (self.status("").await?, Stopwatch::start());
+        let mut last = self.status("").await?;
+        let mut silence = Stopwatch::start();
         if last.phase == CopyPhase::Loading {
             notices.give(Notice::WaitingForLoad);
         }
+
         while last.phase == CopyPhase::Loading {
-            if silent.elapsed() > SILENCE {
-                let end = |status: &mut CopyStatus| {
+            if silence.elapsed() > SILENCE {
+                self.update(None, |status| {
                     let is_silent = *status == last;
-                    (status.phase, status.token) = (CopyPhase::Doubtful, token());
+                    status.phase = CopyPhase::Doubtful;
+                    status.token = token();
                     is_silent
-                };
-                self.update(None, end).await?;
+                })
+                .await?;
             }
-            tokio::time::sleep(BEAT / 5).await;
+            tokio::time::sleep(HEARTBEAT / 5).await;
             let status = self.status("").await?;
             if status != last {
-                (last, silent) = (status, Stopwatch::start());
+                last = status;
+                silence = Stopwatch::start();
             }
         }
         Ok(())
@@ -136,12 +144,14 @@ impl RegionalCopy {
 
     /// Fences all other writers. Returns `None` if another load is running.
     pub(super) async fn begin_load(&self) -> Result<Option<LoadTurn<'_>>, Fault> {
-        let (before, token) = (self.status("").await?.phase, token());
-        let begin = |status: &mut CopyStatus| {
-            status.token = token;
-            std::mem::replace(&mut status.phase, CopyPhase::Loading) != CopyPhase::Loading
-        };
-        let has_begun = self.update(None, begin).await?;
+        let before = self.status("").await?.phase;
+        let token = token();
+        let has_begun = self
+            .update(None, |status| {
+                status.token = token;
+                std::mem::replace(&mut status.phase, CopyPhase::Loading) != CopyPhase::Loading
+            })
+            .await?;
         self.replica()?.bind(self.dataset, token);
         Ok(has_begun.then_some(LoadTurn {
             copy: self,
@@ -181,7 +191,7 @@ impl LoadTurn<'_> {
     /// Shows that the load is alive, until another process takes it over.
     pub(super) async fn beat(&self) -> Fault {
         loop {
-            tokio::time::sleep(BEAT).await;
+            tokio::time::sleep(HEARTBEAT).await;
             match self
                 .update(None, |status| status.beat = status.beat.wrapping_add(1))
                 .await
@@ -204,19 +214,20 @@ impl LoadTurn<'_> {
         phase: CopyPhase,
         change: impl Fn(&mut CopyStamp),
     ) -> Result<(), Fault> {
-        let finish = |status: &mut CopyStatus| {
+        self.update(None, |status| {
             let mut stamp = CopyStamp::of(&status.basis);
             change(&mut stamp);
             stamp.origin = self.copy.origin.clone();
-            (status.phase, status.basis) = (phase, stamp.to_string());
-        };
-        self.update(None, finish).await
+            status.phase = phase;
+            status.basis = stamp.to_string();
+        })
+        .await
     }
 
     /// Ends an unfinished load, so that nobody waits for it. Fences its writes that are under way.
     /// With `was_routine`, nothing was known against the copy, so it keeps its phase.
     pub(super) async fn abandon(&self, was_routine: bool) {
-        let abandon = |status: &mut CopyStatus| {
+        let update = self.copy.update(None, |status| {
             let is_mine = std::mem::replace(&mut status.token, token()) == self.token;
             status.phase = match self.before {
                 CopyPhase::Incomplete => CopyPhase::Incomplete,
@@ -224,8 +235,8 @@ impl LoadTurn<'_> {
                 _ => CopyPhase::Doubtful,
             };
             is_mine
-        };
-        let _ = tokio::time::timeout(SILENCE, self.copy.update(None, abandon)).await;
+        });
+        let _ = tokio::time::timeout(SILENCE, update).await;
     }
 }
 
@@ -246,7 +257,7 @@ impl EnvelopeWriter for DoubtingWriter {
                 Ok(()) => break,
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     telemetry::retried("mark the copy as doubtful", &fault, failures);
-                    tokio::time::sleep(BEAT).await;
+                    tokio::time::sleep(HEARTBEAT).await;
                 }
                 Err(fault) => {
                     let (answer, pending) = PendingWrite::new();

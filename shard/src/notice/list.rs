@@ -14,9 +14,10 @@ pub type NoticeHandler = Arc<dyn Fn(&Notice) + Send + Sync>;
 
 /// Logs a notice.
 pub fn log(notice: &Notice) {
-    match notice.is_warning() {
-        true => tracing::warn!(target: LOG_TARGET, "{notice}"),
-        false => tracing::info!(target: LOG_TARGET, "{notice}"),
+    if notice.is_warning() {
+        tracing::warn!(target: LOG_TARGET, "{notice}");
+    } else {
+        tracing::info!(target: LOG_TARGET, "{notice}");
     }
 }
 
@@ -24,7 +25,7 @@ pub fn log(notice: &Notice) {
 #[derive(Clone)]
 pub struct NoticeList {
     handler: NoticeHandler,
-    given: Arc<Mutex<Vec<Notice>>>,
+    notices: Arc<Mutex<Vec<Notice>>>,
 }
 
 /// Maximum number of notices that a job keeps. A consumer can run for years.
@@ -35,22 +36,23 @@ impl NoticeList {
     pub fn new(handler: NoticeHandler) -> Self {
         Self {
             handler,
-            given: Arc::default(),
+            notices: Arc::default(),
         }
     }
 
     /// Passes a notice to the handler, and keeps it for the result.
     pub fn give(&self, notice: Notice) {
         (self.handler)(&notice);
-        let mut given = self.given.lock();
-        if given.len() < MAX_KEPT {
-            given.push(notice);
+        let mut notices = self.notices.lock();
+        if notices.len() < MAX_KEPT {
+            notices.push(notice);
         }
     }
 
     /// Returns a list that passes on to this one only what this one has not had so far.
     pub fn without_repetitions(&self) -> Self {
-        let (list, earlier) = (self.clone(), self.all());
+        let list = self.clone();
+        let earlier = self.all();
         Self::new(Arc::new(move |notice: &Notice| {
             if !earlier.contains(notice) {
                 list.give(notice.clone());
@@ -60,7 +62,7 @@ impl NoticeList {
 
     /// Returns the notices so far.
     pub fn all(&self) -> Vec<Notice> {
-        self.given.lock().clone()
+        self.notices.lock().clone()
     }
 }
 

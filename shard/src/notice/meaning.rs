@@ -51,9 +51,9 @@ impl Notice {
 
     /// Returns a notice for each of the losses of a destination.
     #[doc(hidden)]
-    pub fn of_losses(place: &str, losses: Vec<String>) -> impl Iterator<Item = Self> {
+    pub fn of_losses(destination: &str, losses: Vec<String>) -> impl Iterator<Item = Self> {
         losses.into_iter().map(move |loss| Self::ValuesChanged {
-            place: place.to_owned(),
+            place: destination.to_owned(),
             loss,
         })
     }

@@ -210,7 +210,7 @@ pub enum Notice {
         /// Number of these features.
         changed: u64,
     },
-    /// The store has a page or a list that geoclaim has not written, at a place where it would write one.
+    /// The store has a page or a list that geoclaim has not written, at a path where it would write one.
     ForeignPage {
         /// Its path in the store.
         path: String,
@@ -414,7 +414,7 @@ pub enum Notice {
         /// Name that it has now.
         layer: String,
     },
-    /// A pull has dropped a foreign key between its layers, or no longer vouches for it.
+    /// A pull has dropped a foreign key between its layers, or no longer guarantees that it holds.
     ForeignKeyChanged {
         /// The key, and what has happened to it.
         cause: String,

@@ -42,8 +42,8 @@ impl fmt::Display for Notice {
             Self::SelectionTaken { areas } => format!("following a new selection with {}", counted(areas, "area", "areas")),
             Self::SelectionKept { cause } => format!("cannot change the selection: {cause}; keeping the previous one"),
             Self::OtherOwners { owners } => {
-                let each = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal));
-                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, use its group; if this run is the one that does not belong here, give it its own layer", Vec::from_iter(each).join("; ")))
+                let owners: Vec<_> = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal)).collect();
+                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, use its group; if this run is the one that does not belong here, give it its own layer", owners.join("; ")))
             }
             Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
@@ -103,9 +103,9 @@ impl fmt::Display for Notice {
             Self::Upgraded { name, release } => format!("release {release} of {name} has format 2, which earlier versions of geoclaim cannot read; upgrade each program that pulls, consumes or sweeps it"),
             Self::ValuesChanged { place, loss } => format!("{place} differs from its source: {loss}"),
             Self::NumberedIds { key, tables } => {
-                let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |it| format!("the numbers of the key {it:?}"));
-                let place = if tables.is_empty() { String::new() } else { format!(" in the tables {tables:?}") };
-                Setting::IdRule.after(format!("the ids{place} are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
+                let ids = key.as_ref().map_or_else(|| "numbers in no column".to_owned(), |key| format!("the numbers of the key {key:?}"));
+                let in_tables = if tables.is_empty() { String::new() } else { format!(" in the tables {tables:?}") };
+                Setting::IdRule.after(format!("the ids{in_tables} are {ids}; if the next export numbers its rows anew, each feature changes, so then take the ids from a column"))
             }
             Self::LogRemains { file, cause } => format!("{file} is not whole without its log {file}-wal, so do not copy it alone: {cause}, and run the command again"),
             Self::OtherLayers { layer, others } => format!("pulling only the layer {layer:?}, whose dataset GEOCLAIM_TOPIC or a settings file names; not updated: {}; without that setting, each layer follows its own source", others.join(", ")),

@@ -21,24 +21,33 @@ pub fn difference<H>(
     id_of: fn(&H) -> &String,
     wanted: impl Iterator<Item = Result<FeatureRow, Fault>>,
 ) -> impl Iterator<Item = Result<Delta<H>, Fault>> {
-    let (mut held, mut wanted) = (held.fuse(), wanted.fuse());
-    let (mut waiting, mut row) = (None, None::<FeatureRow>);
+    let mut held = held.fuse();
+    let mut wanted = wanted.fuse();
+    let mut next_held = None;
+    let mut next_row: Option<FeatureRow> = None;
+
     let mut next = move || {
-        if waiting.is_none() {
-            waiting = held.next().transpose()?;
+        if next_held.is_none() {
+            next_held = held.next().transpose()?;
         }
-        if row.is_none() {
-            row = wanted.next().transpose()?;
+        if next_row.is_none() {
+            next_row = wanted.next().transpose()?;
         }
-        let wanted_id = row.as_ref().map(|it| &it.entry.feature_id);
-        let Some(order) = first_of(waiting.as_ref().map(id_of), wanted_id) else {
+
+        let wanted_id = next_row.as_ref().map(|row| &row.entry.feature_id);
+        let Some(order) = first_of(next_held.as_ref().map(id_of), wanted_id) else {
             return Ok(None);
         };
-        let held = waiting.take_if(|_| order.is_le());
-        Ok(match row.take_if(|_| order.is_ge()) {
-            Some(row) => Some(Delta::Wanted(row, held)),
-            None => held.map(Delta::Unwanted),
-        })
+        let held = if order.is_le() {
+            next_held.take()
+        } else {
+            None
+        };
+        if order.is_ge() {
+            Ok(next_row.take().map(|row| Delta::Wanted(row, held)))
+        } else {
+            Ok(held.map(Delta::Unwanted))
+        }
     };
     std::iter::from_fn(move || next().transpose())
 }

@@ -5,7 +5,7 @@
 //! says about it. If that is the same, the stored body is downloaded and compared.
 
 use geoclaim_common::{
-    Digest, Envelope,
+    Envelope,
     envelope::Content,
     values::{PROPERTIES_DIGEST, properties_digest, value_digest},
 };
@@ -24,10 +24,7 @@ pub fn values_of(envelope: &Envelope) -> Option<i64> {
 }
 
 pub(crate) fn of_body(envelope: &Envelope, body: &[u8]) -> i64 {
-    with_outline(envelope, value_digest(body, envelope.bbox.is_some()))
-}
-
-fn with_outline(envelope: &Envelope, values: Digest) -> i64 {
+    let values = value_digest(body, envelope.bbox.is_some());
     let mut bytes = outline(envelope);
     bytes.extend(values.as_bytes());
     number_of(&bytes) & !1
@@ -35,7 +32,7 @@ fn with_outline(envelope: &Envelope, values: Digest) -> i64 {
 
 fn of_outline(envelope: &Envelope, properties: Option<&String>) -> i64 {
     let mut bytes = outline(envelope);
-    bytes.extend(properties.into_iter().flat_map(|it| it.bytes()));
+    bytes.extend(properties.into_iter().flat_map(|digest| digest.bytes()));
     number_of(&bytes) | 1
 }
 
@@ -45,7 +42,7 @@ fn outline(envelope: &Envelope) -> Vec<u8> {
     bytes.extend(envelope.version.unwrap_or(0).to_le_bytes());
     if let Some(bbox) = envelope.bbox {
         bytes.extend(envelope.vertex_count.unwrap_or(0).to_le_bytes());
-        // The sum has no negative zero.
+        // Adding zero turns -0.0 into 0.0, so that both have the same bytes.
         let edges = bbox.to_array().map(|edge| (edge + 0.0).to_le_bytes());
         bytes.extend(edges.as_flattened());
         bytes.extend(envelope.crs.as_bytes());
@@ -54,12 +51,16 @@ fn outline(envelope: &Envelope) -> Vec<u8> {
 }
 
 /// Returns whether an event can have this outline. Other publishers send no digest of the properties.
-pub(crate) fn has_outline(known: i64, envelope: &Envelope, body: &[u8]) -> bool {
-    let of_text = || {
-        let properties = member(body, 0..body.len(), "properties");
-        properties_digest(properties.map(|at| &body[at]))
+pub(crate) fn has_outline(outline_digest: i64, envelope: &Envelope, body: &[u8]) -> bool {
+    if outline_digest == of_outline(envelope, None) {
+        return true;
+    }
+
+    let properties = match envelope.others.get(PROPERTIES_DIGEST) {
+        Some(digest) => digest.clone(),
+        None => {
+            properties_digest(member(body, 0..body.len(), "properties").map(|range| &body[range]))
+        }
     };
-    let properties = envelope.others.get(PROPERTIES_DIGEST).cloned();
-    known == of_outline(envelope, None)
-        || known == of_outline(envelope, Some(&properties.unwrap_or_else(of_text)))
+    outline_digest == of_outline(envelope, Some(&properties))
 }

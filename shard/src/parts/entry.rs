@@ -14,8 +14,15 @@ use geoclaim_common::{
 use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
 use memchr::memmem::Finder;
 
-use super::{digests::values_of, place::sort_key};
+use super::{digests::values_of, spatial_order::sort_key};
 use crate::base::number::shortened;
+
+/// Position of a change that has no record.
+pub(crate) const NO_POSITION: LogPosition = LogPosition {
+    partition: -1,
+    offset: -1,
+    timestamp: None,
+};
 
 /// Last change of a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,29 +87,27 @@ impl RecordedChange {
             offset: record.offset,
             timestamp: record.timestamp,
         };
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        let decoded = envelope_of(topic, key, value, &position);
-        Some(decoded.map(|envelope| Self { envelope, position }))
+        Some(envelope_of(topic, record, &position).map(|envelope| Self { envelope, position }))
     }
 }
 
 /// Returns the envelope that a record stands for. A tombstone is the deletion of its key.
 fn envelope_of(
     topic: &str,
-    key: Option<&[u8]>,
-    value: Option<&[u8]>,
+    record: &StoredRecord,
     position: &LogPosition,
 ) -> Result<Envelope, Fault> {
     let text = |bytes| {
         std::str::from_utf8(bytes)
             .map_err(|error| Fault::malformed(format!("cannot decode the record: {error}")))
     };
-    if let Some(value) = value {
+    if let Some(value) = record.value.as_deref() {
         // Also a reader that keeps no body checks it. Otherwise a record that no snapshot accepts
         // would take a feature out of a region.
         return Envelope::decode(text(value)?.as_bytes());
     }
-    let key = text(key.unwrap_or_default())?;
+
+    let key = text(record.key.as_deref().unwrap_or_default())?;
     check_id("the key", key, limits::FEATURE_ID_BYTES)?;
     Ok(Envelope::deleted(key, tombstone_event_id(topic, position)))
 }
@@ -124,21 +129,33 @@ impl FeatureRow {
             BodyDigests::Skipped => ((envelope.content != Content::Deleted).then_some(0), None),
         };
         let is_kept = content.is_some() && keeps(&envelope);
-        Some(Self {
-            envelope: record.value.filter(|_| is_kept).unwrap_or_default(),
-            bbox: envelope.bbox.filter(|_| is_kept).map(|it| it.to_array()),
-            entry: StateEntry {
-                content,
-                values,
-                version: envelope.version,
-                is_versioned: envelope.version.is_some(),
-                position,
-                sort_key: content.map_or(0, |_| sort_key(&envelope)),
-                earlier: Vec::new(),
-                feature_id: envelope.feature_id,
-                event_id: envelope.event_id,
+
+        let mut row = Self::from(StateEntry {
+            content,
+            values,
+            version: envelope.version,
+            is_versioned: envelope.version.is_some(),
+            position,
+            sort_key: if content.is_some() {
+                sort_key(&envelope)
+            } else {
+                0
             },
-        })
+            earlier: Vec::new(),
+            feature_id: envelope.feature_id,
+            event_id: envelope.event_id,
+        });
+        if is_kept {
+            row.envelope = record.value.unwrap_or_default();
+            row.bbox = envelope.bbox.map(|bbox| bbox.to_array());
+        }
+        Some(row)
+    }
+
+    /// Leaves only the entry.
+    pub(crate) fn drop_envelope(&mut self) {
+        self.envelope = Bytes::new();
+        self.bbox = None;
     }
 
     /// Returns what the row adds to the size of a part, in bytes.
@@ -164,8 +181,9 @@ impl FeatureRow {
         static KEYS: LazyLock<[Finder<'static>; 2]> =
             LazyLock::new(|| ["\"body_key\"", "\"dataref\""].map(Finder::new));
         KEYS.iter().any(|key| key.find(&self.envelope).is_some())
-            && Envelope::decode_shared(&self.envelope)
-                .map_or(true, |it| matches!(it.content, Content::Claim(_)))
+            && Envelope::decode_shared(&self.envelope).map_or(true, |envelope| {
+                matches!(envelope.content, Content::Claim(_))
+            })
     }
 }
 
@@ -189,11 +207,7 @@ impl StateEntry {
             values: None,
             version: None,
             is_versioned: false,
-            position: LogPosition {
-                partition: -1,
-                offset: -1,
-                timestamp: None,
-            },
+            position: NO_POSITION,
             sort_key: 0,
             earlier: Vec::new(),
         }
@@ -225,8 +239,9 @@ impl StateEntry {
         generated_at(&self.event_id, self.position.timestamp?)
     }
 
-    /// Returns whether this record can neither repeat an event up to a time, nor lose to one.
-    pub(crate) fn is_fresh(&self, since: Timestamp) -> bool {
+    /// Returns whether this record can neither repeat an event up to a time, nor lose to one: it has no
+    /// version, and its event id was generated later.
+    pub(crate) fn postdates(&self, since: Timestamp) -> bool {
         !may_be_known(self.version, self.generated_at(), Some(since))
     }
 
@@ -276,6 +291,7 @@ pub fn content_of(envelope: &Envelope) -> Option<i64> {
         digester.update(&(member.len() as u32).to_le_bytes());
         digester.update(member);
     };
+
     match &envelope.content {
         Content::Deleted => return None,
         Content::Inline(inline) => {
@@ -288,9 +304,15 @@ pub fn content_of(envelope: &Envelope) -> Option<i64> {
             add(&Envelope { content, ..bare }.encode());
         }
     }
+
     add(envelope.crs.as_bytes());
-    add(envelope.cells.as_ref().map_or(&[], |it| it.as_bytes()));
-    let edges = envelope.bbox.map(|it| it.to_array().map(f64::to_le_bytes));
+    add(envelope
+        .cells
+        .as_ref()
+        .map_or(&[], |cells| cells.as_bytes()));
+    let edges = envelope
+        .bbox
+        .map(|bbox| bbox.to_array().map(f64::to_le_bytes));
     add(edges.as_ref().map_or(&[], |edges| edges.as_flattened()));
     for number in [
         envelope.version.map(i64::cast_unsigned),
@@ -305,11 +327,11 @@ pub fn content_of(envelope: &Envelope) -> Option<i64> {
 /// Folds the records of one feature, in the order in which they were read, onto its last change.
 /// Returns the new last change; `None` if no record takes effect.
 pub(crate) fn fold(before: Option<&StateEntry>, records: Vec<StateEntry>) -> Option<StateEntry> {
-    let next =
-        |last: Option<_>, record: StateEntry| record.after(last.as_ref().or(before)).or(last);
-    in_order_of_time(records, |it| it.position)
+    in_order_of_time(records, |record| record.position)
         .into_iter()
-        .fold(None, next)
+        .fold(None, |last, record| {
+            record.after(last.as_ref().or(before)).or(last)
+        })
 }
 
 /// Orders the records of one feature, of which those of each partition are in their order.
@@ -319,17 +341,23 @@ pub(crate) fn in_order_of_time<T>(records: Vec<T>, position: impl Fn(&T) -> LogP
     if records.len() < 2 {
         return records;
     }
+
     let mut latest = std::collections::BTreeMap::new();
-    let timed = records.into_iter().map(|record| {
-        // Clocks of producers can run backwards, but the order in a partition must stay.
-        let at = position(&record);
-        let time = latest.entry(at.partition).or_insert(None);
-        *time = at.timestamp.max(*time);
-        (*time, record)
-    });
-    let mut timed: Vec<_> = timed.collect();
-    timed.sort_by_key(|(time, _)| *time);
-    timed.into_iter().map(|(_, record)| record).collect()
+    let mut timed_records: Vec<_> = records
+        .into_iter()
+        .map(|record| {
+            // Clocks of producers can run backwards, but the order in a partition must stay.
+            let position = position(&record);
+            let time = latest.entry(position.partition).or_insert(None);
+            *time = position.timestamp.max(*time);
+            (*time, record)
+        })
+        .collect();
+    timed_records.sort_by_key(|(time, _)| *time);
+    timed_records
+        .into_iter()
+        .map(|(_, record)| record)
+        .collect()
 }
 
 #[cfg(test)]
@@ -356,7 +384,8 @@ mod tests {
                 .entry
         };
         let entry = fold(None, records.iter().map(record).collect());
-        let (entry, mut bytes) = (entry.unwrap(), Vec::new());
+        let entry = entry.unwrap();
+        let mut bytes = Vec::new();
         entry.write(&mut bytes);
         assert_eq!(StateEntry::read(&mut &*bytes).as_ref(), Some(&entry));
         entry.event_id

@@ -22,7 +22,7 @@ pub struct Manifest {
     pub topic_id: String,
     /// Offset of the first record of each partition that the snapshot does not have.
     pub offsets: BTreeMap<i32, i64>,
-    /// Ties the snapshot to the log that it was made from. Older snapshots lack it.
+    /// Identifies the log that the snapshot was made from. Older snapshots lack it.
     #[serde(default)]
     pub(crate) last_records: LastRecords,
     /// For each partition, the offset after the last deletion that the index has forgotten.
@@ -68,7 +68,7 @@ pub struct PartFile {
     pub bytes: u64,
     /// Digest of the file, in hexadecimal.
     pub sha256: String,
-    /// Box around all features; `None` if they have no place, and in the index.
+    /// Box around all features; `None` if they have no geometry, and in the index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bbox: Option<[f64; 4]>,
     /// First id of a part of the index.
@@ -107,8 +107,11 @@ impl Manifest {
 
     /// Returns the size of all parts.
     pub(crate) fn bytes(&self) -> u64 {
-        let all = self.parts.iter().chain(&self.index);
-        all.map(|part| part.bytes).sum()
+        self.parts
+            .iter()
+            .chain(&self.index)
+            .map(|part| part.bytes)
+            .sum()
     }
 
     /// Returns the offset of a partition. One that was added later begins at 0.
@@ -123,10 +126,9 @@ impl Manifest {
 
     /// Returns the number of the part of the index that can have an id.
     pub(crate) fn index_part_of(&self, id: &str) -> usize {
-        let later = self
-            .index
-            .partition_point(|part| part.first_id.as_deref() <= Some(id));
-        later.saturating_sub(1)
+        self.index
+            .partition_point(|part| part.first_id.as_deref() <= Some(id))
+            .saturating_sub(1)
     }
 
     /// Returns a text that no other snapshot has, although numbers can repeat. It is empty for the
@@ -148,15 +150,17 @@ impl Manifest {
         if !self.fits(span) {
             return Ok(false);
         }
-        let (connection, span) = (connection.clone(), span.clone());
-        let (offsets, expected) = (self.offsets.clone(), self.last_records.clone());
-        let continues = move || {
-            let topic = connection.topic_name();
+
+        let connection = connection.clone();
+        let span = span.clone();
+        let offsets = self.offsets.clone();
+        let last_records = self.last_records.clone();
+        blocking(move || {
             connection
                 .place()
-                .continues(topic, &span, &offsets, &expected)
-        };
-        blocking(continues).await
+                .continues(connection.topic_name(), &span, &offsets, &last_records)
+        })
+        .await
     }
 
     pub(crate) fn encode(&self) -> serde_json::Result<Vec<u8>> {

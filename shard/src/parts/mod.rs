@@ -9,9 +9,9 @@ pub(crate) mod fetched;
 pub(crate) mod manifest;
 pub(crate) mod near;
 pub(crate) mod part;
-pub(crate) mod place;
 pub(crate) mod snapshots;
 pub(crate) mod sorted;
+pub(crate) mod spatial_order;
 pub(crate) mod transfers;
 pub(crate) mod uploads;
 

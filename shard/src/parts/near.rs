@@ -15,10 +15,10 @@ pub fn near_rows(
     mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     rows_by_box(snapshots, parts, areas, worker, |row| {
-        match row_reaches(&row, areas) {
-            true => visit(row),
-            false => Ok(()),
+        if row_reaches(&row, areas) {
+            visit(row)?;
         }
+        Ok(())
     })
 }
 
@@ -30,9 +30,8 @@ pub fn rows_by_box(
     worker: &Worker,
     mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    for rows in snapshots.rows(near_parts(parts, areas, worker), worker) {
-        let rows: Vec<FeatureRow> = rows?;
-        for row in rows {
+    for rows in snapshots.rows::<FeatureRow>(near_parts(parts, areas, worker), worker) {
+        for row in rows? {
             worker.count()?;
             if is_near(row.bbox, areas) {
                 visit(row)?;
@@ -44,8 +43,11 @@ pub fn rows_by_box(
 
 /// Returns the parts that meet the areas, and begins the step that counts their rows.
 pub fn near_parts(parts: &[PartFile], areas: Option<&AreaSet>, worker: &Worker) -> Vec<PartFile> {
-    let is_wanted = |part: &&PartFile| is_part_near(part, areas);
-    let near = Vec::from_iter(parts.iter().filter(is_wanted).cloned());
+    let near: Vec<_> = parts
+        .iter()
+        .filter(|part| is_part_near(part, areas))
+        .cloned()
+        .collect();
     begin_reading(&near, worker);
     near
 }
@@ -72,10 +74,9 @@ pub fn is_near(edges: Option<[f64; 4]>, areas: Option<&AreaSet>) -> bool {
 /// Returns whether a consumer must look at a row whose box is near. Only a claim check has a cover
 /// that is finer than its box.
 pub fn row_reaches(row: &FeatureRow, areas: Option<&AreaSet>) -> bool {
-    let decoded = || Envelope::decode(&row.envelope);
     areas.is_none()
         || !row.has_claim()
-        || decoded().map_or(true, |envelope| reaches(&envelope, areas))
+        || Envelope::decode(&row.envelope).map_or(true, |envelope| reaches(&envelope, areas))
 }
 
 /// Returns whether a consumer must look at the body of an envelope.

@@ -61,7 +61,7 @@ impl PartRow for StateEntry {
 
     fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
         let mut entries = Self::read_all(from)?;
-        from.values(entries.iter_mut())?;
+        from.values(&mut entries)?;
         Ok(entries)
     }
 }
@@ -69,12 +69,14 @@ impl PartRow for StateEntry {
 impl StateEntry {
     /// Reads the columns with which every part begins.
     fn read_all(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
-        let mut text = || from.next::<ByteArrayType>();
-        let (mut features, mut events) = (text()?, text()?);
-        let numbers = repeat_with(|| from.next::<Int64Type>()).take(7);
-        let mut numbers = numbers.collect::<Result<Vec<_>>>()?;
+        let mut features = from.next::<ByteArrayType>()?;
+        let mut events = from.next::<ByteArrayType>()?;
+        let mut numbers = repeat_with(|| from.next::<Int64Type>())
+            .take(7)
+            .collect::<Result<Vec<_>>>()?;
         let mut earlier = from.next::<ByteArrayType>()?;
-        let entry = || {
+
+        let entries: Option<_> = repeat_with(|| {
             let text = |value: ByteArray| value.as_utf8().ok().map(str::to_owned);
             let mut numbers = numbers.iter_mut();
             let mut number = || numbers.next()?.next();
@@ -93,8 +95,9 @@ impl StateEntry {
                 sort_key: number()?,
                 earlier: earlier.next()?.data().to_vec(),
             })
-        };
-        let entries: Option<_> = repeat_with(entry).take(from.rows).collect();
+        })
+        .take(from.rows)
+        .collect();
         entries.ok_or_else(unexpected)
     }
 }
@@ -105,75 +108,80 @@ impl PartRow for FeatureRow {
     fn write(rows: &[Self], to: &mut ColumnWriter<'_>) -> Result<()> {
         to.entries(rows.iter().map(|row| &row.entry))?;
         to.next::<ByteArrayType>(rows.iter().map(|row| Some(row.envelope.clone().into())))?;
-        let edge = |at: usize| rows.iter().map(move |row| row.bbox.map(|bbox| bbox[at]));
-        (0..4).try_for_each(|at| to.next::<DoubleType>(edge(at)))
+        for edge in 0..4 {
+            to.next::<DoubleType>(rows.iter().map(|row| row.bbox.map(|bbox| bbox[edge])))?;
+        }
+        Ok(())
     }
 
     fn read(from: &mut ColumnReader<'_>) -> Result<Vec<Self>> {
         if from.is_of_release() {
-            return read_of_release(from)?.collect();
+            return read_of_release(from);
         }
         let mut entries = StateEntry::read_all(from)?;
         let mut envelopes = from.next::<ByteArrayType>()?;
-        let mut edge = || from.next::<DoubleType>();
-        let mut edges = [edge()?, edge()?, edge()?, edge()?];
-        from.values(entries.iter_mut())?;
-        let row = |entry| {
-            let [west, south, east, north] = edges.each_mut().map(ColumnValues::next);
-            Some(Self {
-                entry,
-                // A row that outlives the others must not keep their page.
-                envelope: Bytes::copy_from_slice(envelopes.next()?.data()),
-                bbox: (|| Some([west?, south?, east?, north?]))(),
+        let mut edges = from.edges::<DoubleType>()?;
+        from.values(&mut entries)?;
+
+        let rows: Option<_> = entries
+            .into_iter()
+            .map(|entry| {
+                Some(Self {
+                    entry,
+                    // A row that outlives the others must not keep their page.
+                    envelope: Bytes::copy_from_slice(envelopes.next()?.data()),
+                    bbox: next_box(&mut edges),
+                })
             })
-        };
-        let rows: Option<Vec<_>> = entries.into_iter().map(row).collect();
+            .collect();
         rows.ok_or_else(unexpected)
     }
 }
 
 /// Reads a part of a release of format 1.
-fn read_of_release(
-    from: &mut ColumnReader<'_>,
-) -> Result<impl Iterator<Item = Result<FeatureRow>> + use<>> {
+fn read_of_release(from: &mut ColumnReader<'_>) -> Result<Vec<FeatureRow>> {
     let mut ids = from.next::<ByteArrayType>()?;
-    let mut number = || from.next::<Int64Type>();
-    let (mut contents, mut values, mut keys) = (number()?, number()?, number()?);
+    let mut contents = from.next::<Int64Type>()?;
+    let mut values = from.next::<Int64Type>()?;
+    let mut keys = from.next::<Int64Type>()?;
     // Fingerprints, which nothing needs any more.
     from.next += 1;
     let mut envelopes = from.next::<ByteArrayType>()?;
-    let mut edge = || from.next::<FloatType>();
-    let mut edges = [edge()?, edge()?, edge()?, edge()?];
-    let mut row = move || {
+    let mut edges = from.edges::<FloatType>()?;
+
+    let rows: Option<_> = repeat_with(|| {
         let mut entry = StateEntry::known_by(ids.next()?.as_utf8().ok()?, contents.next());
-        (entry.values, entry.sort_key, entry.position.offset) = (values.next(), keys.next()?, 0);
-        let [west, south, east, north] = edges.each_mut().map(ColumnValues::next);
+        entry.values = values.next();
+        entry.sort_key = keys.next()?;
+        entry.position.offset = 0;
         Some(FeatureRow {
             entry,
-            envelope: envelopes
-                .next()
-                .map_or(Bytes::new(), |it| Bytes::copy_from_slice(it.data())),
-            bbox: (|| Some([west?, south?, east?, north?].map(f64::from)))(),
+            envelope: envelopes.next().map_or(Bytes::new(), |envelope| {
+                Bytes::copy_from_slice(envelope.data())
+            }),
+            bbox: next_box(&mut edges).map(|bbox| bbox.map(f64::from)),
         })
-    };
-    Ok(repeat_with(move || row().ok_or_else(unexpected)).take(from.rows))
+    })
+    .take(from.rows)
+    .collect();
+    rows.ok_or_else(unexpected)
+}
+
+/// Returns the bounding box of the next row. All four columns advance, also if it has none.
+fn next_box<T>(edges: &mut [ColumnValues<T>; 4]) -> Option<[T; 4]> {
+    let [west, south, east, north] = edges.each_mut().map(ColumnValues::next);
+    Some([west?, south?, east?, north?])
 }
 
 /// Returns the file with these rows.
 pub(crate) fn encode<R: PartRow>(rows: &[R]) -> Result<Bytes> {
-    encode_columns(R::COLUMNS, |to| R::write(rows, to))
-}
-
-fn encode_columns(
-    columns: &[&str],
-    write: impl FnOnce(&mut ColumnWriter<'_>) -> Result<()>,
-) -> Result<Bytes> {
-    let schema = parse_message_type(&format!("message state {{{}}}", columns.concat()))?;
+    let schema = parse_message_type(&format!("message state {{{}}}", R::COLUMNS.concat()))?;
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
         .set_dictionary_enabled(false)
         .set_offset_index_disabled(true)
         .set_statistics_enabled(EnabledStatistics::None);
+
     // Compressing these would save nothing.
     for column in [
         "content",
@@ -191,16 +199,18 @@ fn encode_columns(
                 properties.set_column_encoding(column.into(), Encoding::DELTA_BINARY_PACKED);
         }
     }
+
     // With these statistics, other programs skip the parts outside a box.
     for column in EDGES {
         properties = properties
             .set_column_statistics_enabled(column.into(), EnabledStatistics::Chunk)
             .set_column_encoding(column.into(), Encoding::BYTE_STREAM_SPLIT);
     }
+
     let properties = Arc::new(properties.build());
     let mut file = SerializedFileWriter::new(Vec::new(), Arc::new(schema), properties)?;
     let mut columns = ColumnWriter(file.next_row_group()?);
-    write(&mut columns)?;
+    R::write(rows, &mut columns)?;
     columns.close()?;
     file.into_inner().map(Bytes::from)
 }
@@ -232,12 +242,13 @@ impl ColumnWriter<'_> {
 
     fn next<T: DataType>(&mut self, values: impl Iterator<Item = Option<T::T>>) -> Result<()> {
         let rows = values.size_hint().0;
-        let (mut levels, mut present) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
-        present.extend(
-            values
-                .inspect(|it| levels.push(i16::from(it.is_some())))
-                .flatten(),
-        );
+        let mut levels = Vec::with_capacity(rows);
+        let mut present = Vec::with_capacity(rows);
+        for value in values {
+            levels.push(i16::from(value.is_some()));
+            present.extend(value);
+        }
+
         let mut column = self.0.next_column()?.ok_or_else(unexpected)?;
         column
             .typed::<T>()
@@ -265,7 +276,7 @@ impl ColumnWriter<'_> {
 
     /// Writes short values, which share one allocation.
     fn bytes<'e>(&mut self, values: impl Iterator<Item = &'e [u8]> + Clone) -> Result<()> {
-        let mut all = Bytes::from(Vec::from_iter(values.clone()).concat());
+        let mut all = Bytes::from(values.clone().collect::<Vec<_>>().concat());
         self.next::<ByteArrayType>(values.map(|value| Some(all.split_to(value.len()).into())))
     }
 }
@@ -279,19 +290,30 @@ pub struct ColumnReader<'a> {
 
 impl ColumnReader<'_> {
     fn is_of_release(&self) -> bool {
-        let second = self.group.metadata().columns().get(1);
-        second.is_some_and(|it| it.column_descr().name() == "content")
+        self.group
+            .metadata()
+            .columns()
+            .get(1)
+            .is_some_and(|column| column.column_descr().name() == "content")
     }
 
     fn has_next(&self) -> bool {
         self.next < self.group.num_columns()
     }
 
+    /// Reads the four columns of the bounding boxes.
+    fn edges<T: DataType>(&mut self) -> Result<[ColumnValues<T::T>; 4]> {
+        let mut edge = || self.next::<T>();
+        Ok([edge()?, edge()?, edge()?, edge()?])
+    }
+
     /// Reads the digests of the values, if the part has them.
-    fn values<'e>(&mut self, entries: impl Iterator<Item = &'e mut StateEntry>) -> Result<()> {
+    fn values(&mut self, entries: &mut [StateEntry]) -> Result<()> {
         if self.has_next() {
             let mut values = self.next::<Int64Type>()?;
-            entries.for_each(|it| it.values = values.next());
+            for entry in entries {
+                entry.values = values.next();
+            }
         }
         Ok(())
     }
@@ -302,7 +324,9 @@ impl ColumnReader<'_> {
         }
         let column = self.group.get_column_reader(self.next)?;
         self.next += 1;
-        let (mut levels, mut values) = (Vec::new(), Vec::new());
+
+        let mut levels = Vec::new();
+        let mut values = Vec::new();
         let mut column = T::get_column_reader(column).ok_or_else(unexpected)?;
         column.read_records(self.rows, Some(&mut levels), None, &mut values)?;
         Ok(ColumnValues(levels.into_iter(), values.into_iter()))
@@ -315,8 +339,11 @@ struct ColumnValues<T>(std::vec::IntoIter<i16>, std::vec::IntoIter<T>);
 impl<T> ColumnValues<T> {
     /// Returns the value of the next row.
     fn next(&mut self) -> Option<T> {
-        self.0.next().filter(|level| *level > 0)?;
-        self.1.next()
+        if self.0.next()? > 0 {
+            self.1.next()
+        } else {
+            None
+        }
     }
 }
 

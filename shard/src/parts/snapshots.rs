@@ -64,23 +64,31 @@ impl Snapshots {
 
     /// Lists the folder, without the files in its subfolders.
     pub async fn list(&self) -> Result<SnapshotList, Fault> {
-        let found = self.store.list_with_delimiter(Some(&self.folder)).await?;
+        let listing = self.store.list_with_delimiter(Some(&self.folder)).await?;
         let number = |path: &Path, end| path.filename()?.split_once(end)?.0.parse::<u64>().ok();
-        let files = found.objects.iter().map(|file| &file.location);
-        let manifests = files.filter(|path| store::is_own_key(path.as_ref()));
-        let mut numbers: Vec<u64> = manifests.filter_map(|path| number(path, '.')).collect();
+
+        let mut numbers: Vec<u64> = listing
+            .objects
+            .iter()
+            .map(|file| &file.location)
+            .filter(|path| store::is_own_key(path.as_ref()))
+            .filter_map(|path| number(path, '.'))
+            .collect();
         numbers.sort_unstable();
-        let is_for_parts = |path: &Path| store::is_own_key(&format!("{path}/index-00000.parquet"));
-        let folders = found.common_prefixes.into_iter().filter(is_for_parts);
-        let folders = folders.filter_map(|path| Some((number(&path, '-')?, path)));
+
+        let folders = listing
+            .common_prefixes
+            .into_iter()
+            .filter(|path| store::is_own_key(&format!("{path}/index-00000.parquet")))
+            .filter_map(|path| Some((number(&path, '-')?, path)));
         Ok(SnapshotList {
             numbers,
             folders: folders.collect(),
             #[cfg(feature = "kafka")]
-            route: found
+            route: listing
                 .objects
                 .iter()
-                .find(|it| it.location == self.route_key())
+                .find(|file| file.location == self.route_key())
                 .cloned(),
         })
     }
@@ -134,10 +142,10 @@ impl Snapshots {
     pub(crate) async fn commit(&self, manifest: &Manifest) -> Result<bool, Fault> {
         bar_old_sweeps(&self.store).await?;
         let key = self.key(manifest.number);
-        let text = manifest.encode().map(Bytes::from);
-        let text =
-            text.map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
-        self.create(&key, text).await
+        let text = manifest
+            .encode()
+            .map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
+        self.create(&key, text.into()).await
     }
 
     /// Writes a page or a JSON file that changes. A content delivery network would keep one without a header for up to a day.
@@ -150,6 +158,7 @@ impl Snapshots {
             (Attribute::CacheControl, "no-cache"),
             (Attribute::ContentType, kind),
         ]);
+
         match self
             .store
             .put_opts(key, text.clone().into(), headers.into())
@@ -173,7 +182,7 @@ impl Snapshots {
             }
             match store::read(&self.store, key, MANIFEST_BYTES).await? {
                 // A repeated request finds the manifest of its first attempt.
-                Some(found) => return Ok(found == text),
+                Some(stored_text) => return Ok(stored_text == text),
                 // S3 refuses a request while another one for the key is under way.
                 None => tokio::time::sleep(pause(failures, &RetrySettings::default())).await,
             }
@@ -185,8 +194,8 @@ impl Snapshots {
 
     /// Writes a file, or replaces it.
     pub async fn put(&self, key: &Path, file: Bytes) -> Result<(), Fault> {
-        let written = self.store.put(key, file.into()).await;
-        written.map(drop).map_err(Fault::from)
+        self.store.put(key, file.into()).await?;
+        Ok(())
     }
 
     /// Lists a folder, without the files of others.
@@ -194,9 +203,9 @@ impl Snapshots {
         &self,
         folder: &Path,
     ) -> stream::BoxStream<'static, object_store::Result<object_store::ObjectMeta>> {
-        let files = self.store.list(Some(folder));
-        files
-            .try_filter(|it| std::future::ready(store::is_own_key(it.location.as_ref())))
+        self.store
+            .list(Some(folder))
+            .try_filter(|file| std::future::ready(store::is_own_key(file.location.as_ref())))
             .boxed()
     }
 
@@ -244,13 +253,14 @@ pub fn missing(key: &Path) -> Fault {
 
 /// Returns the error for a file whose content is wrong.
 pub fn damaged(key: &Path, why: &dyn Display) -> Fault {
-    let detail = match key.as_ref().starts_with(STATE) {
-        true => format!(
+    let detail = if key.as_ref().starts_with(STATE) {
+        format!(
             "cannot read {key} of a snapshot: {why}; hint: restore the file, or resend the whole dataset and delete missing features; hint: delete a regional topic instead, so that its router refills it"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "cannot read {key}: {why}; hint: check that the server gives the file and no login page, restore the file, or let the publisher push all features again"
-        ),
+        )
     };
     Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
 }

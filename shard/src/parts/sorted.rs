@@ -46,10 +46,13 @@ impl PackedRows {
     /// Returns the rows, whose envelopes share the buffer.
     pub(crate) fn unpack(self) -> Result<Vec<FeatureRow>, Fault> {
         let all = Bytes::from(self.bytes);
-        let (mut rest, mut rows) = (&all[..], Vec::with_capacity(self.lengths.len()));
+        let mut rest = &all[..];
+        let mut rows = Vec::with_capacity(self.lengths.len());
         for length in self.lengths {
             let row = rest.split_off(..length).unwrap_or_default();
-            rows.push(FeatureRow::read(row, |it| all.slice_ref(it)).ok_or_else(damaged)?);
+            rows.push(
+                FeatureRow::read(row, |envelope| all.slice_ref(envelope)).ok_or_else(damaged)?,
+            );
         }
         Ok(rows)
     }
@@ -67,8 +70,13 @@ impl RowSorter {
     }
 
     pub(crate) fn push_as(&mut self, key: &[u8], row: Option<&FeatureRow>) -> Result<(), Fault> {
-        let write = |to: &mut Vec<u8>| row.into_iter().for_each(|row| row.write(to));
-        self.0.push(key, write).map_err(failed)
+        self.0
+            .push(key, |to| {
+                if let Some(row) = row {
+                    row.write(to);
+                }
+            })
+            .map_err(failed)
     }
 
     /// Ends the input.
@@ -106,16 +114,18 @@ impl RowCursor {
 
     /// Returns the row of the next key, if it has one.
     pub(crate) fn row(&self) -> Result<Option<FeatureRow>, Fault> {
-        let value = self.0.record().filter(|(_, value)| !value.is_empty());
-        let row = value
-            .map(|(_, value)| FeatureRow::read(value, Bytes::copy_from_slice).ok_or_else(damaged));
-        row.transpose()
+        self.0
+            .record()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(_, value)| FeatureRow::read(value, Bytes::copy_from_slice).ok_or_else(damaged))
+            .transpose()
     }
 
     /// Does the same, and moves past that key.
     pub fn take(&mut self) -> Result<Option<FeatureRow>, Fault> {
         let row = self.row()?;
-        self.0.advance().map_err(failed).map(|()| row)
+        self.0.advance().map_err(failed)?;
+        Ok(row)
     }
 
     /// Moves past the keys below `key`.
@@ -140,11 +150,12 @@ impl RowCursor {
 
     /// Does the same for the next feature id, and also returns that; `None` at the end.
     pub(crate) fn take_feature(&mut self) -> Result<Option<(String, Vec<StateEntry>)>, Fault> {
-        let id = self
-            .key()
-            .map(|id| String::from_utf8_lossy(id).into_owned());
-        id.map(|id| self.take_entries(&id).map(|entries| (id, entries)))
-            .transpose()
+        let Some(key) = self.key() else {
+            return Ok(None);
+        };
+        let id = String::from_utf8_lossy(key).into_owned();
+        let entries = self.take_entries(&id)?;
+        Ok(Some((id, entries)))
     }
 
     /// Moves to the first row of a feature that `is_wanted`, and returns it.
@@ -167,17 +178,24 @@ impl RowCursor {
 impl StateEntry {
     /// Appends the entry to the bytes of a temporary file.
     pub(crate) fn write(&self, to: &mut Vec<u8>) {
-        let (feature, event) = (self.feature_id.as_bytes(), self.event_id.as_bytes());
-        for bytes in [feature, event, &self.earlier] {
+        for bytes in [
+            self.feature_id.as_bytes(),
+            self.event_id.as_bytes(),
+            &self.earlier,
+        ] {
             // Ids have at most a kilobyte.
             to.put_u16_le(bytes.len() as u16);
             to.put_slice(bytes);
         }
+
         let time = self.position.timestamp.map(Timestamp::as_millis);
         for number in [self.content, self.values, self.version, time] {
             to.put_u8(number.is_some().into());
-            number.into_iter().for_each(|number| to.put_i64_le(number));
+            if let Some(number) = number {
+                to.put_i64_le(number);
+            }
         }
+
         to.put_u8(self.is_versioned.into());
         to.put_i32_le(self.position.partition);
         to.put_i64_le(self.position.offset);
@@ -191,12 +209,19 @@ impl StateEntry {
             let length = from.try_get_u16_le().ok()?;
             from.split_off(..usize::from(length)).map(<[u8]>::to_vec)
         };
-        let (feature, event, earlier) = (bytes()?, bytes()?, bytes()?);
+        let feature = bytes()?;
+        let event = bytes()?;
+        let earlier = bytes()?;
+
         let mut number = || match from.try_get_u8().ok()? {
             0 => Some(None),
             _ => from.try_get_i64_le().ok().map(Some),
         };
-        let (content, values, version, time) = (number()?, number()?, number()?, number()?);
+        let content = number()?;
+        let values = number()?;
+        let version = number()?;
+        let time = number()?;
+
         Some(Self {
             feature_id: String::from_utf8(feature).ok()?,
             event_id: String::from_utf8(event).ok()?,
@@ -230,9 +255,10 @@ impl FeatureRow {
         let entry = StateEntry::read(&mut from)?;
         let has_bbox = from.try_get_u8().ok()? != 0;
         let mut edge = || from.try_get_f64_le().ok();
-        let bbox = match has_bbox {
-            true => Some([edge()?, edge()?, edge()?, edge()?]),
-            false => None,
+        let bbox = if has_bbox {
+            Some([edge()?, edge()?, edge()?, edge()?])
+        } else {
+            None
         };
         Some(Self {
             entry,

@@ -75,8 +75,8 @@ impl<'w> UploadQueue<'w> {
         let store = Store::clone(store);
         let bytes = file.len() as u64;
         self.start(key.clone(), bytes, async move {
-            let written = store.put(&key, file.into()).await;
-            written.map(|_| bytes).map_err(Fault::from)
+            store.put(&key, file.into()).await?;
+            Ok(bytes)
         })
     }
 
@@ -91,6 +91,7 @@ impl<'w> UploadQueue<'w> {
         if !self.keys.insert(key) {
             return Ok(());
         }
+
         self.held_bytes += held_bytes;
         self.worker.start(&mut self.running, async move {
             let started = Stopwatch::start();
@@ -101,8 +102,9 @@ impl<'w> UploadQueue<'w> {
                 duration: started.elapsed(),
             })
         });
-        while let Some(ended) = self.running.try_join_next() {
-            self.count(&ended.map_err(interrupted)??);
+
+        while let Some(result) = self.running.try_join_next() {
+            self.count(&result.map_err(interrupted)??);
         }
         while self.running.len() >= TRANSFERS || self.held_bytes > self.allowed_bytes {
             self.wait_for_one()?;
@@ -120,9 +122,8 @@ impl<'w> UploadQueue<'w> {
 
     fn wait_for_one(&mut self) -> Result<(), Fault> {
         let next = self.running.join_next();
-        let ended = self.worker.wait(async { Ok(next.await) })?;
-        if let Some(ended) = ended {
-            self.count(&ended.map_err(interrupted)??);
+        if let Some(result) = self.worker.wait(async { Ok(next.await) })? {
+            self.count(&result.map_err(interrupted)??);
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use super::{
     FeatureRow, Snapshots, StateEntry,
     manifest::PartFile,
     part,
-    place::{class_of, enlarged},
     sorted::PackedRows,
+    spatial_order::{class_of, enlarged},
     transfers::UploadQueue,
 };
 use crate::base::worker::{OrderedWork, Worker};
@@ -75,23 +75,25 @@ pub(crate) fn snapshot_index_rows(all: u64) -> u64 {
 }
 
 /// Returns the key by which the parts with envelopes are sorted.
-pub(crate) fn place_of(entry: &StateEntry) -> Vec<u8> {
+pub(crate) fn spatial_key(entry: &StateEntry) -> Vec<u8> {
     [&entry.sort_key.to_be_bytes(), entry.feature_id.as_bytes()].concat()
 }
 
-/// Cuts rows in the order of [`place_of`] into parts.
-pub(crate) struct PlaceCutter<'q, 'w> {
+/// Cuts rows in the order of [`spatial_key`] into parts.
+pub(crate) struct SpatialCutter<'q, 'w> {
     files: PartUploads<'q, 'w>,
     most_bytes: u64,
     rows: PackedRows,
     /// What is known about these rows, and their class.
     about: PartFile,
     class: i64,
-    /// Size of the envelopes in `rows`, and of all.
-    bytes: (u64, u64),
+    /// Size of the envelopes in `rows`.
+    row_bytes: u64,
+    /// Size of all envelopes so far.
+    total_bytes: u64,
 }
 
-impl<'q, 'w> PlaceCutter<'q, 'w> {
+impl<'q, 'w> SpatialCutter<'q, 'w> {
     pub(crate) fn new(files: PartUploads<'q, 'w>, most_bytes: u64) -> Self {
         Self {
             files,
@@ -99,7 +101,8 @@ impl<'q, 'w> PlaceCutter<'q, 'w> {
             rows: PackedRows::default(),
             about: PartFile::default(),
             class: 0,
-            bytes: (0, 0),
+            row_bytes: 0,
+            total_bytes: 0,
         }
     }
 
@@ -109,12 +112,12 @@ impl<'q, 'w> PlaceCutter<'q, 'w> {
 
     pub(crate) fn push(&mut self, row: FeatureRow) -> Result<(), Fault> {
         let class = class_of(row.entry.sort_key);
-        if std::mem::replace(&mut self.class, class) != class || self.bytes.0 >= self.most_bytes {
+        if std::mem::replace(&mut self.class, class) != class || self.row_bytes >= self.most_bytes {
             self.end_part()?;
         }
         self.about.bbox = enlarged(self.about.bbox, row.entry.sort_key, row.bbox);
-        let bytes = row.weight();
-        self.bytes = (self.bytes.0 + bytes, self.bytes.1 + bytes);
+        self.row_bytes += row.weight();
+        self.total_bytes += row.weight();
         self.rows.push(&row);
         self.worker().count()
     }
@@ -122,11 +125,11 @@ impl<'q, 'w> PlaceCutter<'q, 'w> {
     /// Returns the parts, and the size of their envelopes.
     pub(crate) fn finish(mut self) -> Result<(Vec<PartFile>, u64), Fault> {
         self.end_part()?;
-        Ok((self.files.finish()?, self.bytes.1))
+        Ok((self.files.finish()?, self.total_bytes))
     }
 
     fn end_part(&mut self) -> Result<(), Fault> {
-        let row_bytes = std::mem::take(&mut self.bytes.0);
+        let row_bytes = std::mem::take(&mut self.row_bytes);
         let about = std::mem::take(&mut self.about);
         let rows = self.rows.take();
         if rows.count() == 0 {

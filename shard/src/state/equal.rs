@@ -25,8 +25,8 @@ impl StateEntry {
     /// [`PublishedValues::are_equal`] must tell.
     pub fn has_values_of(&self, envelope: &Envelope) -> Option<bool> {
         match (self.values?, &envelope.content) {
-            (known, Content::Inline(inline)) if known & 1 == 0 => {
-                Some(known == of_body(envelope, &inline.bytes))
+            (digest, Content::Inline(inline)) if digest & 1 == 0 => {
+                Some(digest == of_body(envelope, &inline.bytes))
             }
             _ => None,
         }
@@ -39,7 +39,7 @@ pub(super) struct PublishedValues {
     /// Result of [`StateReader::entries_with_values`], once it was needed.
     with_values: Option<SortedRows>,
     /// Indices of the parts that were searched for claim checks.
-    searched: BTreeSet<usize>,
+    searched_parts: BTreeSet<usize>,
     /// Envelopes with a claim check in these parts, by their feature ids.
     claims: HashMap<String, Bytes>,
 }
@@ -53,29 +53,30 @@ impl PublishedValues {
         (envelope, body): (&Envelope, &[u8]),
         worker: &Worker,
     ) -> Result<bool, Fault> {
-        let known = match self.values_of(reader, before, worker)? {
-            Some(known) if known & 1 == 0 => return Ok(known == of_body(envelope, body)),
-            Some(known) if has_outline(known, envelope, body) => {
+        let published = match self.values_of(reader, before, worker)? {
+            Some(digest) if digest & 1 == 0 => return Ok(digest == of_body(envelope, body)),
+            Some(digest) if has_outline(digest, envelope, body) => {
                 self.claim_of(reader, before, |part| contains(part, envelope), worker)?
             }
             _ => None,
         };
         let Some(
-            known @ Envelope {
+            published @ Envelope {
                 content: Content::Claim(claim),
                 ..
             },
-        ) = &known
+        ) = &published
         else {
             return Ok(false);
         };
+
         // The same body in another encoding, or with another cover, is what the publisher asks for.
         if matches!(envelope.content, Content::Claim(new) if new.digest == claim.digest) {
             return Ok(false);
         }
-        let keeping = BodyDestination::File(worker.spool());
-        match worker.wait(fetch(&reader.state.snapshots.store, *claim, keeping)) {
-            Ok(Some(old)) => Ok(of_body(known, old.bytes()) == of_body(envelope, body)),
+        let destination = BodyDestination::File(worker.spool());
+        match worker.wait(fetch(&reader.state.snapshots.store, *claim, destination)) {
+            Ok(Some(old)) => Ok(of_body(published, old.bytes()) == of_body(envelope, body)),
             Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
             // The event replaces a body that is lost, damaged, or not readable for this publisher.
             _ => Ok(false),
@@ -91,16 +92,17 @@ impl PublishedValues {
         if entry.values.is_some() {
             return Ok(entry.values);
         }
-        let all = match self.with_values.take() {
-            Some(all) => all,
+
+        let rows = match self.with_values.take() {
+            Some(rows) => rows,
             None => reader.entries_with_values(worker)?,
         };
-        let (all, id) = (self.with_values.insert(all), &entry.feature_id);
-        Ok(all
-            .from(id)?
+        let id = &entry.feature_id;
+        let mut cursor = self.with_values.insert(rows).from(id)?;
+        Ok(cursor
             .take_entries(id)?
             .pop()
-            .and_then(|it| it.values))
+            .and_then(|entry| entry.values))
     }
 
     /// Returns the stored body of an entry that an event replaces.
@@ -111,19 +113,21 @@ impl PublishedValues {
         event: &Envelope,
         worker: &Worker,
     ) -> Result<Option<ClaimCheck>, Fault> {
-        let is_inline = entry.values.is_some_and(|it| it & 1 == 0);
-        if is_inline {
+        // An even digest marks an inline body.
+        if entry.values.is_some_and(|digest| digest & 1 == 0) {
             return Ok(None);
         }
+
         // Most edits stay within the box of their part, and few move a feature away from it.
-        let places: [&dyn Fn(PartBox) -> bool; 3] = [
+        let searches: [&dyn Fn(PartBox) -> bool; 3] = [
             &|part| contains(part, event),
             &|part| intersects(part, event),
             &|_| true,
         ];
-        for may_have in places {
-            let found = self.claim_of(reader, entry, may_have, worker)?;
-            if let Some(Content::Claim(claim)) = found.map(|it| it.content) {
+        for may_have in searches {
+            if let Some(envelope) = self.claim_of(reader, entry, may_have, worker)?
+                && let Content::Claim(claim) = envelope.content
+            {
                 return Ok(Some(claim));
             }
         }
@@ -138,14 +142,19 @@ impl PublishedValues {
         may_have: impl Fn(PartBox) -> bool,
         worker: &Worker,
     ) -> Result<Option<Envelope>, Fault> {
-        let (id, state) = (&entry.feature_id, &reader.state);
-        let is_wanted =
-            |row: &FeatureRow| row.has_envelope() && row.entry.event_id == entry.event_id;
-        if let Some(row) = reader.tail.from(id)?.find(id, is_wanted)? {
+        let id = &entry.feature_id;
+        let state = &reader.state;
+        if let Some(row) = reader.tail.from(id)?.find(id, |row| {
+            row.has_envelope() && row.entry.event_id == entry.event_id
+        })? {
             return Ok(Envelope::decode(&row.envelope).ok());
         }
-        for (at, part) in state.manifest.parts.iter().enumerate() {
-            if self.claims.contains_key(id) || !may_have(part.bbox) || !self.searched.insert(at) {
+
+        for (index, part) in state.manifest.parts.iter().enumerate() {
+            if self.claims.contains_key(id)
+                || !may_have(part.bbox)
+                || !self.searched_parts.insert(index)
+            {
                 continue;
             }
             for rows in state
@@ -159,41 +168,50 @@ impl PublishedValues {
                 );
             }
         }
-        let found = self.claims.get(id).and_then(|it| Envelope::decode(it).ok());
-        Ok(found.filter(|it| it.event_id == entry.event_id))
+
+        Ok(self
+            .claims
+            .get(id)
+            .and_then(|bytes| Envelope::decode(bytes).ok())
+            .filter(|envelope| envelope.event_id == entry.event_id))
     }
 }
 
-/// Box around the features of a part; `None` if they have no place.
+/// Box around the features of a part; `None` if they have no geometry.
 type PartBox = Option<[f64; 4]>;
 
 /// Returns whether a part can have a feature with the box of an event.
 fn contains(part: PartBox, event: &Envelope) -> bool {
     let edges = event.bbox.map(|bbox| bbox.to_array());
     match part.zip(edges) {
-        Some((part, it)) if it[0] <= it[2] => {
-            part[0] <= it[0] && part[1] <= it[1] && part[2] >= it[2] && part[3] >= it[3]
+        Some((part, [west, south, east, north])) if west <= east => {
+            part[0] <= west && part[1] <= south && part[2] >= east && part[3] >= north
         }
         _ => part.is_some() == edges.is_some(),
     }
 }
 
 fn intersects(part: PartBox, event: &Envelope) -> bool {
-    let both = part.zip(event.bbox.map(|bbox| bbox.to_array()));
-    both.is_some_and(|(part, it)| {
-        part[0] <= it[2] && part[1] <= it[3] && part[2] >= it[0] && part[3] >= it[1]
-    })
+    part.zip(event.bbox.map(|bbox| bbox.to_array()))
+        .is_some_and(|(part, [west, south, east, north])| {
+            part[0] <= east && part[1] <= north && part[2] >= west && part[3] >= south
+        })
 }
 
 impl StateReader {
     /// Reads all envelopes of a snapshot whose index has no values. Returns their entries with values.
     pub(super) fn entries_with_values(&self, worker: &Worker) -> Result<SortedRows, Fault> {
-        let (state, mut sorter) = (&self.state, RowSorter::new(worker));
-        let lacking = state.manifest.parts.iter();
-        let lacking = lacking.filter(|_| !state.manifest.has_values).cloned();
-        for rows in state.snapshots.rows(lacking.collect(), worker) {
-            let rows: Vec<FeatureRow> = rows?;
-            for mut row in rows {
+        let state = &self.state;
+        let mut sorter = RowSorter::new(worker);
+        if state.manifest.has_values {
+            return sorter.finish();
+        }
+
+        for rows in state
+            .snapshots
+            .rows::<FeatureRow>(state.manifest.parts.clone(), worker)
+        {
+            for mut row in rows? {
                 let envelope = Envelope::decode(&row.envelope);
                 row.entry.values = envelope.ok().as_ref().and_then(values_of);
                 sorter.push(&row.entry.into())?;

@@ -6,14 +6,14 @@ use geoclaim_geometry::wkb;
 use super::{CurrentState, StateReader};
 use crate::{
     base::worker::Worker,
-    parts::{BodyDigests, FeatureRow, place::enlarged},
+    parts::{BodyDigests, FeatureRow, spatial_order::enlarged},
 };
 
-/// Number and place of the features of a state.
+/// Number and bounding box of the features of a state.
 pub struct StateExtent {
     /// Number of features.
     pub features: u64,
-    /// It can also contain the places that features have left since the snapshot.
+    /// It can be too large, because it does not shrink when the tail moves or deletes a feature.
     pub bbox: Option<[f64; 4]>,
 }
 
@@ -23,26 +23,35 @@ impl StateExtent {
         if !state.is_complete() {
             return Ok(None);
         }
-        let parts = state.manifest.parts.iter();
-        let mut bbox = parts.filter_map(|part| part.bbox).reduce(wkb::joined);
+
+        let mut bbox = state
+            .manifest
+            .parts
+            .iter()
+            .filter_map(|part| part.bbox)
+            .reduce(wkb::joined);
         if state.tail_records() == 0 {
             let features = state.manifest.features();
             return Ok(Some(Self { features, bbox }));
         }
+
         let take_box = |row: &mut FeatureRow| {
             if row.has_envelope() {
                 bbox = enlarged(bbox, row.entry.sort_key, row.bbox).or(bbox);
             }
-            (row.envelope, row.bbox) = Default::default();
+            row.drop_envelope();
             Ok(())
         };
         let reader =
             StateReader::open_with(state, BodyDigests::Skipped, |_| true, take_box, worker)?;
+
         let mut features = 0;
         for entry in reader.entries(worker)? {
             features += u64::from(entry?.content.is_some());
         }
-        let bbox = bbox.filter(|_| features > 0);
+        if features == 0 {
+            bbox = None;
+        }
         Ok(reader.is_complete().then_some(Self { features, bbox }))
     }
 }

@@ -24,14 +24,15 @@ pub(super) fn next_entry(
     if let Some(after) = fold(before.as_ref(), records) {
         return Some(after);
     }
+
     let last = before?;
-    let at = last.position;
-    if last.content.is_some() || !is_forgotten(at.timestamp, now) {
+    let position = last.position;
+    if last.content.is_some() || !is_forgotten(position.timestamp, now) {
         return Some(last);
     }
-    if at.partition >= 0 {
-        let end = forgotten.entry(at.partition).or_default();
-        *end = (at.offset + 1).max(*end);
+    if position.partition >= 0 {
+        let end = forgotten.entry(position.partition).or_default();
+        *end = (position.offset + 1).max(*end);
     }
     None
 }
@@ -50,24 +51,24 @@ pub(crate) struct ForgottenDeletions {
 
 impl ForgottenDeletions {
     pub(crate) fn add(&mut self, manifest: &Manifest) {
-        let mut short = manifest.clone();
-        short.parts = Vec::new();
-        short.index = Vec::new();
-        self.snapshots.insert(manifest.number, short);
+        let mut summary = manifest.clone();
+        summary.parts = Vec::new();
+        summary.index = Vec::new();
+        self.snapshots.insert(manifest.number, summary);
     }
 
     /// Reads the manifests that are new in a state, which the caller has just found.
     pub(crate) async fn refresh(&mut self, now: &CurrentState) -> Result<(), Fault> {
         self.add(&now.manifest);
-        let mut reading = Vec::new();
+        let mut requests = Vec::new();
         for number in &now.list.numbers {
             let known = self.snapshots.range(..=number).next_back();
             if known.is_some_and(|(earlier, _)| earlier < number) {
-                reading.push(now.snapshots.intact_manifest(*number));
+                requests.push(now.snapshots.intact_manifest(*number));
             }
         }
 
-        let mut manifests = stream::iter(reading).buffered(TRANSFERS);
+        let mut manifests = stream::iter(requests).buffered(TRANSFERS);
         while let Some(read) = manifests.next().await {
             if let Some(manifest) = read? {
                 self.add(&manifest);
@@ -75,33 +76,46 @@ impl ForgottenDeletions {
         }
 
         // The waiting record gets its answer also if the log has lost it meanwhile.
-        let waiting = self.waiting.take().map(|at| (at.partition, at.offset + 1));
+        let waiting = self
+            .waiting
+            .take()
+            .map(|position| (position.partition, position.offset + 1));
         for (id, end) in now.span.ends().into_iter().chain(waiting) {
-            let listed = self.listed_at.entry(id).or_default();
-            *listed = end.max(*listed);
+            let listed_end = self.listed_at.entry(id).or_default();
+            *listed_end = end.max(*listed_end);
         }
         Ok(())
     }
 
     /// Returns whether the last snapshot before a record has dropped a deletion. If the record is
     /// [waiting](Self::waiting) afterwards, a newer snapshot can have done so: refresh, and ask again.
-    pub(crate) fn includes(&mut self, deletion: LogPosition, at: LogPosition) -> bool {
+    pub(crate) fn includes(&mut self, deletion: LogPosition, position: LogPosition) -> bool {
         let is_old = |now| is_forgotten(deletion.timestamp, now);
-        let has_expired = at.timestamp.is_some_and(is_old);
+        let has_expired = position.timestamp.is_some_and(is_old);
         if self.snapshots.is_empty() {
             return has_expired;
         }
-        let mut all = self.snapshots.values();
-        let before = all.rfind(|it| it.offset(at.partition) <= at.offset);
+
+        let before = self
+            .snapshots
+            .values()
+            .rfind(|manifest| manifest.offset(position.partition) <= position.offset);
         // A sweep can have deleted the wanted snapshot: of 4, 5 and 6, only 4 and 6 are known. Then
         // 6 stands in for 5, unless the record came too early for any snapshot to have dropped it.
-        let next = before.map_or(0, |it| it.number + 1);
-        let after = self.snapshots.range(next..).next().map(|(_, it)| it);
-        let stand_in = after.filter(|it| it.number > next && has_expired);
-        let is_dropped = stand_in.or(before).is_some_and(|it| it.drops(deletion));
-        let is_listed = self.listed_at.get(&at.partition) > Some(&at.offset);
+        let next = before.map_or(0, |manifest| manifest.number + 1);
+        let after = self
+            .snapshots
+            .range(next..)
+            .next()
+            .map(|(_, manifest)| manifest);
+        let stand_in = after.filter(|manifest| manifest.number > next && has_expired);
+        let is_dropped = stand_in
+            .or(before)
+            .is_some_and(|manifest| manifest.drops(deletion));
+
+        let is_listed = self.listed_at.get(&position.partition) > Some(&position.offset);
         if !is_dropped && !is_listed && is_old(SystemClock.now()) {
-            self.waiting = Some(at);
+            self.waiting = Some(position);
         }
         is_dropped
     }

@@ -76,7 +76,7 @@ impl SnapshotJob {
         self
     }
 
-    /// Sets the place of the temporary files in which the job sorts. Default: [`Spool::default`].
+    /// Sets where the job keeps the temporary files in which it sorts. Default: [`Spool::default`].
     pub fn spool(mut self, spool: &Spool) -> Self {
         self.progress = self.progress.in_spool(spool);
         self
@@ -98,20 +98,22 @@ impl SnapshotJob {
         self.connection.place().validate()?;
         // First, so that a wrong topic leaves no store behind.
         let span = super::topic::span(&self.connection).await?;
-        let cannot = |why: &str| {
+
+        let refusal = |why: &str| {
             let topic = self.connection.topic_name();
             Fault::configuration(format!("cannot write a snapshot of topic {topic}: {why}"))
         };
         if span.is_compacted && !self.is_only_due {
-            return Err(cannot(
+            return Err(refusal(
                 "compaction can delete the newest state of a feature; hint: set cleanup.policy=delete",
             ));
         }
         let store = self.connection.readable_store().await?;
         if !self.is_only_due && CurrentState::has_lifecycle(&self.connection).await {
             let why = "a lifecycle rule of the bucket would delete its bodies; hint: remove the rule, and let the sweep delete bodies";
-            return Err(cannot(why).about(Setting::Store));
+            return Err(refusal(why).about(Setting::Store));
         }
+
         self.run_in(&store, false).await
     }
 
@@ -120,15 +122,16 @@ impl SnapshotJob {
     #[doc(hidden)]
     pub async fn run_in(self, store: &Store, starts_anew: bool) -> Result<SnapshotReport, Fault> {
         let started = Stopwatch::start();
-        let declares = self.declares_complete;
+        let declares_complete = self.declares_complete;
         for _ in 0..ATTEMPTS {
             let mut state = CurrentState::find(&self.connection, store).await?;
             let starts_anew = starts_anew && !(self.is_only_due && state.is_complete());
             if starts_anew {
                 state = state.without_snapshot();
             } else if !self.is_only_due {
-                state = state.tied().await?;
+                state = state.compare_with_log().await?;
             }
+
             let is_needed = if self.is_only_due {
                 state.is_due(self.rule)
             } else {
@@ -147,16 +150,18 @@ impl SnapshotJob {
                 },
                 seconds: started.elapsed().as_secs_f64(),
             };
-            if !(is_needed || starts_anew || declares && !state.is_complete()) {
+            if !(is_needed || starts_anew || declares_complete && !state.is_complete()) {
                 return Ok(report(&state.manifest, false));
             }
+
             let written = state.clone().read(&self.progress, move |state, worker| {
-                write(state, declares, worker)
+                write(state, declares_complete, worker)
             });
             if let Some(manifest) = written.await? {
                 return Ok(report(&manifest, true));
             }
         }
+
         Err(Fault::unavailable(
             "cannot write a snapshot: other jobs keep writing newer ones; hint: try again",
         ))

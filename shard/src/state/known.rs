@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     parts::{
-        BodyDigests, FeatureRow, StateEntry, content_of,
+        BodyDigests, StateEntry, content_of,
         digests::has_outline,
         sorted::{damaged, failed},
     },
@@ -47,7 +47,10 @@ impl Encounter {
             self.entry.is_some(),
         ];
         let mut value = [0; VALUE_BYTES];
-        value[0] = (0..).zip(flags).map(|(at, is)| u8::from(is) << at).sum();
+        value[0] = (0..)
+            .zip(flags)
+            .map(|(bit, is_set)| u8::from(is_set) << bit)
+            .sum();
         value[1..9].copy_from_slice(&self.content.unwrap_or(0).to_le_bytes());
         value[9..].copy_from_slice(&self.entry.unwrap_or(0).to_le_bytes()[..VALUE_BYTES - 9]);
         value
@@ -56,13 +59,19 @@ impl Encounter {
     fn of_value([flags, stored @ ..]: Value) -> Self {
         let mut numbers = [0; 16];
         numbers[..stored.len()].copy_from_slice(&stored);
-        let (has, (numbers, _)) = (|at: u8| flags >> at & 1 == 1, numbers.as_chunks());
+        let (numbers, _) = numbers.as_chunks();
+        let has = |bit: u8| flags >> bit & 1 == 1;
         Self {
             content: has(1).then(|| i64::from_le_bytes(numbers[0])),
             is_repeated: has(2),
             is_stale: has(3),
             entry: has(4).then(|| u64::from_le_bytes(numbers[1])),
         }
+    }
+
+    /// Reads a slot of the table. A free one stands for an unknown feature.
+    fn of_slot(value: Option<Value>) -> Self {
+        value.map(Self::of_value).unwrap_or_default()
     }
 
     fn is_missing(&self) -> bool {
@@ -126,13 +135,21 @@ impl FeatureList {
         })
     }
 
+    fn get(&mut self, id: &str) -> Result<Encounter, Fault> {
+        self.table
+            .update(id, |_| Ok(None))
+            .map(Encounter::of_slot)
+            .map_err(failed)
+    }
+
     /// Adds a feature, unless it is there already. In both cases, marks it if it `is_stale`.
     fn add(&mut self, entry: &StateEntry, is_stale: bool) -> Result<(), Fault> {
         let before = self.table.update(&entry.feature_id, |before| {
-            let mut known = match before {
+            let mut encounter = match before {
                 Some(before) => Encounter::of_value(before),
                 None => {
-                    let (start, mut bytes) = (self.entries.end(), Vec::with_capacity(160));
+                    let start = self.entries.end();
+                    let mut bytes = Vec::with_capacity(160);
                     entry.write(&mut bytes);
                     self.entries.append(&(bytes.len() as u32).to_le_bytes())?;
                     self.entries.append(&bytes)?;
@@ -143,9 +160,10 @@ impl FeatureList {
                     }
                 }
             };
-            known.is_stale |= is_stale;
-            Ok(Some(known.to_value()))
+            encounter.is_stale |= is_stale;
+            Ok(Some(encounter.to_value()))
         });
+
         let is_added = before.map_err(failed)?.is_none() && entry.content.is_some();
         self.existing += u64::from(is_added);
         self.missing += u64::from(is_added);
@@ -174,10 +192,15 @@ impl KnownFeatures {
             u64::from(is_whole) * state.manifest.features(),
             worker.spool(),
         )?;
-        let has_claim = |it: &Envelope| matches!(it.content, Content::Claim(_));
-        let reader = StateReader::open(state, BodyDigests::Computed, has_claim, worker)?;
+        let reader = StateReader::open(
+            state,
+            BodyDigests::Computed,
+            |envelope| matches!(envelope.content, Content::Claim(_)),
+            worker,
+        )?;
+
         let ranges = reader.ranges();
-        let mut known = Self {
+        let mut features = Self {
             list,
             reader: Some(reader),
             is_loaded: vec![false; ranges],
@@ -188,9 +211,9 @@ impl KnownFeatures {
         };
         if is_whole {
             worker.begin("features read from the state");
-            known.load_ranges(0..ranges, worker)?;
+            features.load_ranges(0..ranges, worker)?;
         }
-        Ok(known)
+        Ok(features)
     }
 
     /// Returns the state, if one was read.
@@ -200,14 +223,19 @@ impl KnownFeatures {
 
     /// Returns whether [`KnownFeatures::load`] must be called for a feature.
     pub fn lacks(&self, id: &str) -> bool {
-        let reader = self.reader.as_ref().filter(|_| self.unloaded > 0);
-        reader.is_some_and(|reader| !self.is_loaded[reader.range_of(id)])
+        self.unloaded > 0
+            && self
+                .reader()
+                .is_some_and(|reader| !self.is_loaded[reader.range_of(id)])
     }
 
     /// Reads the part of the index that would have a feature.
     pub fn load(&mut self, id: &str, worker: &Worker) -> Result<(), Fault> {
-        let range = self.reader.as_ref().map(|reader| reader.range_of(id));
-        range.map_or(Ok(()), |range| self.load_ranges(range..range + 1, worker))
+        let Some(reader) = &self.reader else {
+            return Ok(());
+        };
+        let range = reader.range_of(id);
+        self.load_ranges(range..range + 1, worker)
     }
 
     fn load_ranges(&mut self, ranges: Range<usize>, worker: &Worker) -> Result<(), Fault> {
@@ -217,8 +245,9 @@ impl KnownFeatures {
         self.is_loaded[ranges.clone()].fill(true);
         self.unloaded -= ranges.len();
         // A feature that is there already has a later record.
-        let mut entries = reader.entries_of(ranges, worker)?;
-        entries.try_for_each(|entry| self.list.add(&entry?, false))
+        reader
+            .entries_of(ranges, worker)?
+            .try_for_each(|entry| self.list.add(&entry?, false))
     }
 
     /// Reads the records that were published since the last look, and marks their features as stale.
@@ -227,6 +256,7 @@ impl KnownFeatures {
         let Some(StateReader { state, .. }) = &self.reader else {
             return Ok(true);
         };
+
         let now = worker.wait(span(&state.connection))?;
         let mut ranges = now.offsets.clone();
         for (partition, range) in &mut ranges {
@@ -236,22 +266,30 @@ impl KnownFeatures {
             }
             range.start = start;
         }
-        let add = |row: FeatureRow| self.list.add(&row.entry, true);
-        state.read_rows(&ranges, BodyDigests::Computed, |_| false, worker, add)
+
+        state.read_rows(
+            &ranges,
+            BodyDigests::Computed,
+            |_| false,
+            worker,
+            |row| self.list.add(&row.entry, true),
+        )
     }
 
     /// Notes that the input leaves a feature with this content. Returns what was known about it.
     pub fn meet(&mut self, id: &str, content: Option<i64>) -> Result<Encounter, Fault> {
-        let known = |value: Option<Value>| value.map(Encounter::of_value).unwrap_or_default();
         let before = self.list.table.update(id, |before| {
-            let mut met = known(before);
-            (met.is_repeated, met.content) = (true, content);
-            Ok(Some(met.to_value()))
+            let mut encounter = Encounter::of_slot(before);
+            encounter.is_repeated = true;
+            encounter.content = content;
+            Ok(Some(encounter.to_value()))
         });
-        let before = known(before.map_err(failed)?);
+        let before = Encounter::of_slot(before.map_err(failed)?);
+
         self.list.missing -= u64::from(before.is_missing());
-        let replaced = before.content.filter(|_| before.is_repeated);
-        self.input.add(id, replaced, -1);
+        if before.is_repeated {
+            self.input.add(id, before.content, -1);
+        }
         self.input.add(id, content, 1);
         Ok(before)
     }
@@ -264,27 +302,32 @@ impl KnownFeatures {
         is_exempt: impl Fn(&StateEntry, bool) -> bool,
         worker: &Worker,
     ) -> Result<[FeatureTally; 2], Fault> {
-        let (mut input, mut state) = (self.input, FeatureTally::default());
+        let mut input = self.input;
+        let mut state = FeatureTally::default();
         for entry in later.entries(worker)? {
             let entry = entry?;
-            let (id, at) = (&entry.feature_id, entry.position);
-            let end = self.ends.get(&at.partition).copied().unwrap_or(0);
-            if !is_exempt(&entry, at.partition >= 0 && at.offset >= end) {
+            let id = &entry.feature_id;
+            let position = entry.position;
+            let end = self.ends.get(&position.partition).copied().unwrap_or(0);
+            if !is_exempt(&entry, position.partition >= 0 && position.offset >= end) {
                 state.add(id, entry.content, 1);
-            } else if let Some(met) = self.list.table.update(id, |_| Ok(None)).map_err(failed)? {
-                let met = Encounter::of_value(met);
-                input.add(id, met.content.filter(|_| met.is_repeated), -1);
+            } else {
+                let encounter = self.list.get(id)?;
+                if encounter.is_repeated {
+                    input.add(id, encounter.content, -1);
+                }
             }
         }
         Ok([input, state])
     }
 
     /// Returns the last change of a feature in the state.
-    pub fn entry(&self, of: &Encounter) -> Result<Option<StateEntry>, Fault> {
-        let Some(start) = of.entry else {
+    pub fn entry(&self, encounter: &Encounter) -> Result<Option<StateEntry>, Fault> {
+        let Some(start) = encounter.entry else {
             return Ok(None);
         };
-        let (entries, mut length) = (&self.list.entries, [0; 4]);
+        let entries = &self.list.entries;
+        let mut length = [0; 4];
         entries.read(start, &mut length).map_err(failed)?;
         let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
         entries.read(start + 4, &mut bytes).map_err(failed)?;
@@ -298,8 +341,10 @@ impl KnownFeatures {
         event: (&Envelope, &[u8]),
         worker: &Worker,
     ) -> Result<bool, Fault> {
-        let compare = |reader| self.published.are_equal(reader, before, event, worker);
-        self.reader.as_ref().map_or(Ok(false), compare)
+        match &self.reader {
+            Some(reader) => self.published.are_equal(reader, before, event, worker),
+            None => Ok(false),
+        }
     }
 
     /// Returns the stored body that the state has of the feature of an event, unless the event
@@ -314,11 +359,11 @@ impl KnownFeatures {
         if self.lacks(id) {
             self.load(id, worker)?;
         }
-        let known = self.list.table.update(id, |_| Ok(None)).map_err(failed)?;
-        let known = known.map(Encounter::of_value).unwrap_or_default();
-        let is_changed = known.content.is_some() && known.content != content_of(event);
+        let encounter = self.list.get(id)?;
+
+        let is_changed = encounter.content.is_some() && encounter.content != content_of(event);
         let is_wanted = |values| !needs_outline || has_outline(values, event, &[]);
-        match (self.entry(&known)?, &self.reader) {
+        match (self.entry(&encounter)?, &self.reader) {
             (Some(entry), Some(reader)) if is_changed && entry.values.is_none_or(is_wanted) => {
                 self.published.stored_body(reader, &entry, event, worker)
             }
@@ -346,8 +391,11 @@ impl KnownFeatures {
         let mut ids = Vec::new();
         while ids.len() < least && cursor < IdTable::SHARDS {
             let values = self.list.table.values(cursor).map_err(failed)?;
-            let known = values.into_iter().map(Encounter::of_value);
-            for missing in known.filter(Encounter::is_missing) {
+            for missing in values
+                .into_iter()
+                .map(Encounter::of_value)
+                .filter(Encounter::is_missing)
+            {
                 ids.extend(self.entry(&missing)?.map(|entry| entry.feature_id));
             }
             cursor += 1;

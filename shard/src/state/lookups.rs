@@ -27,11 +27,12 @@ pub(crate) struct CheckedTail {
 /// What the reader of a region can do without. The default looks up each feature that enters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LookupScope {
-    /// Whether a feature with only fresh records may lack its earlier events and versions. After
-    /// the read, whether one can lack them.
+    /// Whether a feature may lack its earlier events and versions, if all its records are certainly
+    /// newer than the snapshot. After the read, whether one can lack them.
     pub(crate) omits_histories: bool,
     pub(crate) checked: CheckedTail,
-    /// For a comparison of events: the copy judges a record alone if that is fresh since this time.
+    /// For a comparison of events: the copy needs no look-up to judge a record that has no version,
+    /// and was generated after this time.
     pub(crate) sure_since: Option<Timestamp>,
 }
 
@@ -40,8 +41,9 @@ impl LookupScope {
     /// can then lack it.
     pub(crate) fn leaves_out(&self, records: &[StateEntry]) -> bool {
         self.sure_since.is_some_and(|since| {
-            let mut all = records.iter();
-            all.all(|it| is_before(it, &self.checked.judged) || it.is_fresh(since))
+            records
+                .iter()
+                .all(|record| is_before(record, &self.checked.judged) || record.postdates(since))
         })
     }
 

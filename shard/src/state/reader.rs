@@ -19,7 +19,8 @@ use crate::{
 };
 
 /// Number and size of the records that one thread decodes at once.
-const DECODED: (usize, usize) = (1_024, 1 << 20);
+const BATCH_RECORDS: usize = 1_024;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// State whose tail has been read.
 #[derive(Debug)]
@@ -41,7 +42,7 @@ pub(crate) struct EntryLookup<'a> {
     /// Part of the index that was used last, with its number.
     part: Option<(usize, Vec<StateEntry>)>,
     /// Feature that was looked up last, with its changes and the cursor after them.
-    found: Option<(String, Vec<StateEntry>, RowCursor)>,
+    last_feature: Option<(String, Vec<StateEntry>, RowCursor)>,
 }
 
 /// Entry of a feature in the snapshot, and its records in the tail.
@@ -68,15 +69,17 @@ impl StateReader {
     ) -> Result<Self, Fault> {
         worker.begin("records read");
         worker.count_to(state.tail_records());
+
         let mut sorter = RowSorter::new(worker);
         let mut latest = state.manifest.latest();
         let has_read_all = state.read_rows(&state.tail(), digests, keeps, worker, |mut row| {
-            let recorded = row.entry.position.timestamp;
             // The timestamp can come from the clock of the broker.
-            let time = recorded.max(row.entry.generated_at());
-            latest = time.map_or(latest, |at| at.max(latest));
-            visit(&mut row).and_then(|()| sorter.push(&row))
+            let time = row.entry.position.timestamp.max(row.entry.generated_at());
+            latest = time.map_or(latest, |time| time.max(latest));
+            visit(&mut row)?;
+            sorter.push(&row)
         })?;
+
         Ok(Self {
             state,
             tail: sorter.finish()?,
@@ -125,9 +128,14 @@ impl StateReader {
             .rows::<StateEntry>(files, worker)
             .fuse();
         let first_id = |range: usize| index.get(range)?.first_id.as_deref();
-        let from = first_id(ranges.start).filter(|_| ranges.start > 0);
+        let from = if ranges.start > 0 {
+            first_id(ranges.start)
+        } else {
+            None
+        };
         let end = first_id(ranges.end).map(str::as_bytes);
         let mut tail = self.tail.from(from.unwrap_or_default())?;
+
         let mut old = VecDeque::new();
         let mut next = move || {
             while old.is_empty()
@@ -140,11 +148,20 @@ impl StateReader {
             let Some(order) = first_of(first, new) else {
                 return Ok(None);
             };
-            let before = old.pop_front_if(|_| order.is_le());
-            let records = order.is_ge().then(|| tail.take_feature()).transpose()?;
-            let records = records.flatten().map(|(_, records)| records);
-            let before = before.map(|old| self.state.adopt(old));
-            Ok(Some((before, records.unwrap_or_default())))
+
+            let before = if order.is_le() {
+                old.pop_front().map(|entry| self.state.adopt(entry))
+            } else {
+                None
+            };
+            let records = if order.is_ge()
+                && let Some((_, records)) = tail.take_feature()?
+            {
+                records
+            } else {
+                Vec::new()
+            };
+            Ok(Some((before, records)))
         };
         Ok(std::iter::from_fn(move || next().transpose()))
     }
@@ -155,12 +172,14 @@ impl StateReader {
         ranges: Range<usize>,
         worker: &'a Worker,
     ) -> Result<impl Iterator<Item = Result<StateEntry, Fault>> + 'a, Fault> {
-        let last = |change: Result<FeatureChanges, Fault>| {
-            let (before, records) = worker.count().and(change)?;
-            Ok(fold(before.as_ref(), records).or(before))
-        };
-        let changes = self.changes(ranges, worker)?;
-        Ok(changes.map(last).filter_map(Result::transpose))
+        Ok(self
+            .changes(ranges, worker)?
+            .map(|change| {
+                worker.count()?;
+                let (before, records) = change?;
+                Ok(fold(before.as_ref(), records).or(before))
+            })
+            .filter_map(Result::transpose))
     }
 
     /// Does the same for all features.
@@ -176,7 +195,7 @@ impl StateReader {
             reader: self,
             worker,
             part: None,
-            found: None,
+            last_feature: None,
         }
     }
 }
@@ -184,36 +203,43 @@ impl StateReader {
 impl EntryLookup<'_> {
     /// Returns the entry of a feature in the snapshot.
     fn in_snapshot(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
-        let (range, state) = (self.reader.range_of(id), &self.reader.state);
-        let entries = match self.part.take().filter(|(cached, _)| *cached == range) {
+        let range = self.reader.range_of(id);
+        let state = &self.reader.state;
+        let entries = match self.part.take().filter(|(number, _)| *number == range) {
             Some((_, entries)) => entries,
             None => {
-                let file = Vec::from_iter(state.manifest.index.get(range).cloned());
-                let part = state.snapshots.rows(file, self.worker).next();
-                part.transpose()?.unwrap_or_default()
+                let file = state.manifest.index.get(range).into_iter().cloned();
+                state
+                    .snapshots
+                    .rows(file.collect(), self.worker)
+                    .next()
+                    .transpose()?
+                    .unwrap_or_default()
             }
         };
+
         let (_, entries) = self.part.insert((range, entries));
-        let at = entries.binary_search_by(|entry| entry.feature_id.as_str().cmp(id));
-        Ok(at.ok().map(|at| state.adopt(entries[at].clone())))
+        let index = entries.binary_search_by(|entry| entry.feature_id.as_str().cmp(id));
+        Ok(index.ok().map(|index| state.adopt(entries[index].clone())))
     }
 
     /// Returns the last change of a feature, wherever it is.
     pub(crate) fn entry(&mut self, id: &str) -> Result<Option<StateEntry>, Fault> {
         let before = self.in_snapshot(id)?;
-        let after = fold(before.as_ref(), self.records_of(id)?.to_vec());
-        Ok(after.or(before))
+        Ok(fold(before.as_ref(), self.records_of(id)?.to_vec()).or(before))
     }
 
     /// Returns the records of a feature in the tail.
     pub(crate) fn records_of(&mut self, id: &str) -> Result<&[StateEntry], Fault> {
-        let mut cursor = match self.found.take() {
-            Some(found) if found.0 == id => return Ok(&self.found.insert(found).1),
+        let mut cursor = match self.last_feature.take() {
+            Some(last_feature) if last_feature.0 == id => {
+                return Ok(&self.last_feature.insert(last_feature).1);
+            }
             Some((last, _, cursor)) if *last < *id => cursor,
             _ => self.reader.tail.from(id)?,
         };
         let records = cursor.take_entries(id)?;
-        Ok(&self.found.insert((id.to_owned(), records, cursor)).1)
+        Ok(&self.last_feature.insert((id.to_owned(), records, cursor)).1)
     }
 }
 
@@ -249,30 +275,36 @@ impl CurrentState {
         worker: &Worker,
         mut visit: impl FnMut(FeatureRow) -> Result<(), Fault>,
     ) -> Result<bool, Fault> {
-        let (place, topic) = (self.connection.place(), self.connection.topic_name());
+        let topic = self.connection.topic_name();
         let name = topic.to_owned();
         let decode = Arc::new(move |record| FeatureRow::of_record(&name, record, digests, &keeps));
         let mut decoding = OrderedWork::new(worker);
-        let mut pass = |records: Vec<StoredRecord>, is_last: bool| {
+        let mut decode_batch = |records: Vec<StoredRecord>, is_last: bool| {
             let decode = Arc::clone(&decode);
-            decoding.push(move || Vec::from_iter(records.into_iter().filter_map(&*decode)));
+            decoding.push(move || records.into_iter().filter_map(&*decode).collect::<Vec<_>>());
             while let Some(rows) = decoding.take(is_last)? {
                 rows.into_iter().try_for_each(&mut visit)?;
             }
             Ok(())
         };
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        let is_whole = place.read_ranges(topic, ranges, &mut |record| {
-            worker.count()?;
-            bytes += record.value.as_ref().map_or(0, |value| value.len());
-            records.push(record);
-            if records.len() < DECODED.0 && bytes < DECODED.1 {
-                return Ok(());
-            }
-            bytes = 0;
-            pass(std::mem::take(&mut records), false)
-        })?;
-        pass(records, true).map(|()| is_whole)
+
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let is_whole = self
+            .connection
+            .place()
+            .read_ranges(topic, ranges, &mut |record| {
+                worker.count()?;
+                bytes += record.value.as_ref().map_or(0, |value| value.len());
+                records.push(record);
+                if records.len() < BATCH_RECORDS && bytes < BATCH_BYTES {
+                    return Ok(());
+                }
+                bytes = 0;
+                decode_batch(std::mem::take(&mut records), false)
+            })?;
+        decode_batch(records, true)?;
+        Ok(is_whole)
     }
 
     /// Passes the id of each feature that exists in the snapshot to `visit`.
@@ -286,8 +318,11 @@ impl CurrentState {
             .snapshots
             .rows::<StateEntry>(self.manifest.index.clone(), worker)
         {
-            let existing = entries?.into_iter().filter(|entry| entry.content.is_some());
-            existing.for_each(|entry| visit(&entry.feature_id));
+            for entry in entries? {
+                if entry.content.is_some() {
+                    visit(&entry.feature_id);
+                }
+            }
         }
         Ok(())
     }
@@ -300,9 +335,13 @@ impl CurrentState {
     ) -> impl Iterator<Item = Result<Vec<StateEntry>, Fault>> {
         let files = numbers
             .iter()
-            .filter_map(|it| self.manifest.index.get(*it).cloned());
-        let parts = self.snapshots.rows::<StateEntry>(files.collect(), worker);
-        parts.map(|entries| Ok(entries?.into_iter().map(|it| self.adopt(it)).collect()))
+            .filter_map(|number| self.manifest.index.get(*number).cloned());
+        self.snapshots.rows(files.collect(), worker).map(|entries| {
+            Ok(entries?
+                .into_iter()
+                .map(|entry| self.adopt(entry))
+                .collect())
+        })
     }
 
     /// Adjusts an entry of the snapshot. A position in an earlier topic is in no partition of this one.

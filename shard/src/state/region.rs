@@ -52,7 +52,7 @@ impl Region {
         Self::read_within(state, Some(areas), progress).await
     }
 
-    /// Does the same. Without areas, takes all features, also those without a place.
+    /// Does the same. Without areas, takes all features, also those without a geometry.
     pub async fn read_within(
         state: CurrentState,
         areas: Option<Arc<AreaSet>>,
@@ -73,9 +73,11 @@ impl Region {
         progress: &StateProgress,
     ) -> Result<Self, Fault> {
         let (state, _pin) = state.pin().await?;
-        let select =
-            move |state, worker: &_| Self::select(state, areas.as_ref(), scope.clone(), worker);
-        let region = state.read(progress, select).await?;
+        let region = state
+            .read(progress, move |state, worker| {
+                Self::select(state, areas.as_ref(), scope.clone(), worker)
+            })
+            .await?;
         Ok(Self { _pin, ..region })
     }
 
@@ -93,19 +95,22 @@ impl Region {
             scope.checked = Default::default();
             scope.sure_since = None;
         }
-        let of_tail = areas.cloned();
+
+        let tail_areas = areas.cloned();
         let mut far_in_snapshot = state.manifest.body_bytes;
         let far_in_tail = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&far_in_tail);
         let keeps = move |envelope: &Envelope| {
-            let is_near = reaches(envelope, of_tail.as_deref());
+            let is_near = reaches(envelope, tail_areas.as_deref());
             if !is_near && let Content::Claim(claim) = &envelope.content {
                 counter.fetch_add(claim.stored_length(), Ordering::Relaxed);
             }
             is_near
         };
         let reader = StateReader::open(state, BodyDigests::Skipped, keeps, worker)?;
-        let (state, mut old) = (&reader.state, RowSorter::new(worker));
+
+        let state = &reader.state;
+        let mut old = RowSorter::new(worker);
         let areas = areas.map(Arc::as_ref);
         near_rows(
             &state.snapshots,
@@ -119,27 +124,34 @@ impl Region {
             },
         )?;
         let old = old.finish()?;
+
         worker.begin("changed features compared");
-        let (mut tail, mut olds) = (reader.tail.from("")?, old.from("")?);
-        let (mut envelopes, mut changed) = (reader.tail.from("")?, RowSorter::new(worker));
+        let mut tail = reader.tail.from("")?;
+        let mut old_rows = old.from("")?;
+        let mut envelopes = reader.tail.from("")?;
+        let mut changed = RowSorter::new(worker);
         let mut entering = RowSorter::new(worker);
         let mut parts = BTreeSet::new();
         let mut are_all_new = true;
         let may_omit = std::mem::take(&mut scope.omits_histories);
         while let Some((id, records)) = tail.take_feature()? {
             worker.count()?;
-            let before = olds.take_entries(&id)?.pop();
+            let before = old_rows.take_entries(&id)?.pop();
             if before.is_none() {
                 let Some(first) = envelopes.find(&id, FeatureRow::has_envelope)? else {
                     continue;
                 };
-                let is_fresh = |it: &StateEntry| it.is_fresh(state.manifest.latest());
                 let is_new = state.manifest.index.is_empty() || scope.is_new(&first.entry);
                 if scope.leaves_out(&records) {
                     are_all_new &= is_new;
                     continue;
                 }
-                if !is_new && may_omit && records.iter().all(is_fresh) {
+                if !is_new
+                    && may_omit
+                    && records
+                        .iter()
+                        .all(|record| record.postdates(state.manifest.latest()))
+                {
                     scope.omits_histories = true;
                 } else if !is_new {
                     // The feature enters the region, unless the snapshot has a newer state elsewhere.
@@ -150,6 +162,7 @@ impl Region {
             }
             add_change(before, records, &mut envelopes, &mut changed)?;
         }
+
         are_all_new &= add_entering(&reader, &entering.finish()?, &parts, &mut changed, worker)?;
         if are_all_new && !scope.omits_histories {
             scope.checked.new_before = state.span.ends();
@@ -172,21 +185,21 @@ impl Region {
         worker: &Worker,
     ) -> Result<Self, Fault> {
         let reader = StateReader::of_digests(state, worker)?;
-        let (mut lookup, mut rows) = (reader.lookup(worker), RowSorter::new(worker));
+        let mut lookup = reader.lookup(worker);
+        let mut rows = RowSorter::new(worker);
+
         ahead.each_row(areas, worker, &mut |mut row| {
             let mut envelope = Envelope::decode(&row.envelope)?;
             let content = content_of(&envelope);
-            match lookup
-                .entry(&envelope.feature_id)?
-                .filter(|it| it.content == content)
-            {
-                Some(entry) => row.entry = entry,
-                None => row.entry.event_id = format!("release-{:016x}", content.unwrap_or(0)),
+            match lookup.entry(&envelope.feature_id)? {
+                Some(entry) if entry.content == content => row.entry = entry,
+                _ => row.entry.event_id = format!("release-{:016x}", content.unwrap_or(0)),
             }
             envelope.event_id.clone_from(&row.entry.event_id);
             row.envelope = envelope.encode().into();
             rows.push(&row)
         })?;
+
         drop(lookup);
         Ok(Self {
             old: rows.finish()?,
@@ -202,7 +215,8 @@ impl Region {
     pub(crate) fn rows(
         &self,
     ) -> Result<impl Iterator<Item = Result<FeatureRow, Fault>> + use<>, Fault> {
-        let (mut old, mut changed) = (self.old.from("")?, self.changed.from("")?);
+        let mut old = self.old.from("")?;
+        let mut changed = self.changed.from("")?;
         let mut next = move || loop {
             let row = match (old.key(), changed.key()) {
                 (None, None) => return Ok(None),
@@ -241,14 +255,15 @@ fn add_entering(
     let mut tail = reader.tail.from("")?;
     let mut envelopes = reader.tail.from("")?;
     let mut are_all_new = true;
+
     for (part, entries) in parts.iter().zip(reader.state.index_parts(parts, worker)) {
         let entries = entries?;
         while let Some(id) = entering.row()?.map(|row| row.entry.feature_id)
             && reader.range_of(&id) == *part
         {
             entering.take()?;
-            let found = entries.binary_search_by(|entry| entry.feature_id.cmp(&id));
-            let before = found.ok().map(|at| entries[at].clone());
+            let index = entries.binary_search_by(|entry| entry.feature_id.cmp(&id));
+            let before = index.ok().map(|index| entries[index].clone());
             are_all_new &= before.is_none();
             add_change(before, tail.take_entries(&id)?, &mut envelopes, changed)?;
         }
@@ -267,9 +282,11 @@ fn add_change(
         return Ok(());
     };
     let id = entry.feature_id.clone();
-    let is_last = |row: &FeatureRow| row.has_envelope() && row.entry.is_same_record(&entry);
-    let row = envelopes.find(&id, is_last)?;
-    let row = row.map(|row| FeatureRow { entry, ..row });
+    let row = envelopes
+        .find(&id, |row| {
+            row.has_envelope() && row.entry.is_same_record(&entry)
+        })?
+        .map(|row| FeatureRow { entry, ..row });
     changed.push_as(id.as_bytes(), row.as_ref())
 }
 

@@ -62,24 +62,25 @@ fn key_of(store: &Store, topic: &str) -> Path {
 
 /// Returns the id of the first area that is not within some polygons.
 fn outside(areas: &[Area], polygons: &[PolygonRings]) -> Option<Arc<str>> {
-    let polygons = polygons.iter().cloned().filter_map(polygon_of);
-    first_outside(areas, &Vec::from_iter(polygons))
+    let polygons: Vec<_> = polygons.iter().cloned().filter_map(polygon_of).collect();
+    first_outside(areas, &polygons)
 }
 
 impl RouteRecord {
     /// Takes over what the topic has from its last record, if that still describes it.
     /// `area` is that of this record. Blocks.
     pub(crate) fn after(mut self, last: Option<Self>, area: Area) -> Self {
-        let Some(mut last) = last.filter(|it| !it.is_retired) else {
+        let Some(mut last) = last.filter(|record| !record.is_retired) else {
             self.earlier_areas = vec![Vec::new()];
             return self;
         };
+
         if !last.earlier_areas.contains(&last.polygons) {
             last.earlier_areas.push(last.polygons);
         }
-        let wanted = [area];
+        let wanted_areas = [area];
         last.earlier_areas
-            .retain(|it| outside(&wanted, it).is_some());
+            .retain(|polygons| outside(&wanted_areas, polygons).is_some());
         self.earlier_areas = last.earlier_areas;
         self.enlarged_at = last.enlarged_at;
         self
@@ -101,7 +102,7 @@ impl RouteRecord {
 
     /// Returns whether both have the same router and area, however far the resync is.
     pub(crate) fn has_same_route(&self, other: &Self) -> bool {
-        let route = |it: &Self| it.clone().resynced(BTreeMap::new());
+        let route = |record: &Self| record.clone().resynced(BTreeMap::new());
         route(self) == route(other)
     }
 
@@ -109,8 +110,7 @@ impl RouteRecord {
     pub async fn read(store: &Store, topic: &str) -> Result<Option<Self>, Fault> {
         let key = key_of(store, topic);
         let text = store::read(store, &key, FILE_BYTES).await?;
-        let record = text.map(|it| serde_json::from_slice(&it)).transpose();
-        record.map_err(|error| {
+        text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
             let detail = format!(
                 "cannot read {key}: {error}; hint: restart the router of {topic}, which writes it again, or delete the file"
             );
@@ -120,23 +120,28 @@ impl RouteRecord {
 
     /// Returns the regional topics of a store, each with its record.
     pub async fn all(store: &Store) -> Result<Vec<(String, Self)>, Fault> {
-        let listed = topics(store).await?.into_iter();
-        let names = listed.map(|it| it.split('@').next().unwrap_or_default().to_owned());
-        // A local topic has a colon in its name.
-        let names = Vec::from_iter(names.filter(|it| !it.contains(':')));
+        let names: Vec<_> = topics(store)
+            .await?
+            .into_iter()
+            .map(|topic| topic.split('@').next().unwrap_or_default().to_owned())
+            // A local topic has a colon in its name.
+            .filter(|name| !name.contains(':'))
+            .collect();
+
         let read = |name: String| {
             let store = Store::clone(store);
             async move {
                 match Self::read(&store, &name).await {
                     // A sweep then refuses until that topic is named, and its router writes the file again.
                     Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
-                    record => record.map(|it| Some((name, it?))),
+                    record => Ok(record?.map(|record| (name, record))),
                 }
             }
         };
-        let found = stream::iter(names).map(read).buffered(TRANSFERS);
-        found
-            .try_filter_map(|it| std::future::ready(Ok(it)))
+        stream::iter(names)
+            .map(read)
+            .buffered(TRANSFERS)
+            .try_filter_map(|route| std::future::ready(Ok(route)))
             .try_collect()
             .await
     }
@@ -161,16 +166,19 @@ impl RouteRecord {
         if self.is_growing() {
             return None;
         }
+
         let kafka = kafka.clone();
-        let (source, group) = (self.source.clone(), self.group.clone());
+        let source = self.source.clone();
+        let group = self.group.clone();
         let label = offset_label(&self.pattern);
-        let ask = move || {
+        blocking(move || {
             let progress = group_progress(&kafka, &source, &group)?;
             let offsets = CommitReader::new(&kafka, &source, &group)?.offsets()?;
             let is_known = offsets.values().all(|offset| offset.label == label);
             Ok(is_known.then_some(progress.unread + progress.missed))
-        };
-        blocking(ask).await.ok()?
+        })
+        .await
+        .ok()?
     }
 }
 
@@ -194,13 +202,18 @@ impl TopicRoute {
         list: &SnapshotList,
         topic_id: &str,
     ) -> Result<Option<Self>, Fault> {
-        let Some(topic) = snapshots.folder.filename().filter(|_| list.route.is_some()) else {
+        if list.route.is_none() {
+            return Ok(None);
+        }
+        let Some(topic) = snapshots.folder.filename() else {
             return Ok(None);
         };
+
         let record = RouteRecord::read(&snapshots.store, topic).await?;
         let topic = topic.to_owned();
-        let route = record.map(|record| Self { topic, record });
-        Ok(route.filter(|it| it.is_of(topic_id)))
+        Ok(record
+            .map(|record| Self { topic, record })
+            .filter(|route| route.is_of(topic_id)))
     }
 
     /// Returns whether it describes the topic with this id, and not an earlier one of the same name.
@@ -210,11 +223,13 @@ impl TopicRoute {
 
     /// Refuses areas for which the topic lacks features. `action` is the verb of the error.
     pub async fn check(&self, action: &str, areas: &AreaSet) -> Result<(), Fault> {
-        let (wanted, routed) = (areas.all().areas(), self.record.polygons.clone());
-        let Some(wider) = blocking(move || Ok(outside(&wanted, &routed))).await? else {
+        let wanted_areas = areas.all().areas();
+        let routed_area = self.record.polygons.clone();
+        let Some(wider) = blocking(move || Ok(outside(&wanted_areas, &routed_area))).await? else {
             return Ok(());
         };
-        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        let topic = &self.topic;
+        let RouteRecord { source, area, .. } = &self.record;
         Err(Fault::configuration(format!(
             "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; hint: take that area or a part of it, or {action} topic {source}"
         )))
@@ -227,14 +242,20 @@ impl TopicRoute {
             return Ok(None);
         }
         if let Some(areas) = areas {
-            let wanted = areas.all().areas();
+            let wanted_areas = areas.all().areas();
             let earlier = self.record.earlier_areas.clone();
-            let has_them = move || Ok(earlier.iter().all(|it| outside(&wanted, it).is_none()));
-            if blocking(has_them).await? {
+            let has_areas = blocking(move || {
+                Ok(earlier
+                    .iter()
+                    .all(|area| outside(&wanted_areas, area).is_none()))
+            })
+            .await?;
+            if has_areas {
                 return Ok(None);
             }
         }
-        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        let topic = &self.topic;
+        let RouteRecord { source, area, .. } = &self.record;
         Ok(Some(format!(
             "the router of {source} has not yet sent all features of the new, enlarged or refilled area {area:?} to topic {topic}"
         )))
@@ -252,11 +273,16 @@ impl TopicRoute {
 
     /// Refuses a state, with these offsets, of a time at which the topic had a smaller area.
     pub fn check_offsets(&self, offsets: &BTreeMap<i32, i64>, advice: &str) -> Result<(), Fault> {
-        let mut ends = self.record.enlarged_at.iter();
-        if ends.all(|(partition, end)| offsets.get(partition).unwrap_or(&0) >= end) {
+        if self
+            .record
+            .enlarged_at
+            .iter()
+            .all(|(partition, end)| offsets.get(partition).unwrap_or(&0) >= end)
+        {
             return Ok(());
         }
-        let (topic, area) = (&self.topic, &self.record.area);
+        let topic = &self.topic;
+        let area = &self.record.area;
         Err(Fault::unavailable(format!(
             "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; hint: {advice}"
         )))
@@ -264,7 +290,8 @@ impl TopicRoute {
 
     /// Returns why the topic gets no further changes, if no router fills it any more.
     pub fn retirement(&self) -> Option<String> {
-        let (topic, RouteRecord { source, area, .. }) = (&self.topic, &self.record);
+        let topic = &self.topic;
+        let RouteRecord { source, area, .. } = &self.record;
         self.record.is_retired.then(|| {
             format!("topic {topic} gets no further changes, because the router of {source} no longer has the area {area:?}")
         })
@@ -304,13 +331,14 @@ pub async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
 
 /// Returns the error for a regional topic that was deleted; `None` for any other topic, or if that is unknown.
 pub async fn deleted_topic(connection: &Connection, store: &Store) -> Option<Fault> {
-    let place = connection.place();
+    let brokers = connection.place();
     let topic = connection.topic_name();
-    if place.is_nowhere() || place.is_local() {
+    if brokers.is_nowhere() || brokers.is_local() {
         return None;
     }
+
     let record = RouteRecord::read(store, topic).await.ok()??;
-    if record.is_retired || place.has_topic(topic).await.ok()? {
+    if record.is_retired || brokers.has_topic(topic).await.ok()? {
         return None;
     }
     let detail = format!(

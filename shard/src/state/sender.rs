@@ -1,6 +1,6 @@
 //! Passes rows of the state from a worker's thread to the consumer's engine.
 
-use geoclaim_common::{Fault, clock::new_run, stream::LogPosition};
+use geoclaim_common::{Fault, clock::new_run};
 use geoclaim_consumer::{
     ConsumerBuilder, RowFaults, RowPurpose, StateRow,
     sink::{Change, ChangeKind},
@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     base::worker::{StateProgress, Worker},
-    parts::{FeatureRow, StateEntry},
+    parts::{FeatureRow, StateEntry, entry::NO_POSITION},
 };
 
 /// Size of the rows that are passed to the engine at once, in bytes.
@@ -25,24 +25,24 @@ pub struct RowSender {
 impl RowSender {
     /// Sends a feature that may meet the areas.
     pub fn feature(&mut self, row: FeatureRow) -> Result<(), Fault> {
-        let (id, position) = (row.entry.feature_id, row.entry.position);
-        self.send(StateRow::Present(id, row.envelope, position))
+        self.send(StateRow::Present(
+            row.entry.feature_id,
+            row.envelope,
+            row.entry.position,
+        ))
     }
 
     /// Sends a feature that is outside the areas or deleted. Without an entry, the state does not
     /// know it.
     pub(crate) fn absence(&mut self, id: String, entry: Option<StateEntry>) -> Result<(), Fault> {
-        let nowhere = LogPosition {
-            partition: -1,
-            offset: -1,
-            timestamp: None,
-        };
         let last = entry.as_ref();
         self.send(StateRow::Absent(Box::new(Change {
             feature_id: id,
-            version: last.and_then(|last| last.version.filter(|_| last.is_versioned)),
+            version: last
+                .filter(|last| last.is_versioned)
+                .and_then(|last| last.version),
             occurred_at: None,
-            position: last.map_or(nowhere, |last| last.position),
+            position: last.map_or(NO_POSITION, |last| last.position),
             near_areas: None,
             kind: match last.and_then(|last| last.content) {
                 Some(_) => ChangeKind::Leave,
@@ -55,18 +55,17 @@ impl RowSender {
     fn send(&mut self, row: StateRow) -> Result<(), Fault> {
         self.waiting_bytes += row.bytes();
         self.waiting.push(row);
-        match self.waiting_bytes < BATCH_BYTES {
-            true => Ok(()),
-            false => self.flush(),
+        if self.waiting_bytes >= BATCH_BYTES {
+            self.flush()?;
         }
+        Ok(())
     }
 
     fn flush(&mut self) -> Result<(), Fault> {
         self.waiting_bytes = 0;
-        let sent = self
-            .batches
-            .blocking_send(std::mem::take(&mut self.waiting));
-        sent.map_err(|_| Fault::unavailable("cannot load the state: the consumer has stopped"))
+        self.batches
+            .blocking_send(std::mem::take(&mut self.waiting))
+            .map_err(|_| Fault::unavailable("cannot load the state: the consumer has stopped"))
     }
 }
 
@@ -84,10 +83,14 @@ pub async fn apply_rows<T: Send + 'static>(
             waiting: Vec::new(),
             waiting_bytes: 0,
         };
-        let produced = produce(&mut sender, worker)?;
-        sender.flush().map(|()| produced)
+        let output = produce(&mut sender, worker)?;
+        sender.flush()?;
+        Ok(output)
     };
+
     let apply = engine.build()?.apply_rows(receiver, purpose);
-    let (faults, produced) = tokio::join!(apply, Worker::run(progress, produce));
-    faults.and_then(|faults| Ok((produced?, faults)))
+    let (faults, output) = tokio::join!(apply, Worker::run(progress, produce));
+    // A failed engine also fails the sender, so its error is the cause.
+    let faults = faults?;
+    Ok((output?, faults))
 }

@@ -35,13 +35,13 @@ pub(crate) struct IdTable {
 
 #[derive(Debug)]
 struct Shard {
-    place: ShardPlace,
+    storage: ShardStorage,
     buckets: usize,
     used_slots: usize,
 }
 
 #[derive(Debug)]
-enum ShardPlace {
+enum ShardStorage {
     Memory(Vec<u8>),
     /// At this offset.
     File(u64),
@@ -63,11 +63,12 @@ impl IdTable {
             room: memory_bytes,
             file: ScratchFile::new(spool),
         };
+
         let buckets = expected as usize / Self::SHARDS * 13 / 10 / BUCKET_SLOTS + 1;
         for _ in 0..Self::SHARDS {
-            let place = table.place(vec![0; buckets * BUCKET_BYTES])?;
+            let storage = table.allocate(vec![0; buckets * BUCKET_BYTES])?;
             table.shards.push(Shard {
-                place,
+                storage,
                 buckets,
                 used_slots: 0,
             });
@@ -85,20 +86,24 @@ impl IdTable {
         let [high, low] = [0_u8, 1].map(|half| u128::from(self.hasher.hash_one((half, id))));
         let [number, key @ .., _, _, _, _, _] = (high << 64 | low).to_le_bytes();
         let shard = &mut self.shards[usize::from(number)];
-        let (at, before) = find(&key, shard.buckets, |at, bucket| match &shard.place {
-            ShardPlace::Memory(slots) => copy(slots, at, bucket),
-            ShardPlace::File(start) => self.file.read(start + at as u64, bucket),
+        let (offset, before) = find(&key, shard.buckets, |offset, bucket| match &shard.storage {
+            ShardStorage::Memory(slots) => copy(slots, offset, bucket),
+            ShardStorage::File(start) => self.file.read(start + offset as u64, bucket),
         })?;
         let Some(value) = change(before)? else {
             return Ok(before);
         };
+
         let mut slot = [0; SLOT_BYTES];
         slot[..KEY_BYTES].copy_from_slice(&key);
         slot[KEY_BYTES..].copy_from_slice(&value);
-        match &mut shard.place {
-            ShardPlace::Memory(slots) => slots[at..at + SLOT_BYTES].copy_from_slice(&slot),
-            ShardPlace::File(start) => self.file.replace(*start + at as u64, &slot)?,
+        match &mut shard.storage {
+            ShardStorage::Memory(slots) => {
+                slots[offset..offset + SLOT_BYTES].copy_from_slice(&slot);
+            }
+            ShardStorage::File(start) => self.file.replace(*start + offset as u64, &slot)?,
         }
+
         shard.used_slots += usize::from(before.is_none());
         if 5 * shard.used_slots > 4 * shard.buckets * BUCKET_SLOTS {
             self.grow(number.into())?;
@@ -113,12 +118,15 @@ impl IdTable {
     }
 
     fn slots(&self, shard: usize) -> io::Result<Vec<u8>> {
-        let Shard { place, buckets, .. } = &self.shards[shard];
-        match place {
-            ShardPlace::Memory(slots) => Ok(slots.clone()),
-            ShardPlace::File(start) => {
+        let Shard {
+            storage, buckets, ..
+        } = &self.shards[shard];
+        match storage {
+            ShardStorage::Memory(slots) => Ok(slots.clone()),
+            ShardStorage::File(start) => {
                 let mut slots = vec![0; buckets * BUCKET_BYTES];
-                self.file.read(*start, &mut slots).map(|()| slots)
+                self.file.read(*start, &mut slots)?;
+                Ok(slots)
             }
         }
     }
@@ -127,26 +135,32 @@ impl IdTable {
         let old = self.slots(shard)?;
         let buckets = (3 * self.shards[shard].buckets).div_ceil(2);
         let mut new = vec![0; buckets * BUCKET_BYTES];
-        for slot in old.chunks(SLOT_BYTES).filter(|it| value_of(it).is_some()) {
-            let read = |at, bucket: &mut [u8]| copy(&new, at, bucket);
-            let (at, _) = find(&slot[..KEY_BYTES], buckets, read)?;
-            new[at..at + SLOT_BYTES].copy_from_slice(slot);
+        for slot in old
+            .chunks(SLOT_BYTES)
+            .filter(|slot| value_of(slot).is_some())
+        {
+            let (offset, _) = find(&slot[..KEY_BYTES], buckets, |offset, bucket| {
+                copy(&new, offset, bucket)
+            })?;
+            new[offset..offset + SLOT_BYTES].copy_from_slice(slot);
         }
-        if let ShardPlace::Memory(_) = self.shards[shard].place {
+
+        if let ShardStorage::Memory(_) = self.shards[shard].storage {
             self.room += old.len();
         }
-        self.shards[shard].place = self.place(new)?;
+        self.shards[shard].storage = self.allocate(new)?;
         self.shards[shard].buckets = buckets;
         Ok(())
     }
 
-    fn place(&mut self, slots: Vec<u8>) -> io::Result<ShardPlace> {
+    fn allocate(&mut self, slots: Vec<u8>) -> io::Result<ShardStorage> {
         if let Some(room) = self.room.checked_sub(slots.len()) {
             self.room = room;
-            return Ok(ShardPlace::Memory(slots));
+            return Ok(ShardStorage::Memory(slots));
         }
         let start = self.file.end();
-        self.file.append(&slots).map(|()| ShardPlace::File(start))
+        self.file.append(&slots)?;
+        Ok(ShardStorage::File(start))
     }
 }
 
@@ -162,18 +176,18 @@ fn find(
     loop {
         let start = number % buckets * BUCKET_BYTES;
         read(start, &mut bucket)?;
-        for (at, slot) in bucket.chunks(SLOT_BYTES).enumerate() {
+        for (index, slot) in bucket.chunks(SLOT_BYTES).enumerate() {
             let value = value_of(slot);
             if value.is_none() || slot[..KEY_BYTES] == *key {
-                return Ok((start + at * SLOT_BYTES, value));
+                return Ok((start + index * SLOT_BYTES, value));
             }
         }
         number += 1;
     }
 }
 
-fn copy(slots: &[u8], at: usize, bucket: &mut [u8]) -> io::Result<()> {
-    bucket.copy_from_slice(&slots[at..at + BUCKET_BYTES]);
+fn copy(slots: &[u8], offset: usize, bucket: &mut [u8]) -> io::Result<()> {
+    bucket.copy_from_slice(&slots[offset..offset + BUCKET_BYTES]);
     Ok(())
 }
 
@@ -199,7 +213,7 @@ mod tests {
                 assert_eq!(before.unwrap(), (round == 2).then(|| value(number, 1)));
             }
         }
-        let is_in_file = |shard: &&Shard| matches!(shard.place, ShardPlace::File(_));
+        let is_in_file = |shard: &&Shard| matches!(shard.storage, ShardStorage::File(_));
         let in_file = table.shards.iter().filter(is_in_file).count();
         assert!((1..IdTable::SHARDS).contains(&in_file), "{in_file}");
         let values = (0..IdTable::SHARDS).flat_map(|shard| table.values(shard).unwrap());

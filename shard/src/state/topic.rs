@@ -57,7 +57,7 @@ pub struct CurrentState {
     /// The release that a region has instead, because the log is not exactly at it.
     pub(crate) ahead: Option<std::sync::Arc<dyn ReleaseAhead>>,
     /// Whether the log has the last records of the snapshot; `None` until they are compared.
-    is_tied: Option<bool>,
+    matches_log: Option<bool>,
 }
 
 impl CurrentState {
@@ -68,17 +68,19 @@ impl CurrentState {
 
     /// Reads the last intact manifest and the offsets of the log.
     pub async fn find(connection: &Connection, store: &Store) -> Result<Self, Fault> {
-        let local = match connection.place().is_local() {
-            true => Some(span(connection).await?.id),
-            false => None,
+        let local_id = if connection.place().is_local() {
+            Some(span(connection).await?.id)
+        } else {
+            None
         };
-        let snapshots = Snapshots::of(store, connection.topic_name(), local.as_deref());
+        let snapshots = Snapshots::of(store, connection.topic_name(), local_id.as_deref());
         let (list, refusal) = match snapshots.list().await {
             Err(fault) if fault.kind == FaultKind::Configuration => {
                 (Default::default(), Some(fault))
             }
             list => (list?, None),
         };
+
         let state = Self::of(connection.clone(), snapshots, list, None).await?;
         match refusal {
             // Only a snapshot can have the records that are gone.
@@ -101,6 +103,7 @@ impl CurrentState {
             }
             list => list?,
         };
+
         if self.is_kept() && list.numbers.last() == self.list.numbers.last() {
             let span = span(&self.connection).await?;
             return Ok(Self {
@@ -125,13 +128,12 @@ impl CurrentState {
                     .map_err(|error| directory.fault("lock", &error))
             });
             let lock = Some(lock.await?);
-            let (now, number) = (self.again().await?, self.manifest.number);
+
+            let mut now = self.again().await?;
+            now.ahead = self.ahead.clone();
+            let number = self.manifest.number;
             let is_gone =
                 self.list.numbers.contains(&number) && !now.list.numbers.contains(&number);
-            let now = Self {
-                ahead: self.ahead.clone(),
-                ..now
-            };
             return Ok((if is_gone { now } else { self }, lock));
         }
         Ok((self, None))
@@ -145,54 +147,60 @@ impl CurrentState {
         failed: Option<(u64, Fault)>,
     ) -> Result<Self, Fault> {
         let (end, mut damage) = failed.unzip();
-        let mut found = None;
-        let usable = |number: &&u64| end.is_none_or(|end| **number < end);
-        for number in list.numbers.iter().rev().filter(usable) {
+        let mut last_intact = None;
+        for number in list.numbers.iter().rev() {
+            if end.is_some_and(|end| *number >= end) {
+                continue;
+            }
             match snapshots.manifest(*number).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => damage = damage.or(Some(fault)),
                 manifest => {
-                    found = Some(manifest?);
+                    last_intact = Some(manifest?);
                     break;
                 }
             }
         }
+
         // After the manifest, so that its offsets are not beyond the end.
         let span = span(&connection).await?;
         let mut state = Self {
-            manifest: found.unwrap_or_else(|| Self::origin(&span)),
+            manifest: last_intact.unwrap_or_else(|| Self::origin(&span)),
             connection,
             snapshots,
             list,
             span,
             damage,
             ahead: None,
-            is_tied: None,
+            matches_log: None,
         };
-        // With Kafka, that costs a further client, so it waits until the snapshot is read.
+
+        // With Kafka, the check costs a further client, so it waits until the snapshot is read.
         if state.connection.place().is_local() {
-            state = state.tied().await?;
+            state = state.compare_with_log().await?;
         }
-        if let Some(fault) = state.damage.clone().filter(|_| state.is_complete()) {
+        if state.is_complete()
+            && let Some(fault) = state.damage.take()
+        {
             let cause = fault.one_line();
             state.connection.notice_handler()(&Notice::DamagedSnapshot { cause });
-            state.damage = None;
         }
         Ok(state)
     }
 
     /// Compares the last records of the snapshot with the log, unless that is done.
-    pub async fn tied(mut self) -> Result<Self, Fault> {
-        if self.is_tied.is_none() {
-            self.is_tied = Some(self.manifest.is_of(&self.connection, &self.span).await?);
+    pub async fn compare_with_log(mut self) -> Result<Self, Fault> {
+        if self.matches_log.is_none() {
+            self.matches_log = Some(self.manifest.is_of(&self.connection, &self.span).await?);
         }
         Ok(self)
     }
 
     /// Takes the result of that comparison from a state with the same snapshot and offsets.
     #[cfg(feature = "kafka")]
-    pub(crate) fn tied_like(mut self, earlier: Option<&Self>) -> Self {
-        let same = earlier.filter(|it| it.span == self.span && it.manifest == self.manifest);
-        self.is_tied = same.and_then(|it| it.is_tied);
+    pub(crate) fn with_comparison_of(mut self, earlier: Option<&Self>) -> Self {
+        self.matches_log = earlier
+            .filter(|state| state.span == self.span && state.manifest == self.manifest)
+            .and_then(|state| state.matches_log);
         self
     }
 
@@ -212,7 +220,7 @@ impl CurrentState {
         Self {
             manifest: Self::origin(&self.span),
             damage: None,
-            is_tied: None,
+            matches_log: None,
             ..self
         }
     }
@@ -221,11 +229,13 @@ impl CurrentState {
     async fn continuing(&self, manifest: Manifest, span: &LogSpan) -> Result<Option<Self>, Fault> {
         let mut state = self.clone().without_snapshot();
         // The comparison fetches a whole batch of each partition.
-        state.is_tied = self.is_tied.filter(|_| manifest == self.manifest);
+        if manifest == self.manifest {
+            state.matches_log = self.matches_log;
+        }
         state.manifest = manifest;
         state.span = span.clone();
         if state.is_complete() {
-            state = state.tied().await?;
+            state = state.compare_with_log().await?;
         }
         Ok(state.is_complete().then_some(state))
     }
@@ -259,6 +269,7 @@ impl CurrentState {
             }
             passed.push(manifest);
         }
+
         // After a repair, the log alone lacks the features from before it.
         let is_whole = earlier.is_complete() && self.manifest.epoch == 0;
         // Nor does it tell when deletions were forgotten, once a sweep has deleted those snapshots.
@@ -269,10 +280,12 @@ impl CurrentState {
     /// Returns whether a snapshot of this log and epoch has a record at one of these offsets, or
     /// after it. All later snapshots then have that too.
     fn is_later(&self, manifest: &Manifest, next: &BTreeMap<i32, i64>) -> bool {
-        let mut ends = manifest.offsets.iter();
         manifest.epoch == self.manifest.epoch
             && manifest.fits(&self.span)
-            && ends.any(|(id, end)| next.get(id).unwrap_or(&0) < end)
+            && manifest
+                .offsets
+                .iter()
+                .any(|(id, end)| next.get(id).unwrap_or(&0) < end)
     }
 
     /// Returns the listed numbers before a snapshot that [is later](Self::is_later), and adds that
@@ -283,23 +296,23 @@ impl CurrentState {
         passed: &mut Vec<Manifest>,
     ) -> Result<&[u64], Fault> {
         let numbers = &self.list.numbers;
-        let mut open = 0..numbers.len();
-        while !open.is_empty() && self.is_later(&self.manifest, next) {
-            let middle = open.start.midpoint(open.end);
-            let found = if numbers[middle] == self.manifest.number {
+        let mut undecided = 0..numbers.len();
+        while !undecided.is_empty() && self.is_later(&self.manifest, next) {
+            let middle = undecided.start.midpoint(undecided.end);
+            let candidate = if numbers[middle] == self.manifest.number {
                 Some(self.manifest.clone())
             } else {
                 self.snapshots.intact_manifest(numbers[middle]).await?
             };
-            match found {
+            match candidate {
                 Some(manifest) if self.is_later(&manifest, next) => {
                     passed.push(manifest);
-                    open.end = middle;
+                    undecided.end = middle;
                 }
-                _ => open.start = middle + 1,
+                _ => undecided.start = middle + 1,
             }
         }
-        Ok(&numbers[..open.end])
+        Ok(&numbers[..undecided.end])
     }
 
     /// Returns the state before these offsets, or else that with the oldest snapshot that the log
@@ -311,7 +324,9 @@ impl CurrentState {
             return Ok(state);
         }
 
-        let oldest = passed.iter().rfind(|found| self.is_later(found, next));
+        let oldest = passed
+            .iter()
+            .rfind(|candidate| self.is_later(candidate, next));
         let later = oldest.unwrap_or(&self.manifest).number..self.manifest.number;
         for number in &self.list.numbers {
             if later.contains(number)
@@ -347,21 +362,26 @@ impl CurrentState {
             if let Some(damage) = self.damage {
                 return Err(damage);
             }
-            self = self.tied().await?;
-            let (state, work) = (self.clone(), work.clone());
+            self = self.compare_with_log().await?;
+            let state = self.clone();
+            let work = work.clone();
             let fault = match Worker::run(progress, move |worker| work(state, worker)).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => fault,
-                done => return done,
+                result => return result,
             };
+
             let list = self.snapshots.list().await?;
             // A replaced snapshot may have been deleted meanwhile.
             let is_replaced = list.numbers.last() > self.list.numbers.last();
-            let failed = Some((self.manifest.number, fault)).filter(|_| !is_replaced);
             let ahead = self.ahead;
-            // The damaged part can be one of the release.
-            if let Some((_, fault)) = failed.as_ref().filter(|_| ahead.is_some()) {
-                return Err(fault.clone());
-            }
+            let failed = if is_replaced {
+                None
+            } else if ahead.is_some() {
+                // The damaged part can be one of the release, which no earlier snapshot replaces.
+                return Err(fault);
+            } else {
+                Some((self.manifest.number, fault))
+            };
             self = Self::of(self.connection, self.snapshots, list, failed).await?;
             self.ahead = ahead;
         }
@@ -383,13 +403,18 @@ impl CurrentState {
     /// Returns whether the offsets of the snapshot are those of the log. They are not after the
     /// topic was recreated, restored or truncated.
     pub(crate) fn is_of_log(&self) -> bool {
-        self.is_tied != Some(false) && self.manifest.fits(&self.span)
+        self.matches_log != Some(false) && self.manifest.fits(&self.span)
     }
 
     /// Returns whether snapshot and tail have all records that were ever published.
     pub fn is_complete(&self) -> bool {
-        let continues = |(id, range): (&i32, &Range<i64>)| range.start <= self.manifest.offset(*id);
-        self.manifest.complete && self.is_of_log() && self.span.offsets.iter().all(continues)
+        self.manifest.complete
+            && self.is_of_log()
+            && self
+                .span
+                .offsets
+                .iter()
+                .all(|(id, range)| range.start <= self.manifest.offset(*id))
     }
 
     /// Returns whether the log has as many partitions as at the snapshot.
@@ -412,21 +437,26 @@ impl CurrentState {
     /// Returns the offsets of the records after the snapshot.
     pub(crate) fn tail(&self) -> BTreeMap<i32, Range<i64>> {
         let is_of_log = self.is_of_log();
-        let after = |(id, range): (&i32, &Range<i64>)| {
-            let start = if is_of_log {
-                self.manifest.offset(*id)
-            } else {
-                0
-            };
-            (*id, start.max(range.start)..range.end)
-        };
-        self.span.offsets.iter().map(after).collect()
+        self.span
+            .offsets
+            .iter()
+            .map(|(id, range)| {
+                let start = if is_of_log {
+                    self.manifest.offset(*id)
+                } else {
+                    0
+                };
+                (*id, start.max(range.start)..range.end)
+            })
+            .collect()
     }
 
     /// Returns the number of records after the snapshot.
     pub(crate) fn tail_records(&self) -> u64 {
-        let length = |range: Range<i64>| range.end.abs_diff(range.start);
-        self.tail().into_values().map(length).sum()
+        self.tail()
+            .into_values()
+            .map(|range| range.end.abs_diff(range.start))
+            .sum()
     }
 
     /// Returns whether the snapshot is the one with the highest number, and has all of the log.
@@ -443,9 +473,10 @@ impl CurrentState {
         let age = SystemClock
             .now()
             .since(Timestamp::from_millis(self.manifest.written_ms));
-        let max_age = match self.span.is_kept_forever {
-            true => MAX_AGE,
-            false => MAX_AGE_WITH_RETENTION,
+        let max_age = if self.span.is_kept_forever {
+            MAX_AGE
+        } else {
+            MAX_AGE_WITH_RETENTION
         };
         let features = self.manifest.features();
         let due_records = match rule {
@@ -506,22 +537,25 @@ impl CurrentState {
 
     /// Returns whether a stored [basis](Self::basis) is that of this state.
     pub(crate) fn has_basis(&self, basis: &str) -> bool {
-        let both = basis
-            .split_once(' ')
-            .map(|(id, rest)| (id, format!("{} {rest}", self.span.id)));
-        both.is_some_and(|(id, renamed)| self.span.has_id(id) && renamed == self.basis())
+        basis.split_once(' ').is_some_and(|(id, rest)| {
+            self.span.has_id(id) && format!("{} {rest}", self.span.id) == self.basis()
+        })
     }
 
     /// Returns whether the state has forgotten a deletion in one of these ranges of offsets.
     pub(crate) fn has_forgotten(&self, ranges: &BTreeMap<i32, Range<i64>>) -> bool {
-        let mut forgotten = self.manifest.forgotten.iter();
-        forgotten.any(|(id, end)| ranges.get(id).is_some_and(|range| range.start < *end))
+        self.manifest
+            .forgotten
+            .iter()
+            .any(|(id, end)| ranges.get(id).is_some_and(|range| range.start < *end))
     }
 
     /// Returns whether the state has forgotten a deletion at one of these offsets, or after it.
     pub(crate) fn has_forgotten_since(&self, offsets: &BTreeMap<i32, i64>) -> bool {
-        let mut forgotten = self.manifest.forgotten.iter();
-        forgotten.any(|(id, end)| offsets.get(id).copied().unwrap_or(0) < *end)
+        self.manifest
+            .forgotten
+            .iter()
+            .any(|(id, end)| offsets.get(id).copied().unwrap_or(0) < *end)
     }
 
     /// Returns whether a rule of the bucket deletes bodies, which a state needs for good.
@@ -543,10 +577,14 @@ pub(crate) async fn positions(
     connection: &Connection,
     group: &str,
 ) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
-    let place = connection.place().clone();
-    let topic = connection.topic_name().to_owned();
+    let connection = connection.clone();
     let group = group.to_owned();
-    blocking(move || place.positions(&topic, &group)?()).await
+    blocking(move || {
+        connection
+            .place()
+            .positions(connection.topic_name(), &group)?()
+    })
+    .await
 }
 
 #[cfg(all(test, feature = "kafka"))]

@@ -1,7 +1,8 @@
 //! Writes the next snapshot: merges the sorted tail into the parts of the last one.
 //!
-//! The envelopes of the tail are sorted only once, by their place. Writing the index then shows which
-//! rows are outdated. It leaves a *verdict* for each place of a feature that has more than one row.
+//! The envelopes of the tail are sorted only once, by their spatial keys. Writing the index then shows
+//! which rows are outdated. For a feature with several rows, it leaves a *verdict* under each of their
+//! keys, which says whether a row with that key is the current one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use crate::{
         manifest::PartFile,
         part,
         sorted::{RowCursor, RowSorter, SortedRows},
-        uploads::{PartUploads, PlaceCutter, part_bytes, place_of, snapshot_index_rows},
+        uploads::{PartUploads, SpatialCutter, part_bytes, snapshot_index_rows, spatial_key},
     },
     topics::partitioning::partition_of_key,
 };
@@ -31,19 +32,20 @@ pub(super) fn write(
     declares_complete: bool,
     worker: &Worker,
 ) -> Result<Option<Manifest>, Fault> {
-    let (mut envelopes, mut tail_bytes) = (RowSorter::new(worker), 0);
-    let mut generated = Some(state.manifest.latest());
+    let mut envelopes = RowSorter::new(worker);
+    let mut tail_bytes = 0;
+    let mut latest_event = Some(state.manifest.latest());
     let partitions = state.span.offsets.len();
     let mut has_misplaced = false;
     let take_envelope = |row: &mut FeatureRow| {
         let expected = partition_of_key(row.entry.feature_id.as_bytes(), partitions);
         has_misplaced |= row.entry.position.partition != expected;
-        generated = generated.max(row.entry.generated_at());
+        latest_event = latest_event.max(row.entry.generated_at());
         if row.has_envelope() {
             tail_bytes += row.envelope.len() as u64;
-            envelopes.push_as(&place_of(&row.entry), Some(row))?;
+            envelopes.push_as(&spatial_key(&row.entry), Some(row))?;
         }
-        (row.envelope, row.bbox) = Default::default();
+        row.drop_envelope();
         Ok(())
     };
     let reader = StateReader::open_with(
@@ -54,20 +56,27 @@ pub(super) fn write(
         worker,
     )?;
     let envelopes = envelopes.finish()?;
+
     let state = &reader.state;
     let number = state.list.numbers.last().map_or(1, |last| last + 1);
     let folder = format!("{number}-{}", &new_run()[24..]);
     let prefix = |kind| Some(format!("{folder}/{kind}"));
     let mut uploads = UploadQueue::new(worker);
-    let (now, offsets) = (SystemClock.now(), state.span.ends());
-    let mut forgotten = state.manifest.forgotten.clone();
-    forgotten.retain(|_, _| state.is_of_log());
+
+    let now = SystemClock.now();
+    let offsets = state.span.ends();
+    let mut forgotten = if state.is_of_log() {
+        state.manifest.forgotten.clone()
+    } else {
+        BTreeMap::new()
+    };
     let files = PartUploads::new(&state.snapshots, prefix("index"), &mut uploads);
     let (index, verdicts) = write_index(&reader, files, now, &mut forgotten)?;
+
     let most_bytes = part_bytes(state.manifest.envelope_bytes.max(tail_bytes));
     let files = PartUploads::new(&state.snapshots, prefix("features"), &mut uploads);
     let mut new = EnvelopeParts {
-        parts: PlaceCutter::new(files, most_bytes),
+        parts: SpatialCutter::new(files, most_bytes),
         verdicts: verdicts.from("")?,
         body_bytes: 0,
     };
@@ -75,29 +84,37 @@ pub(super) fn write(
     let body_bytes = new.body_bytes;
     let (parts, envelope_bytes) = new.parts.finish()?;
     uploads.finish()?;
+
     let complete = declares_complete || reader.is_complete();
-    // Numbers begin anew in a store that was emptied. Short enough for any reader of JSON.
+    // An epoch is random, because the numbers of snapshots begin anew in a store that was emptied. It has
+    // 48 bits, which any reader of JSON keeps exact.
     let unused = complete.then(|| number_of(folder.as_bytes()).unsigned_abs() >> 16 | 1);
     let (epoch, epoch_before_partitions) =
         next_epochs(state, reader.is_complete(), has_misplaced, unused);
-    let (place, topic) = (state.connection.place(), state.connection.topic_name());
     let manifest = Manifest {
         number,
         topic_id: state.span.id.clone(),
-        last_records: place.last_records(topic, &state.span, &offsets)?,
+        last_records: state.connection.place().last_records(
+            state.connection.topic_name(),
+            &state.span,
+            &offsets,
+        )?,
         offsets,
         forgotten,
         complete,
         epoch,
         epoch_before_partitions,
         written_ms: now.as_millis(),
-        latest_ms: generated.filter(|at| *at > now).map(Timestamp::as_millis),
+        latest_ms: latest_event
+            .filter(|time| *time > now)
+            .map(Timestamp::as_millis),
         envelope_bytes,
         body_bytes,
         parts,
         has_values: true,
         index,
     };
+
     let is_first = worker.wait(state.snapshots.commit(&manifest))?;
     Ok(is_first.then_some(manifest))
 }
@@ -128,7 +145,7 @@ fn next_epochs(
     }
 }
 
-/// Writes the index. Also returns the verdicts by [`place_of`]: the last change if its row is there, and
+/// Writes the index. Also returns the verdicts by [`spatial_key`]: the last change if its row is there, and
 /// otherwise only the key. Notes in `forgotten` the deletions that are too old by `now`.
 fn write_index(
     reader: &StateReader,
@@ -136,9 +153,11 @@ fn write_index(
     now: Timestamp,
     forgotten: &mut BTreeMap<i32, i64>,
 ) -> Result<(Vec<PartFile>, SortedRows), Fault> {
-    let (state, worker) = (&reader.state, files.worker());
-    let most = snapshot_index_rows(state.manifest.features() + state.tail_records());
-    let (mut verdicts, mut rows) = (RowSorter::new(worker), Vec::new());
+    let state = &reader.state;
+    let worker = files.worker();
+    let rows_per_part = snapshot_index_rows(state.manifest.features() + state.tail_records());
+    let mut verdicts = RowSorter::new(worker);
+    let mut rows = Vec::new();
     let mut end_part = |rows: Vec<StateEntry>| match rows.first() {
         Some(first) => files.put(
             PartFile::of_index(&first.feature_id),
@@ -148,39 +167,54 @@ fn write_index(
         ),
         None => Ok(()),
     };
+
     let with_values = reader.entries_with_values(worker)?;
     let mut with_values = with_values.from("")?;
     worker.begin("features indexed");
     for change in reader.changes(0..reader.ranges(), worker)? {
         let (mut before, records) = change?;
         worker.count()?;
-        if let Some(before) = before.as_mut().filter(|it| it.values.is_none()) {
-            let found = with_values.take_entries(&before.feature_id)?.pop();
-            before.values = found.and_then(|it| it.values);
+        if let Some(before) = &mut before
+            && before.values.is_none()
+        {
+            before.values = with_values
+                .take_entries(&before.feature_id)?
+                .pop()
+                .and_then(|entry| entry.values);
         }
-        let mut places = BTreeSet::new();
+
+        let mut keys = BTreeSet::new();
         if records.len() + usize::from(before.is_some()) > 1 {
-            let all = before.iter().chain(&records);
-            places.extend(all.filter(|entry| entry.content.is_some()).map(place_of));
+            keys.extend(
+                before
+                    .iter()
+                    .chain(&records)
+                    .filter(|entry| entry.content.is_some())
+                    .map(spatial_key),
+            );
         }
         let last = next_entry(before, records, now, forgotten);
-        for place in places {
-            let is_there = |last: &StateEntry| last.content.is_some() && place_of(last) == place;
-            let row = last.clone().filter(is_there).map(FeatureRow::from);
-            verdicts.push_as(&place, row.as_ref())?;
+        for key in keys {
+            let row = last
+                .clone()
+                .filter(|last| last.content.is_some() && spatial_key(last) == key)
+                .map(FeatureRow::from);
+            verdicts.push_as(&key, row.as_ref())?;
         }
+
         rows.extend(last);
-        if rows.len() as u64 >= most {
+        if rows.len() as u64 >= rows_per_part {
             end_part(std::mem::take(&mut rows))?;
         }
     }
+
     end_part(rows)?;
     Ok((files.finish()?, verdicts.finish()?))
 }
 
 /// Merges sorted rows into parts.
 struct EnvelopeParts<'q, 'w> {
-    parts: PlaceCutter<'q, 'w>,
+    parts: SpatialCutter<'q, 'w>,
     verdicts: RowCursor,
     /// Stored size of the bodies of the rows so far.
     body_bytes: u64,
@@ -191,17 +225,22 @@ impl EnvelopeParts<'_, '_> {
     fn write(&mut self, state: &CurrentState, mut tail: RowCursor) -> Result<(), Fault> {
         let worker = self.parts.worker();
         worker.begin("features written to the snapshot");
-        for rows in state.snapshots.rows(state.manifest.parts.clone(), worker) {
-            let rows: Vec<FeatureRow> = rows?;
-            for row in rows {
-                let place = place_of(&row.entry);
-                while tail.key().is_some_and(|key| *key < *place) {
-                    tail.take()?.map_or(Ok(()), |row| self.offer(row))?;
+        for rows in state
+            .snapshots
+            .rows::<FeatureRow>(state.manifest.parts.clone(), worker)
+        {
+            for row in rows? {
+                let key = spatial_key(&row.entry);
+                while tail.key().is_some_and(|next| *next < *key) {
+                    if let Some(row) = tail.take()? {
+                        self.offer(row)?;
+                    }
                 }
                 let entry = state.adopt(row.entry);
                 self.offer(FeatureRow { entry, ..row })?;
             }
         }
+
         while let Some(row) = tail.take()? {
             self.offer(row)?;
         }
@@ -218,21 +257,18 @@ impl EnvelopeParts<'_, '_> {
         if self.verdicts.key().is_none() {
             return self.push(row);
         }
-        let place = place_of(&row.entry);
-        self.verdicts.skip_to(&place)?;
-        if self.verdicts.key() != Some(&place) {
+        let key = spatial_key(&row.entry);
+        self.verdicts.skip_to(&key)?;
+        if self.verdicts.key() != Some(&key) {
             return self.push(row);
         }
-        let is_of_row = |last: &StateEntry| last.is_same_record(&row.entry);
-        match self
-            .verdicts
-            .row()?
-            .map(|last| last.entry)
-            .filter(is_of_row)
+
+        if let Some(FeatureRow { entry, .. }) = self.verdicts.row()?
+            && entry.is_same_record(&row.entry)
         {
-            Some(entry) => self.push(FeatureRow { entry, ..row }),
-            None => Ok(()),
+            self.push(FeatureRow { entry, ..row })?;
         }
+        Ok(())
     }
 }
 
@@ -275,9 +311,9 @@ mod tests {
     #[test]
     fn misplaced_records_of_a_repair_count_as_added_partitions() {
         let mut state = state();
-        let mixed = (NEW, Some(NEW));
-        assert_eq!(next_epochs(&state, false, true, Some(NEW)), mixed);
+        let epochs = (NEW, Some(NEW));
+        assert_eq!(next_epochs(&state, false, true, Some(NEW)), epochs);
         state.list.numbers.push(2);
-        assert_eq!(next_epochs(&state, true, true, Some(NEW)), mixed);
+        assert_eq!(next_epochs(&state, true, true, Some(NEW)), epochs);
     }
 }

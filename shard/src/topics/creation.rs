@@ -51,7 +51,7 @@ impl WantedTopic<'_> {
         ensure_replicated_topic(kafka, self.name, replicas, || {
             Ok(NewTopic {
                 partitions: partitions()?,
-                settings: Vec::from_iter(self.settings(kafka)?),
+                settings: self.settings(kafka)?.into_iter().collect(),
             })
         })
     }
@@ -70,6 +70,7 @@ impl WantedTopic<'_> {
                 settings.retain(|name, _| name == "retention.ms" || name == "retention.bytes");
             }
         }
+
         if let Some(bytes) = self.record_bytes {
             settings.insert("max.message.bytes".to_owned(), bytes.to_string());
         }
@@ -91,17 +92,19 @@ pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Optio
             "the broker does not tell whether it keeps all records; hint: grant DescribeConfigs for the topic {topic}, which needs retention.ms=-1 and retention.bytes=-1"
         )));
     }
-    let mut found = Vec::new();
+
+    let mut actual = Vec::new();
     let mut needed = Vec::new();
     for (name, wanted) in KEPT_FOREVER {
         if let Some(value) = settings.get(name).filter(|value| *value != wanted) {
-            found.push(format!("{name}={value}"));
+            actual.push(format!("{name}={value}"));
             needed.push(format!("{name}={wanted}"));
         }
     }
-    let found = found.join(" and ");
+
+    let actual = actual.join(" and ");
     let needed = needed.join(" and ");
     let cause =
-        format!("the broker deletes its records, because it has {found}; hint: set {needed}");
-    Ok((!found.is_empty()).then_some(cause))
+        format!("the broker deletes its records, because it has {actual}; hint: set {needed}");
+    Ok((!actual.is_empty()).then_some(cause))
 }

@@ -26,24 +26,25 @@ impl LocalDirectory {
     /// Returns the names of all topics.
     #[doc(hidden)]
     pub fn topics(&self) -> Result<Vec<String>, Fault> {
-        let list = || -> io::Result<Vec<String>> {
-            let mut topics = Vec::new();
-            for entry in fs::read_dir(&self.0)? {
-                let name = entry?.file_name().to_string_lossy().into_owned();
-                let topic = name.strip_suffix(".topic");
-                // Some systems add hidden files with the same ending.
-                topics.extend(topic.filter(|of| self.file(of).is_ok()).map(str::to_owned));
+        let unreadable = |error| self.fault("read", &error);
+        let mut topics = Vec::new();
+        for entry in fs::read_dir(&self.0).map_err(unreadable)? {
+            let name = entry.map_err(unreadable)?.file_name();
+            // Some systems add hidden files with the same ending.
+            if let Some(topic) = name.to_string_lossy().strip_suffix(".topic")
+                && self.file(topic).is_ok()
+            {
+                topics.push(topic.to_owned());
             }
-            Ok(topics)
-        };
-        list().map_err(|error| self.fault("read", &error))
+        }
+        Ok(topics)
     }
 
     /// Returns whether a URL names the store of this directory.
     #[doc(hidden)]
     pub fn owns(&self, store: &str) -> bool {
-        let own = fs::canonicalize(self.store());
-        own.is_ok_and(|own| fs::canonicalize(store).is_ok_and(|store| store == own))
+        fs::canonicalize(self.store())
+            .is_ok_and(|own| fs::canonicalize(store).is_ok_and(|store| store == own))
     }
 
     /// Opens the file whose lock keeps the cleaning away from publishers. Creates the directory.
@@ -70,9 +71,7 @@ impl LocalDirectory {
     /// Opens a topic, and creates it if it does not exist.
     pub fn create(&self, topic: &str) -> Result<FileTopic, Fault> {
         let path = self.file(topic)?;
-        std::fs::create_dir_all(&self.0).map_err(|error| {
-            Fault::configuration(format!("cannot create {}: {error}", self.0.display()))
-        })?;
+        fs::create_dir_all(&self.0).map_err(|error| self.fault("create", &error))?;
         FileTopic::create(path)
     }
 

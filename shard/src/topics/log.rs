@@ -62,18 +62,20 @@ impl LogSpan {
 
     /// Returns whether two ids can be those of one topic.
     pub(crate) fn is_same_id(one: &str, other: &str) -> bool {
-        let is_cluster_of =
-            |cluster: &str, full: &str| full.rsplit_once('/').is_some_and(|(of, _)| of == cluster);
+        let is_cluster_of = |cluster: &str, full: &str| {
+            full.rsplit_once('/')
+                .is_some_and(|(prefix, _)| prefix == cluster)
+        };
         one == other || is_cluster_of(other, one) || is_cluster_of(one, other)
     }
 
     /// Returns whether none of these offsets is beyond the end of its partition.
     pub fn reaches(&self, offsets: &BTreeMap<i32, i64>) -> bool {
-        let has = |(id, offset): (&i32, &i64)| {
-            let range = self.offsets.get(id);
-            range.is_some_and(|range| *offset <= range.end)
-        };
-        offsets.iter().all(has)
+        offsets.iter().all(|(id, offset)| {
+            self.offsets
+                .get(id)
+                .is_some_and(|range| *offset <= range.end)
+        })
     }
 
     /// Returns whether the topic has deleted records.
@@ -83,15 +85,25 @@ impl LogSpan {
 
     /// Returns the first offset of each partition.
     pub(crate) fn starts(&self) -> BTreeMap<i32, i64> {
-        let ranges = self.offsets.iter();
-        ranges.map(|(id, range)| (*id, range.start)).collect()
+        self.offsets
+            .iter()
+            .map(|(id, range)| (*id, range.start))
+            .collect()
     }
 
     /// Returns the last stable offset of each partition.
     pub fn ends(&self) -> BTreeMap<i32, i64> {
-        let ranges = self.offsets.iter();
-        ranges.map(|(id, range)| (*id, range.end)).collect()
+        self.offsets
+            .iter()
+            .map(|(id, range)| (*id, range.end))
+            .collect()
     }
+}
+
+/// Returns the first 48 bits of a digest, which any reader of JSON keeps exact.
+fn shortened(digest: Digest) -> i64 {
+    let [a, b, c, d, e, f, ..] = *digest.as_bytes();
+    i64::from_le_bytes([a, b, c, d, e, f, 0, 0])
 }
 
 impl TopicPlace {
@@ -131,7 +143,9 @@ impl TopicPlace {
             Self::Kafka(kafka) => kafka::read_ranges(kafka, topic, ranges, visit),
             #[cfg(feature = "gpkg")]
             Self::Local(directory) => {
-                if let Some(range) = ranges.get(&LOCAL_PARTITION).filter(|of| !of.is_empty()) {
+                if let Some(range) = ranges.get(&LOCAL_PARTITION)
+                    && !range.is_empty()
+                {
                     directory.open(topic)?.read_range(range.clone(), visit)?;
                 }
                 Ok(true)
@@ -147,43 +161,47 @@ impl TopicPlace {
         span: &LogSpan,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<LastRecords, Fault> {
-        let last = |(id, range): (&i32, &Range<i64>)| {
-            let at = offsets.get(id)? - 1;
-            range.contains(&at).then_some((*id, at..at + 1))
-        };
-        let ranges: BTreeMap<_, _> = span.offsets.iter().filter_map(last).collect();
+        let ranges: BTreeMap<_, _> = span
+            .offsets
+            .iter()
+            .filter_map(|(id, range)| {
+                let last = offsets.get(id)? - 1;
+                range.contains(&last).then_some((*id, last..last + 1))
+            })
+            .collect();
+
         // The marker of a transaction has an offset, but is no record.
-        let mut found: LastRecords = ranges.keys().map(|id| (*id, 0)).collect();
-        // Short enough for any reader of JSON.
-        let shortened = |digest: Digest| {
-            let [a, b, c, d, e, f, ..] = *digest.as_bytes();
-            i64::from_le_bytes([a, b, c, d, e, f, 0, 0])
-        };
+        let mut digests: LastRecords = ranges.keys().map(|id| (*id, 0)).collect();
         #[cfg(feature = "gpkg")]
         #[allow(
             irrefutable_let_patterns,
             reason = "without Kafka, each topic is local"
         )]
         if let Self::Local(directory) = self
-            && let Some(next) = offsets
-                .get(&LOCAL_PARTITION)
-                .filter(|it| **it > 0 && ranges.is_empty())
+            && let Some(next) = offsets.get(&LOCAL_PARTITION)
+            && *next > 0
+            && ranges.is_empty()
         {
             let deleted = directory.open(topic)?.deleted_digest(next - 1)?;
-            found.extend(deleted.map(|digest| (LOCAL_PARTITION, shortened(digest))));
+            digests.extend(deleted.map(|digest| (LOCAL_PARTITION, shortened(digest))));
         }
-        let read = self.read_ranges(topic, &ranges, &mut |record| {
+
+        let result = self.read_ranges(topic, &ranges, &mut |record| {
             let bytes = record.value.or(record.key).unwrap_or_default();
-            found.insert(record.partition, shortened(Digest::of(&bytes)));
+            digests.insert(record.partition, shortened(Digest::of(&bytes)));
             Ok(())
         });
-        match read {
-            Err(fault) if fault.kind == FaultKind::Unavailable => match self.span(topic)? {
-                now if now.starts() != span.starts() => self.last_records(topic, &now, offsets),
-                _ => Err(fault),
-            },
-            read => read.map(|_| found),
+        // The topic may have been trimmed since `span` was read.
+        if let Err(fault) = &result
+            && fault.kind == FaultKind::Unavailable
+        {
+            let now = self.span(topic)?;
+            if now.starts() != span.starts() {
+                return self.last_records(topic, &now, offsets);
+            }
         }
+        result?;
+        Ok(digests)
     }
 
     /// Returns whether the topic reaches these offsets, and has no other records before them than the
@@ -198,9 +216,10 @@ impl TopicPlace {
         if !span.reaches(offsets) || expected.is_empty() {
             return Ok(span.reaches(offsets));
         }
-        let found = self.last_records(topic, span, offsets)?;
-        let is_expected = |(id, digest)| expected.get(id).is_none_or(|known| known == digest);
-        Ok(found.iter().all(is_expected))
+        let digests = self.last_records(topic, span, offsets)?;
+        Ok(digests
+            .iter()
+            .all(|(id, digest)| expected.get(id).is_none_or(|known| known == digest)))
     }
 
     /// Sets the offsets of a group that has no members. Blocks.

@@ -33,9 +33,9 @@ pub(crate) use transactions::wait_for_transactions;
 /// Function that reads the position of a group in each partition. It blocks.
 pub type ReadPositions = Arc<dyn Fn() -> Result<BTreeMap<i32, GroupPosition>, Fault> + Send + Sync>;
 
-/// Place of the topics.
+/// Where the topics are: at brokers, or in a directory.
 ///
-/// Its methods return an error if the topic does not exist or the place does not answer.
+/// Its methods return an error if the topic does not exist or cannot be reached.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum TopicPlace {
@@ -102,7 +102,8 @@ impl TopicPlace {
             );
             Fault::configuration(detail).about(Setting::Brokers)
         })?;
-        kafka.validate().map(|()| kafka)
+        kafka.validate()?;
+        Ok(kafka)
     }
 
     /// Checks the settings, without a request.
@@ -116,16 +117,17 @@ impl TopicPlace {
     /// Returns whether a topic exists.
     #[doc(hidden)]
     pub async fn has_topic(&self, topic: &str) -> Result<bool, Fault> {
-        let (place, topic) = (self.clone(), topic.to_owned());
-        blocking(move || match place {
+        let topics = self.clone();
+        let topic = topic.to_owned();
+        blocking(move || match topics {
             Self::Nowhere => Err(no_topic()),
             #[cfg(feature = "kafka")]
             Self::Kafka(kafka) => Ok(kafka::topic_facts(&kafka, &topic)?.is_some()),
             #[cfg(feature = "gpkg")]
-            Self::Local(directory) => {
-                let exists = directory.file(&topic)?.try_exists();
-                exists.map_err(|error| directory.fault("read", &error))
-            }
+            Self::Local(directory) => directory
+                .file(&topic)?
+                .try_exists()
+                .map_err(|error| directory.fault("read", &error)),
         })
         .await
     }
@@ -150,10 +152,10 @@ impl TopicPlace {
         new_partitions: Option<usize>,
         is_kept_forever: bool,
     ) -> Result<Arc<dyn EnvelopeWriter>, Fault> {
-        let place = self.clone();
+        let topics = self.clone();
         let topic = topic.to_owned();
-        blocking(move || match place {
-Self::Nowhere => Err(no_topic()),
+        blocking(move || match topics {
+            Self::Nowhere => Err(no_topic()),
             #[cfg(feature = "gpkg")]
             Self::Local(directory) => Ok(Arc::new(directory.create(&topic)?.writer()?) as _),
             #[cfg(feature = "kafka")]
@@ -168,15 +170,10 @@ Self::Nowhere => Err(no_topic()),
                         TopicRetention::BrokerDefault
                     },
                 };
-                let partitions = || match new_partitions {
-                    Some(partitions) => Ok(partitions),
-                    None => Err(Fault::configuration(format!(
-                        "cannot publish: topic {topic} does not exist at {}; hint: create it, or let the publisher create it",
-                        kafka.brokers
-                    ))
-                    .about(Setting::CreateTopic)),
-                };
-                let facts = wanted.ensure(&kafka, partitions)?;
+
+                let facts = wanted.ensure(&kafka, || {
+                    new_partitions.ok_or_else(|| missing_topic(&kafka, &topic))
+                })?;
                 Ok(Arc::new(KafkaTopic::new(kafka, topic).writer_with(&facts)?) as _)
             }
         })
@@ -190,9 +187,10 @@ Self::Nowhere => Err(no_topic()),
         topic: &str,
         mut wants: impl FnMut(&StoredRecord) -> ControlFlow<(), bool> + Send + 'static,
     ) -> mpsc::Receiver<Result<StoredRecord, Fault>> {
-        let place = self.clone();
+        let topics = self.clone();
         let topic = topic.to_owned();
         let (sender, receiver) = mpsc::channel(64);
+
         tokio::task::spawn_blocking(move || {
             let visit = |record| {
                 if wants(&record)? && sender.blocking_send(Ok(record)).is_err() {
@@ -200,7 +198,8 @@ Self::Nowhere => Err(no_topic()),
                 }
                 ControlFlow::Continue(())
             };
-            let ended = match place {
+
+            let result = match topics {
                 Self::Nowhere => Err(no_topic()),
                 #[cfg(feature = "kafka")]
                 Self::Kafka(kafka) => kafka::read_topic(&kafka, &topic, visit),
@@ -209,7 +208,7 @@ Self::Nowhere => Err(no_topic()),
                     directory.open(&topic).and_then(|topic| topic.read(visit))
                 }
             };
-            if let Err(fault) = ended {
+            if let Err(fault) = result {
                 let _ = sender.blocking_send(Err(fault));
             }
         });
@@ -271,10 +270,10 @@ Self::Nowhere => Err(no_topic()),
 
     /// Returns how much of a topic a group has read.
     pub async fn progress(&self, topic: &str, group: &str) -> Result<GroupProgress, Fault> {
-        let place = self.clone();
+        let topics = self.clone();
         let topic = topic.to_owned();
         let group = group.to_owned();
-        let positions = blocking(move || place.positions(&topic, &group)?()).await?;
+        let positions = blocking(move || topics.positions(&topic, &group)?()).await?;
         Ok(GroupProgress::of(positions.values()))
     }
 }
@@ -283,6 +282,16 @@ Self::Nowhere => Err(no_topic()),
 pub(crate) fn no_topic() -> Fault {
     let detail = "cannot use the topic: the connection has only a store; hint: connect to brokers or to a local directory, or use push and pull";
     Fault::configuration(detail).about(geoclaim_common::Setting::Brokers)
+}
+
+/// Returns the error for a topic that the publisher may not create.
+#[cfg(feature = "kafka")]
+fn missing_topic(kafka: &KafkaSettings, topic: &str) -> Fault {
+    Fault::configuration(format!(
+        "cannot publish: topic {topic} does not exist at {}; hint: create it, or let the publisher create it",
+        kafka.brokers
+    ))
+    .about(Setting::CreateTopic)
 }
 
 /// Returns the default topic for the dead letters of `topic`.

@@ -24,22 +24,26 @@ pub async fn wait_for_transactions(
     topic: &str,
     notices: &NoticeList,
 ) -> Result<Option<Fault>, Fault> {
-    let (kafka, name) = (kafka.clone(), topic.to_owned());
-    let open = Arc::new(blocking(move || OpenTransactions::now(&kafka, &name)).await?);
+    let kafka = kafka.clone();
+    let name = topic.to_owned();
+    let transactions = Arc::new(blocking(move || OpenTransactions::now(&kafka, &name)).await?);
+
     let waiting = Stopwatch::start();
     let mut is_explained = false;
     loop {
-        let open = Arc::clone(&open);
-        let records = blocking(move || open.hidden_records()).await?;
+        let transactions = Arc::clone(&transactions);
+        let records = blocking(move || transactions.hidden_records()).await?;
         if records == 0 {
             return Ok(None);
         }
+
         if waiting.elapsed() > PATIENCE {
             return Ok(Some(Fault::unavailable(format!(
                 "cannot read topic {topic} to its end: an open transaction of another producer hides {records} of its records; hint: run again when it has ended"
             ))));
         }
-        if waiting.elapsed() > SILENCE && !std::mem::replace(&mut is_explained, true) {
+        if waiting.elapsed() > SILENCE && !is_explained {
+            is_explained = true;
             let topic = topic.to_owned();
             notices.give(Notice::WaitingForTransaction { topic, records });
         }

@@ -182,7 +182,7 @@ impl Announcer {
             #[cfg(feature = "gpkg")]
             let bodies = crate::maintenance::PublisherLock::share(self.connection()).await?;
             let (announcer, maker) = (Arc::clone(self), self.maker(release));
-            let found = state.clone().tied().await?;
+            let found = state.clone().compare_with_log().await?;
             let send = move |worker: &Worker| announcer.send_release(maker, events, found, worker);
             let (sent, is_complete) = Worker::run(&self.upkeep.progress, send).await?;
             #[cfg(feature = "gpkg")]

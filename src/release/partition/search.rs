@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use geoclaim_geometry::hilbert::{self, PLACE_BITS};
-use geoclaim_shard::plumbing::{PLACED_CLASSES, PartFile, key_of_box};
+use geoclaim_shard::plumbing::{PartFile, SIZE_CLASSES, key_of_box};
 
 use super::key_range::{KeyRange, RowSortKey};
 use crate::release::format::bbox::{LARGEST_DEGREES, ordering_edges};
@@ -109,7 +109,7 @@ fn share_of(bbox: Option<[f64; 4]>, [first, last]: [i64; 2]) -> f64 {
         let count = cells_between(cells, places, CELL_BITS, [0, 0]);
         count as f64 / ((east - west) * (north - south)) as f64
     };
-    (0..PLACED_CLASSES).map(of_class).fold(0.0, f64::max)
+    (0..SIZE_CLASSES).map(of_class).fold(0.0, f64::max)
 }
 
 /// Returns the cells of the curve that the centre of a row in a box can have; `None` for any. The ends are exclusive.

@@ -60,27 +60,34 @@ impl Selection {
     /// features does not count as filled with clipped ones.
     pub(crate) fn area_digests(&self) -> BTreeSet<u64> {
         let is_clipping = self.clip_bytes.is_some();
-        let digest = |area: &u64| if is_clipping { !area } else { *area };
-        self.areas.digests().iter().map(digest).collect()
+        self.areas
+            .digests()
+            .iter()
+            .map(|digest| if is_clipping { !digest } else { *digest })
+            .collect()
     }
 
     /// Returns the digest that bookmarks have.
     pub(crate) fn digest(&self) -> i64 {
-        let areas = self.area_digests().into_iter().flat_map(u64::to_le_bytes);
-        number_of(&Vec::from_iter(areas))
+        let bytes: Vec<_> = self
+            .area_digests()
+            .into_iter()
+            .flat_map(u64::to_le_bytes)
+            .collect();
+        number_of(&bytes)
     }
 
     /// Returns the text that enters the status of an output topic.
     #[cfg(feature = "kafka")]
     pub(crate) fn text(&self) -> String {
-        let digests = Vec::from_iter(self.area_digests().iter().map(u64::to_string));
+        let digests: Vec<_> = self.area_digests().iter().map(u64::to_string).collect();
         format!("{{{}}}", digests.join(", "))
     }
 
     /// Returns a digest that ignores the names of the areas, and whether features are clipped.
     pub(crate) fn shape(&self) -> (String, bool) {
         let edges = self.areas.all().digest_of_edges();
-        let filter = self.areas.filter().map(|it| format!(" {it}"));
+        let filter = self.areas.filter().map(|filter| format!(" {filter}"));
         (
             edges.to_string() + &filter.unwrap_or_default(),
             self.clip_bytes.is_some(),

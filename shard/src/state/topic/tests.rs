@@ -41,7 +41,7 @@ impl ListedLog {
             span,
             damage: None,
             ahead: None,
-            is_tied: Some(true),
+            matches_log: Some(true),
         };
         Self {
             partitions: vec![Vec::new(); partitions as usize],
@@ -79,8 +79,8 @@ impl ListedLog {
 
     /// Returns an entry with the envelope of its record.
     pub(crate) fn row_of(&self, entry: &StateEntry) -> FeatureRow {
-        let at = entry.position;
-        let (_, row) = &self.partitions[at.partition as usize][at.offset as usize];
+        let position = entry.position;
+        let (_, row) = &self.partitions[position.partition as usize][position.offset as usize];
         FeatureRow {
             entry: entry.clone(),
             ..row.clone()
@@ -125,7 +125,7 @@ impl ListedLog {
             let mut manifests = self.snapshots.iter().map(|(manifest, _)| manifest);
             let mut own = state.clone();
             own.manifest = manifests
-                .rfind(|it| it.offset(*id) <= log.end)
+                .rfind(|manifest| manifest.offset(*id) <= log.end)
                 .unwrap()
                 .clone();
             own.manifest.offsets.retain(|other, _| other == id);
@@ -133,7 +133,7 @@ impl ListedLog {
             rows.extend(
                 self.rows(&own)
                     .into_iter()
-                    .filter(|it| it.entry.position.partition == *id),
+                    .filter(|row| row.entry.position.partition == *id),
             );
         }
         rows
@@ -167,7 +167,9 @@ impl ListedLog {
     /// Deletes all snapshots but the last, and those of its records that are before some offsets.
     pub(crate) fn sweep(&mut self, before: &BTreeMap<i32, i64>) {
         let now = &mut self.now;
-        now.list.numbers.retain(|it| *it == now.manifest.number);
+        now.list
+            .numbers
+            .retain(|number| *number == now.manifest.number);
         for (id, log) in &mut now.span.offsets {
             log.start = before[id].clamp(log.start, now.manifest.offset(*id));
         }

@@ -85,7 +85,7 @@ impl PushJob {
             topic = Some(
                 CurrentState::find(&self.connection, &files.0.store)
                     .await?
-                    .tied()
+                    .compare_with_log()
                     .await?,
             );
         }

@@ -8,28 +8,28 @@ use geoclaim_geometry::hilbert::{self, PLACE_BITS};
 const CLASSES: [f64; 3] = [0.1, 3.0, 360.0];
 
 /// Number of these classes.
-pub const PLACED_CLASSES: i64 = CLASSES.len() as i64;
+pub const SIZE_CLASSES: i64 = CLASSES.len() as i64;
 
-/// Class of features whose place is unknown until their body is measured.
+/// Class of features whose bounding box is unknown until their body is measured.
 const UNMEASURED: i64 = 3;
 
 /// Class of features without a geometry.
-const NOWHERE: i64 = 4;
+const NO_GEOMETRY: i64 = 4;
 
 const WORLD: [f64; 4] = [-180.0, -90.0, 180.0, 90.0];
 
-/// Returns the number by which an envelope is sorted: its class, then its place on a Hilbert curve.
+/// Returns the number by which an envelope is sorted: its class, then its Hilbert key.
 pub(crate) fn sort_key(envelope: &Envelope) -> i64 {
     if envelope.bbox.is_none() && envelope.vertex_count != Some(0) {
         return UNMEASURED << PLACE_BITS;
     }
-    key_of_box(envelope.bbox.map(|it| it.to_array()))
+    key_of_box(envelope.bbox.map(|bbox| bbox.to_array()))
 }
 
-/// Returns that number for a feature with this box, or without a place.
+/// Returns that number for a feature with this box, or without a geometry.
 pub fn key_of_box(bbox: Option<[f64; 4]>) -> i64 {
     let Some([west, south, east, north]) = bbox.map(planar) else {
-        return NOWHERE << PLACE_BITS;
+        return NO_GEOMETRY << PLACE_BITS;
     };
     let size = (east - west).max(north - south);
     let class = CLASSES.iter().take(2).filter(|most| size > **most).count() as i64;
@@ -46,15 +46,16 @@ pub fn enlarged(part: Option<[f64; 4]>, key: i64, bbox: Option<[f64; 4]>) -> Opt
     let unknown = (class_of(key) == UNMEASURED).then_some(WORLD);
     let new = bbox.map(planar).or(unknown)?;
     let old = part.unwrap_or(new);
-    let [west, south] = [0, 1].map(|at| old[at].min(new[at]));
-    let [east, north] = [2, 3].map(|at| old[at].max(new[at]));
+    let [west, south] = [0, 1].map(|edge| old[edge].min(new[edge]));
+    let [east, north] = [2, 3].map(|edge| old[edge].max(new[edge]));
     Some([west, south, east, north])
 }
 
 /// Widens a box that crosses the antimeridian to all longitudes.
 fn planar(bbox @ [west, south, east, north]: [f64; 4]) -> [f64; 4] {
-    match west > east {
-        true => [WORLD[0], south, WORLD[2], north],
-        false => bbox,
+    if west > east {
+        [WORLD[0], south, WORLD[2], north]
+    } else {
+        bbox
     }
 }
