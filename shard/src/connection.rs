@@ -71,7 +71,7 @@ impl Connection {
         Self::new(TopicPlace::Kafka(brokers.into()), topic, store)
     }
 
-    /// Connects to a topic at a place that the caller chooses at run time.
+    /// Connects to a topic in Kafka or in a directory, as the caller chooses at run time.
     pub fn new(place: TopicPlace, topic: impl Into<String>, store: impl Into<String>) -> Self {
         Self {
             place,
@@ -95,7 +95,8 @@ impl Connection {
     /// Sets the URL of the store. Default with a local directory: its folder `bodies`. Replaces an
     /// earlier [`object_store`](Self::object_store).
     pub fn store(mut self, url: impl Into<String>) -> Self {
-        (self.store, self.client) = (url.into(), None);
+        self.store = url.into();
+        self.client = None;
         self
     }
 
@@ -116,7 +117,7 @@ impl Connection {
             && !self
                 .place
                 .directory()
-                .is_some_and(|it| it.owns(&self.store));
+                .is_some_and(|directory| directory.owns(&self.store));
         // An invalid URL can have a password, which no copy and no message may get.
         if !is_address || store::is_remote(&self.store).is_err() {
             store::UNNAMED.clone_into(&mut self.store);
@@ -193,7 +194,7 @@ impl Connection {
     pub async fn readable_store(&self) -> Result<Store, Fault> {
         let store = self.open_store(store::open_existing)?;
         store::check(&store).await?;
-        // Each job begins here.
+        // Each job opens its store here, so this refuses an unreadable dataset for all of them.
         self.releases(&store).await?;
         Ok(store)
     }
@@ -245,6 +246,7 @@ impl Connection {
                 "cannot open the store: its URL is empty; hint: name a directory or a bucket";
             return Err(Fault::configuration(detail).about(Setting::Store));
         }
+
         let store = open(&self.store)?;
         Ok(if self.store.starts_with("memory://") {
             Arc::clone(self.memory.get_or_init(|| store))
@@ -256,8 +258,11 @@ impl Connection {
     /// Returns the store if its URL does not open it: that of the caller, or of `memory://`.
     #[doc(hidden)]
     pub fn held_store(&self) -> Option<Store> {
-        let is_held = self.client.is_some() || self.store.starts_with("memory://");
-        is_held.then(|| self.open_store(store::open).ok()).flatten()
+        if self.client.is_some() || self.store.starts_with("memory://") {
+            self.open_store(store::open).ok()
+        } else {
+            None
+        }
     }
 
     /// Returns whether the store can be behind a network.
@@ -296,7 +301,9 @@ impl Connection {
 
 /// Returns the directory of a store; `None` for any other. Opens no client of a cloud.
 pub fn directory_of(url: &str) -> Option<std::path::PathBuf> {
-    store::is_remote(url).ok().filter(|is_remote| !is_remote)?;
+    if store::is_remote(url).ok()? {
+        return None;
+    }
     Some(Bucket::open(url).ok()?.directory()?.to_owned())
 }
 

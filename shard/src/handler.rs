@@ -69,6 +69,7 @@ impl RegionEvent {
             let detail = "cannot make an upsert: a feature without coordinates is in no area; hint: give it a geometry";
             return Err(Fault::malformed(detail));
         };
+
         let member = &body[state.members.id.clone().unwrap_or_default()];
         let (id, _) = id_of(serde_json::from_slice::<serde_json::Value>(member).ok())?;
         RegionFeature::of_state(&id, &state, &Spool::default()).map(Self::of_feature)
@@ -98,7 +99,7 @@ impl RegionEvent {
             occurred_at: change.occurred_at,
             areas: change
                 .state()
-                .map(|it| it.areas.clone())
+                .map(|state| state.areas.clone())
                 .unwrap_or_default(),
         })
     }
@@ -132,6 +133,7 @@ pub(crate) trait ChangeCall: Send + Sync + 'static {
 impl ChangeCall for Mutex<Box<dyn SendHandler>> {
     async fn call(&self, change: &Change, spool: Spool) -> Result<(), Fault> {
         let event = convert(change, spool, RegionEvent::of).await?;
+        // The lock must end before the call is awaited.
         let handling = self.lock().start(event);
         handling.await
     }
@@ -203,8 +205,14 @@ impl Sink for HandlerSink {
             .collect()
             .await;
         results.into_iter().collect::<Result<(), Fault>>()?;
-        let effect = |it: &Change| it.state().map_or(Effect::Left, |_| Effect::Applied);
-        Ok(batch.iter().map(effect).collect())
+
+        Ok(batch
+            .iter()
+            .map(|change| match change.state() {
+                Some(_) => Effect::Applied,
+                None => Effect::Left,
+            })
+            .collect())
     }
 
     fn max_events(&self) -> Option<usize> {

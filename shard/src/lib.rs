@@ -41,7 +41,7 @@
 
 // Clippy does not recognise a module of tests that also needs a feature.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-// Without a place for topics, there is no connection that would use all helpers.
+// Without Kafka and local directories, there is no connection that would use all helpers.
 #![cfg_attr(
     not(any(feature = "kafka", feature = "gpkg")),
     allow(dead_code, unused_imports, rustdoc::broken_intra_doc_links)

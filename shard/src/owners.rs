@@ -52,8 +52,8 @@ impl LayerOwners {
     /// Returns an error if the sink keeps no features, lacks the layer, or cannot be read.
     pub async fn list(&self) -> Result<Vec<SinkOwner>, Fault> {
         let sink = self.read().await?;
-        let listed = self.describe(&*sink, |_| true).await;
-        sink.close().await.and(listed)
+        let owners = self.describe(&*sink, |_| true).await;
+        sink.close().await.and(owners)
     }
 
     /// Removes the rows and the bookkeeping of an owner in one transaction, and returns what it had.
@@ -66,13 +66,17 @@ impl LayerOwners {
     /// Returns the errors of [`Self::list`], and one if the text names no owner or several.
     pub async fn remove(&self, owner: &str) -> Result<SinkOwner, Fault> {
         let sink = self.read().await?;
-        let found = self.find(&*sink, owner).await;
-        let (key, found) = sink.close().await.and(found)?;
+        let lookup = self.find(&*sink, owner).await;
+        let (key, description) = sink.close().await.and(lookup)?;
+
         let context = SinkContext::quiet(&key.consumer);
         let sink = self.url.open(&self.options, context).await?;
-        let removed = bookkeeping(&*sink)?.remove_owner(key).await;
-        let rows = sink.close().await.and(removed)?;
-        Ok(SinkOwner { rows, ..found })
+        let removal = bookkeeping(&*sink)?.remove_owner(key).await;
+        let rows = sink.close().await.and(removal)?;
+        Ok(SinkOwner {
+            rows,
+            ..description
+        })
     }
 
     /// Opens the layer, if it exists.
@@ -94,30 +98,34 @@ impl LayerOwners {
         sink: &dyn Sink,
         is_wanted: impl Fn(&OwnerKey) -> bool,
     ) -> Result<Vec<SinkOwner>, Fault> {
-        let (sink, layer) = (bookkeeping(sink)?, self.options.layer.as_deref());
+        let sink = bookkeeping(sink)?;
         let mut owners = KnownOwner::all(sink).await?;
         owners.retain(|owner| is_wanted(owner.key()));
-        let url = Some(&self.url);
-        LayerAddress { url, layer }.describe(sink, owners).await
+        let address = LayerAddress {
+            url: Some(&self.url),
+            layer: self.options.layer.as_deref(),
+        };
+        address.describe(sink, owners).await
     }
 
     /// Returns the owner with an id, or else the only one with this name.
     async fn find(&self, sink: &dyn Sink, owner: &str) -> Result<(OwnerKey, SinkOwner), Fault> {
         let all = bookkeeping(sink)?.owners().await?;
-        let keys = || all.iter().map(|it| &it.key);
-        let mut named = Vec::from_iter(keys().filter(|key| key.to_string() == owner));
-        if named.is_empty() {
-            named.extend(keys().filter(|key| key.consumer == owner));
+        let keys: Vec<_> = all.iter().map(|owner| &owner.key).collect();
+        let mut matches = keys.clone();
+        matches.retain(|key| key.to_string() == owner);
+        if matches.is_empty() {
+            matches.extend(keys.iter().filter(|key| key.consumer == owner));
         }
-        if let [key] = named[..]
-            && let Some(found) = self.describe(sink, |it| it == key).await?.pop()
+        if let [key] = matches[..]
+            && let Some(description) = self.describe(sink, |other| other == key).await?.pop()
         {
-            return Ok((key.clone(), found));
+            return Ok((key.clone(), description));
         }
-        let ids = geoclaim_common::Setting::inert(
-            Vec::from_iter(keys().map(ToString::to_string)).join(", "),
-        );
-        let why = match (all.len(), named.len()) {
+
+        let ids: Vec<_> = keys.iter().map(ToString::to_string).collect();
+        let ids = Setting::inert(ids.join(", "));
+        let why = match (all.len(), matches.len()) {
             (0, _) => "the layer has no owners; hint: check the sink and the layer".to_owned(),
             (_, 0) => format!("the layer has no such owner; hint: give one of {ids}"),
             _ => format!("several owners have this name; hint: give one of {ids}"),
@@ -129,8 +137,9 @@ impl LayerOwners {
 }
 
 fn bookkeeping(sink: &dyn Sink) -> Result<&dyn Bookkeeping, Fault> {
-    let found = sink.replica().and_then(|replica| replica.bookkeeping());
-    found.ok_or_else(no_owners)
+    sink.replica()
+        .and_then(|replica| replica.bookkeeping())
+        .ok_or_else(no_owners)
 }
 
 fn no_owners() -> Fault {

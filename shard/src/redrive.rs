@@ -25,26 +25,40 @@ impl Connection {
     ) -> Result<(RedriveReport, Result<(), Fault>), Fault> {
         let kafka = self.place().kafka_to("redrive dead letters")?;
         let resolver = self.resolver().await?;
-        let (topic, letters) = (self.topic_name().to_owned(), self.dead_letter_topic_name());
-        let asked = (kafka.clone(), topic.clone());
-        let facts = blocking(move || facts_of_existing(&asked.0, &asked.1)).await?;
+        let topic = self.topic_name().to_owned();
+        let dead_letters = self.dead_letter_topic_name();
+        let facts = blocking({
+            let kafka = kafka.clone();
+            let topic = topic.clone();
+            move || facts_of_existing(&kafka, &topic)
+        })
+        .await?;
+
         // If the limit is unknown, the broker decides.
-        let bytes = facts.max_message_bytes.unwrap_or(kafka.receive_bytes());
-        let open = |topic: &str| {
+        let max_bytes = facts.max_message_bytes.unwrap_or(kafka.receive_bytes());
+        let open_writer = |topic: &str| {
             if sends {
-                KafkaWriter::open(kafka, topic, bytes).map(|sink| Some(Arc::new(sink) as _))
+                KafkaWriter::open(kafka, topic, max_bytes).map(|sink| Some(Arc::new(sink) as _))
             } else {
                 Ok(None)
             }
         };
+
         let redrive = Redrive {
             resolver,
-            sink: open(&topic)?,
-            receipts: open(&letters)?,
+            sink: open_writer(&topic)?,
+            receipts: open_writer(&dead_letters)?,
             settings: RedriveSettings { topic, ..settings },
             clock: Arc::new(SystemClock),
         };
-        let read = || self.place().read(&letters, |_| ControlFlow::Continue(true));
-        redrive.run(read, on_not_sent).await
+        redrive
+            .run(
+                || {
+                    self.place()
+                        .read(&dead_letters, |_| ControlFlow::Continue(true))
+                },
+                on_not_sent,
+            )
+            .await
     }
 }

@@ -38,8 +38,10 @@ pub(super) struct StoredJson<T> {
 
 impl<T: DeserializeOwned> JsonContent<T> {
     fn decode(text: Option<Bytes>) -> Self {
-        let decode = |text: Bytes| serde_json::from_slice(&text).map_or(Self::Damaged, Self::Found);
-        text.map_or(Self::Missing, decode)
+        match text {
+            Some(text) => serde_json::from_slice(&text).map_or(Self::Damaged, Self::Found),
+            None => Self::Missing,
+        }
     }
 
     /// Returns `None` for a missing or damaged file, and a refusal as an error.
@@ -78,22 +80,29 @@ impl<T: Serialize + DeserializeOwned> StoredJson<T> {
         &self,
         mut change: impl FnMut(Option<T>) -> Result<Option<T>, Fault>,
     ) -> Result<WritePermission, Fault> {
-        let cannot = |error| Fault::configuration(format!("cannot write {}: {error}", self.key));
-        let encode = |content: T| serde_json::to_vec(&content).map_err(cannot);
+        let encode = |content: T| {
+            serde_json::to_vec(&content).map_err(|error| {
+                Fault::configuration(format!("cannot write {}: {error}", self.key))
+            })
+        };
+
         let mut last_read = None;
         let mut failures = 0;
         let attempt = |text: Option<Bytes>| {
             let is_unchanged = last_read.replace(text.clone()).as_ref() == Some(&text);
             failures = if is_unchanged { failures + 1 } else { 0 };
-            let changed = change(JsonContent::decode(text).intact()?)?;
-            let wanted = changed.filter(|_| failures < CONDITIONAL_WRITES);
-            wanted.map(encode).transpose()
+            let content = change(JsonContent::decode(text).intact()?)?;
+            if failures >= CONDITIONAL_WRITES {
+                return Ok(None);
+            }
+            content.map(encode).transpose()
         };
         match store::update(&self.store, &self.key, FILE_BYTES, attempt).await {
             Ok(()) if failures < CONDITIONAL_WRITES => return Ok(Ok(())),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             _ => {}
         }
+
         // A file that this client cannot read counts as missing, but is never replaced.
         let (stored, mode) = match self.read().await?.intact() {
             Ok(stored) => (stored, PutMode::Overwrite),
@@ -102,17 +111,20 @@ impl<T: Serialize + DeserializeOwned> StoredJson<T> {
         let Some(text) = change(stored)?.map(encode).transpose()? else {
             return Ok(Ok(()));
         };
-        let write = self.store.put_opts(&self.key, text.into(), mode.into());
-        let written = write.await;
-        if let Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) = written {
+
+        let outcome = self
+            .store
+            .put_opts(&self.key, text.into(), mode.into())
+            .await;
+        if let Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) = outcome {
             // If the file can be read now, another member has just created it. The caller retries.
             self.read().await?.intact()?;
             let detail = format!("cannot create {}: another member was first", self.key);
             return Err(Fault::unavailable(detail));
         }
-        match written.map_err(Fault::from) {
+        match outcome.map_err(Fault::from) {
             Err(fault) if fault.kind == FaultKind::Unavailable => Err(fault),
-            written => Ok(written.map(drop)),
+            outcome => Ok(outcome.map(drop)),
         }
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// A place in a partition. Checkpoints store it as a number.
+/// A position in a partition. Checkpoints store it as a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "i64", into = "i64")]
 pub(super) enum LogPoint {
@@ -85,6 +85,7 @@ pub(super) fn plan(facts: &AssignmentFacts) -> TakeoverPlan {
     if is_foreign || has_other_basis || facts.is_output_unknown {
         return TakeoverPlan::ResyncFrom(LogPoint::Origin);
     }
+
     // The group is at 40, and the log begins at 70: only the state has the results of 40..70.
     let lacks_records = facts.committed < facts.log.start || facts.needs_snapshot;
     let unread = lacks_records.then_some(LogPoint::At(facts.committed));

@@ -39,7 +39,7 @@ type Table = BTreeMap<String, usize>;
 pub(super) struct Event {
     pub(super) feature: usize,
     /// A deletion has none.
-    pub(super) place: Option<u8>,
+    pub(super) longitude: Option<u8>,
     pub(super) version: Option<i64>,
 }
 
@@ -87,9 +87,9 @@ fn logs() -> impl Strategy<Value = Vec<Step>> {
         option::weighted(0.65, 0..4_u8),
         option::of(0..4_i64),
     )
-        .prop_map(|(feature, place, version)| Event {
+        .prop_map(|(feature, longitude, version)| Event {
             feature,
-            place,
+            longitude,
             version,
         });
     let border = || option::of(0..BORDERS.len());
@@ -132,9 +132,9 @@ impl Event {
         let id = format!("f{}", self.feature);
         let version = self
             .version
-            .map(|it| format!(r#""version":{it},"#))
+            .map(|version| format!(r#""version":{version},"#))
             .unwrap_or_default();
-        let content = match self.place {
+        let content = match self.longitude {
             Some(x) => format!(
                 r#""bbox":[{x},{number},{x},{number}],"geometry":{{"type":"Point","coordinates":[{x},{number}]}}"#
             ),
@@ -170,10 +170,13 @@ struct Winner {
 impl Model {
     fn publish(&mut self, number: usize, event: Event) {
         let history = self.histories.entry(event.feature).or_default();
-        let last = history.last().and_then(|it| it.event.version);
-        let highest = history.iter().filter_map(|it| it.event.version).max();
+        let last = history.last().and_then(|winner| winner.event.version);
+        let highest = history
+            .iter()
+            .filter_map(|winner| winner.event.version)
+            .max();
         let wins = match (event.version, last, highest) {
-            _ if history.iter().any(|it| it.number == number) => false,
+            _ if history.iter().any(|winner| winner.number == number) => false,
             (Some(version), Some(last), _) => version > last,
             (Some(version), None, Some(highest)) => version >= highest,
             _ => true,
@@ -192,18 +195,20 @@ impl Model {
         self.histories.retain(|_, history| {
             let last = history.last_mut().unwrap();
             let was_in_snapshot = std::mem::replace(&mut last.is_in_snapshot, true);
-            !(last.event.place.is_none() && was_in_snapshot && self.day - last.day > 35)
+            !(last.event.longitude.is_none() && was_in_snapshot && self.day - last.day > 35)
         });
     }
 
-    /// Returns the features at some places, before some offsets.
-    fn table(&self, offsets: &Offsets, places: &Range<u8>) -> Table {
+    /// Returns the features at some longitudes, before some offsets.
+    fn table(&self, offsets: &Offsets, longitudes: &Range<u8>) -> Table {
         let mut table = Table::new();
         for (id, end) in offsets {
             for winner in self.log[*id as usize][..*end as usize].iter().flatten() {
                 let id = format!("f{}", winner.event.feature);
-                match winner.event.place {
-                    Some(place) if places.contains(&place) => table.insert(id, winner.number),
+                match winner.event.longitude {
+                    Some(longitude) if longitudes.contains(&longitude) => {
+                        table.insert(id, winner.number)
+                    }
                     _ => table.remove(&id),
                 };
             }
@@ -213,10 +218,10 @@ impl Model {
 }
 
 fn areas_of(regions: &[Range<u8>]) -> Arc<AreaSet> {
-    let area = |places: &Range<u8>| {
-        let [west, east] = [places.start, places.end].map(|it| f64::from(it) - 0.5);
+    let area = |longitudes: &Range<u8>| {
+        let [west, east] = [longitudes.start, longitudes.end].map(|edge| f64::from(edge) - 0.5);
         Area::from_bbox(
-            format!("{places:?}"),
+            format!("{longitudes:?}"),
             &Bbox::new(west, -1.0, east, 80.0).unwrap(),
         )
     };
@@ -224,12 +229,14 @@ fn areas_of(regions: &[Range<u8>]) -> Arc<AreaSet> {
 }
 
 static HANDLED: LazyLock<[Arc<AreaSet>; 3]> =
-    LazyLock::new(|| BORDERS.map(|it| areas_of(&it[..1])));
-static ROUTED: LazyLock<[Arc<AreaSet>; 3]> = LazyLock::new(|| BORDERS.map(|it| areas_of(&it)));
+    LazyLock::new(|| BORDERS.map(|regions| areas_of(&regions[..1])));
+static ROUTED: LazyLock<[Arc<AreaSet>; 3]> =
+    LazyLock::new(|| BORDERS.map(|regions| areas_of(&regions)));
 
 fn table_of(log: &ListedLog) -> Table {
-    let rows = log.rows(&log.now).into_iter();
-    rows.filter_map(|row| Some((row.entry.feature_id, row.bbox?[1] as usize)))
+    log.rows(&log.now)
+        .into_iter()
+        .filter_map(|row| Some((row.entry.feature_id, row.bbox?[1] as usize)))
         .collect()
 }
 
@@ -251,7 +258,9 @@ struct HandlerGroup {
 
 impl HandlerGroup {
     async fn stop(&mut self, is_killed: bool) {
-        if let Some(member) = self.member.take().filter(|_| !is_killed) {
+        if let Some(member) = self.member.take()
+            && !is_killed
+        {
             self.committed = member.offsets();
             member.release().await;
         }
@@ -301,13 +310,19 @@ impl HandlerGroup {
         let Range { start, end } = self.next_records(source, model, id, records).await;
         let member = self.member.as_ref().unwrap();
         member.read(source, id, end).await;
-        let got = Vec::from_iter(self.inbox.0.lock().iter().map(|it| it.position.offset));
+        let got: Vec<_> = self
+            .inbox
+            .0
+            .lock()
+            .iter()
+            .map(|change| change.position.offset)
+            .collect();
         for offset in start.max(self.exact_from[&id])..end {
-            match model.log[id as usize][offset as usize].map(|it| it.event.place) {
+            match model.log[id as usize][offset as usize].map(|winner| winner.event.longitude) {
                 // The repeat of a failed event is its next chance.
                 None if self.has_failures => {}
                 None => assert!(!got.contains(&offset), "the handler got a loser"),
-                Some(Some(place)) if BORDERS[self.border][0].contains(&place) => {
+                Some(Some(longitude)) if BORDERS[self.border][0].contains(&longitude) => {
                     assert!(got.contains(&offset), "the handler lacks a winner")
                 }
                 Some(_) => {}
@@ -482,9 +497,9 @@ impl Deployment {
     }
 
     fn check_regions(&self) {
-        for (topic, places) in self.router.topics.iter().zip(&BORDERS[self.routed_border]) {
-            let expected = self.model.table(&self.router.offsets, places);
-            assert_eq!(table_of(topic), expected, "the region {places:?}");
+        for (topic, longitudes) in self.router.topics.iter().zip(&BORDERS[self.routed_border]) {
+            let expected = self.model.table(&self.router.offsets, longitudes);
+            assert_eq!(table_of(topic), expected, "the region {longitudes:?}");
         }
     }
 }
@@ -520,10 +535,10 @@ fn play(steps: &[Step]) {
     });
 }
 
-fn publish(place: Option<u8>, version: Option<i64>) -> Step {
+fn publish(longitude: Option<u8>, version: Option<i64>) -> Step {
     Step::Publish(Event {
         feature: 0,
-        place,
+        longitude,
         version,
     })
 }

@@ -1,5 +1,5 @@
 //! Acquires assigned partitions: reads their checkpoints, plans their takeovers, and enters this
-//! member as their owner.
+//! member as their owner, in memory. The last owner is fenced only when `takeover.rs` saves them.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -24,14 +24,16 @@ impl OrderedRun {
     /// Reads the checkpoints of partitions, and adds what has happened since.
     pub(super) async fn acquire(
         &self,
-        taken: &[i32],
+        ids: &[i32],
         group: &GroupPositions,
         now: &CurrentState,
     ) -> Result<(), Fault> {
         let store = &self.checkpoints;
-        let stored = try_join_all(taken.iter().map(|id| store.read(*id))).await?;
-        let mut selections = stored.iter().flatten().map(|it| &it.selection.current);
-        let is_moved = selections.any(|name| *name != self.selection);
+        let stored = try_join_all(ids.iter().map(|id| store.read(*id))).await?;
+        let is_moved = stored
+            .iter()
+            .flatten()
+            .any(|checkpoint| checkpoint.selection.current != self.selection);
         if is_moved || stored.contains(&None) {
             store.write_outline(&self.context.selection).await?;
         }
@@ -40,7 +42,7 @@ impl OrderedRun {
         }
 
         let mut lacks_checkpoint = false;
-        for (id, stored) in taken.iter().zip(stored) {
+        for (id, stored) in ids.iter().zip(stored) {
             let mut state = self.state.lock();
             // The group can have revoked it, or an attempt before an outage has acquired it.
             let Some(MemberPartition::Acquiring(assigned)) = state.partitions().get(id) else {
@@ -52,13 +54,13 @@ impl OrderedRun {
                 Some(stored) => stored.partitions != partitions,
                 None => !topic.began_later,
             };
-            let known = AssignmentFacts {
+            let facts = AssignmentFacts {
                 has_other_partitions: was_outdated && partitions.is_some(),
                 ..AssignmentFacts::default()
             };
             let is_unknown = stored.is_none() && assigned.committed > 0;
 
-            let (mut planned, repeated) = self.acquire_one(*id, assigned, stored, known, now);
+            let (mut planned, repeated) = self.acquire_one(*id, assigned, stored, facts, now);
             planned.checkpoint.partitions = partitions;
             lacks_checkpoint |=
                 is_unknown && planned.plan != TakeoverPlan::ResyncFrom(LogPoint::Origin);
@@ -78,25 +80,26 @@ impl OrderedRun {
         id: i32,
         assigned: &AssignedOffset,
         stored: Option<PartitionCheckpoint>,
-        mut known: AssignmentFacts,
+        mut facts: AssignmentFacts,
         now: &CurrentState,
     ) -> (PlannedPartition, RepeatedRange) {
         let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
-        let mut partition = self.continue_from(id, assigned, stored, now);
+        let mut partition = self.continue_from(id, assigned, stored, &log, now);
         partition.checkpoint.select(&self.selection);
-        let found = partition.committed;
+
+        let group_offset = partition.committed;
         let group = &self.checkpoints.group;
         if let Some(label) = &assigned.label {
             // A reset to the earliest offset before the first run skips the features of the snapshot.
             let is_reset = self.has_state
                 && !partition.checkpoint.has_owner()
-                && (1..=log.start).contains(&found)
-                && !OwnOffset::default().leads_to(group, found, label);
-            known.is_offset_foreign =
+                && (1..=log.start).contains(&group_offset)
+                && !OwnOffset::default().leads_to(group, group_offset, label);
+            facts.is_offset_foreign =
                 is_reset || partition.check_offset(id, group, label, log.start, now);
         }
         if self.has_state && now.is_complete() {
-            known.has_other_state = partition.checkpoint.follow(now.repair_epoch());
+            facts.has_other_state = partition.checkpoint.follow(now.repair_epoch());
         } else if self.has_state {
             partition.checkpoint.epoch.get_or_insert(now.repair_epoch());
         }
@@ -108,12 +111,12 @@ impl OrderedRun {
         checkpoint.owner = StoredName::Known(owner);
         checkpoint.topic_id = StoredName::Known(now.span.id.clone());
         partition.delivered_to = repeated.end;
-        partition.plan_takeover(unread, known, now);
+        partition.plan_takeover(unread, facts, now);
 
         let resync = (partition.plan != TakeoverPlan::Continue).then_some(partition.done);
         let mut own = partition.checkpoint.offset.take().unwrap_or_default();
         if let Some(label) = assigned.label.clone() {
-            own.adopt(group, found, label, resync);
+            own.adopt(group, group_offset, label, resync);
             partition.checkpoint.offset = Some(own);
         }
         (partition, repeated)
@@ -125,9 +128,9 @@ impl OrderedRun {
         id: i32,
         assigned: &AssignedOffset,
         mut stored: Option<PartitionCheckpoint>,
+        log: &Range<i64>,
         now: &CurrentState,
     ) -> PlannedPartition {
-        let log = now.span.offsets.get(&id).cloned().unwrap_or_default();
         // The group is at 90, but the log ends at 20. The source goes back to the first record.
         let is_beyond = assigned.start > log.end;
         let skipped = if is_beyond {
@@ -138,14 +141,15 @@ impl OrderedRun {
 
         // The offsets of another log mean nothing. No state knows which of its features the sink
         // has, so the group begins anew, and stays incomplete.
-        let lost = stored.take_if(|stored| {
+        let old_checkpoint = stored.take_if(|stored| {
             is_beyond || matches!(&stored.topic_id, StoredName::Known(id) if !now.span.has_id(id))
         });
-        let first = || self.past.first_checkpoint(id, &skipped, &self.selection);
-        let mut checkpoint = stored.unwrap_or_else(first);
-        if let Some(lost) = lost {
-            checkpoint.gaps.has_lost_log = lost.gaps.has_lost_log || lost.has_delivered();
-            checkpoint.predecessor = lost.predecessor;
+        let mut checkpoint =
+            stored.unwrap_or_else(|| self.past.first_checkpoint(id, &skipped, &self.selection));
+        if let Some(old_checkpoint) = old_checkpoint {
+            checkpoint.gaps.has_lost_log =
+                old_checkpoint.gaps.has_lost_log || old_checkpoint.has_delivered();
+            checkpoint.predecessor = old_checkpoint.predecessor;
         }
         // Without a checkpoint, the offset alone shows that the group has passed records that are gone.
         // A plain topic reports no gap, so none may hold its offset back.
@@ -174,7 +178,7 @@ fn partitions_after_resync(
     stored: Option<&PartitionCheckpoint>,
     is_moved: bool,
 ) -> Option<usize> {
-    if !topic.is_passed(group) || topic.mixed_before.is_empty() {
+    if !topic.is_passed(group) || topic.repartitioned_at.is_empty() {
         None
     } else if is_moved {
         // The move comes first, because an added partition does not know the earlier selection.
@@ -195,35 +199,38 @@ impl PlannedPartition {
         log_start: i64,
         now: &CurrentState,
     ) -> bool {
-        let found = self.committed;
+        let group_offset = self.committed;
         let checkpoint = &mut self.checkpoint;
         let Some(own) = &checkpoint.offset else {
             return false;
         };
-        if own.leads_to(group, found, label) {
+        if own.leads_to(group, group_offset, label) {
             return false;
         }
+
         tracing::warn!(
             target: "geoclaim::stream::order::acquire",
             "a reset, an expiry or another consumer has changed the offset of the group {group} in partition {id}; resyncing from the state, so that the sink misses no change"
         );
-        self.committed = found.min(own.next);
+        self.committed = group_offset.min(own.next);
         checkpoint.delivered.first_snapshot = None;
-        let skipped = BTreeMap::from([(id, own.next..found)]);
-        checkpoint.gaps.has_missed_deletions |= own.next < found && now.has_forgotten(&skipped);
+        let skipped = BTreeMap::from([(id, own.next..group_offset)]);
+        checkpoint.gaps.has_missed_deletions |=
+            own.next < group_offset && now.has_forgotten(&skipped);
+
         // After a kill, the group was further than its checkpoint says. A reset to the earliest
         // offset refills a table, also if the log begins after the group.
         let is_forward = checkpoint.delivered.end.is_some()
-            && (1..=found).contains(&own.next)
-            && found > log_start.max(own.resynced_at);
-        if !is_forward && found <= log_start.max(checkpoint.selection.moved_before) {
+            && (1..=group_offset).contains(&own.next)
+            && group_offset > log_start.max(own.resynced_at);
+        if !is_forward && group_offset <= log_start.max(checkpoint.selection.moved_before) {
             checkpoint.repeat_moves();
         }
         !is_forward
     }
 
     /// Asks for the plan, and enters it in the checkpoint, so that it outlasts a kill.
-    fn plan_takeover(&mut self, unread: Range<i64>, known: AssignmentFacts, now: &CurrentState) {
+    fn plan_takeover(&mut self, unread: Range<i64>, facts: AssignmentFacts, now: &CurrentState) {
         let checkpoint = &mut self.checkpoint;
         // The last owner was killed before it had stored all failures, so any change can be one.
         if let Some(offset) = checkpoint.gaps.failed_from.take() {
@@ -237,6 +244,7 @@ impl PlannedPartition {
         if lacks_lists || is_move_cut_off {
             checkpoint.move_from(StoredName::Unknown);
         }
+
         // The records from before the last move are committed, so they do not come again.
         if self.done >= checkpoint.selection.moved_before {
             checkpoint.selection.ambiguous.clear();
@@ -244,6 +252,7 @@ impl PlannedPartition {
         if checkpoint.is_moving() {
             checkpoint.selection.moved_before = self.delivered_to;
         }
+
         self.plan = plan(&AssignmentFacts {
             committed: self.committed,
             log: unread,
@@ -252,7 +261,7 @@ impl PlannedPartition {
             missed_from: checkpoint.gaps.missed_from,
             has_other_selection: checkpoint.is_moving(),
             has_failures: !checkpoint.gaps.failed.is_empty(),
-            ..known
+            ..facts
         });
         if let TakeoverPlan::ResyncFrom(point) = self.plan {
             checkpoint.gaps.missed_from = Some(point);

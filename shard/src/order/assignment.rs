@@ -1,4 +1,7 @@
 //! Learns from the source which partitions this member has, and holds their offsets back during a takeover.
+//!
+//! On the polling thread, the source calls `start_labelled` for an assigned partition. For a revoked one,
+//! it calls `end_calls`, and then `release` or `release_lost`; see `common/src/kafka/source/handover.rs`.
 
 use std::{
     sync::{Arc, mpsc},
@@ -72,14 +75,17 @@ impl PositionKeeper for AssignmentListener {
 
     fn start_labelled(&self, id: i32, committed: i64, label: Option<&str>) -> i64 {
         let past = &self.run.past;
-        let committed = past.uncommitted.as_ref().map_or(committed, |it| it.get(id));
+        let committed = past
+            .uncommitted
+            .as_ref()
+            .map_or(committed, |offsets| offsets.get(id));
         let bookmarks = self.prefilter.keeper();
-        let committed = bookmarks.map_or(committed, |it| it.start(id, committed));
+        let committed = bookmarks.map_or(committed, |bookmarks| bookmarks.start(id, committed));
         // The topic can have deleted the records at the offset of the group.
         let next = self
             .resumption
             .as_ref()
-            .map_or(0, |it| super::offset_of(&it.next, id));
+            .map_or(0, |resumption| super::offset_of(&resumption.next, id));
         let start = past.start_of(id, committed).max(next);
 
         let has_label = bookmarks.is_none() && past.uncommitted.is_none();
@@ -106,7 +112,7 @@ impl PositionKeeper for AssignmentListener {
         }
         self.prefilter
             .keeper()
-            .map_or(Some(next), |it| it.advance(id, next))
+            .map_or(Some(next), |bookmarks| bookmarks.advance(id, next))
     }
 
     fn label(&self, id: i32, next: i64) -> Option<String> {

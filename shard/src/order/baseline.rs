@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::worker::Worker,
     copy::CopyContext,
-    parts::{FeatureRow, near_rows, reaches},
+    parts::{near_rows, reaches},
     state::{CurrentState, ForgottenDeletions},
 };
 
@@ -40,12 +40,14 @@ impl Baseline {
         now: &CurrentState,
         offsets: &Offsets,
     ) -> Result<Self, Fault> {
-        let state = now.nearest(offsets).await?;
-        let (state, _pin) = state.pin().await?;
+        let (state, _pin) = now.nearest(offsets).await?.pin().await?;
         let outline = SelectionOutline::of(&context.selection);
         let offsets = offsets.clone();
-        let read = move |state, worker: &_| Self::of_snapshot(state, &offsets, &outline, worker);
-        state.read(&context.progress, read).await
+        state
+            .read(&context.progress, move |state, worker| {
+                Self::of_snapshot(state, &offsets, &outline, worker)
+            })
+            .await
     }
 
     fn of_snapshot(
@@ -54,19 +56,29 @@ impl Baseline {
         outline: &SelectionOutline,
         worker: &Worker,
     ) -> Result<Self, Fault> {
-        let tail = Offsets::from_iter(state.tail().into_iter().map(|(id, at)| (id, at.start)));
+        let tail = state
+            .tail()
+            .into_iter()
+            .map(|(id, range)| (id, range.start))
+            .collect();
         for (id, range) in &mut state.span.offsets {
             range.end = offset_of(offsets, *id).max(offset_of(&tail, *id));
         }
+
         let mut journal = EventJournal::new(worker.spool())?;
-        let add = |row: FeatureRow| {
-            let is_near = outline.is_near(&row);
-            let entry = state.adopt(row.entry);
-            let base = JournalEntry::of_state(&entry, is_near);
-            journal.set_base(&entry.feature_id, &base)
-        };
-        let parts = &state.manifest.parts;
-        near_rows(&state.snapshots, parts, Some(&outline.areas), worker, add)?;
+        near_rows(
+            &state.snapshots,
+            &state.manifest.parts,
+            Some(&outline.areas),
+            worker,
+            |row| {
+                let is_near = outline.is_near(&row);
+                let entry = state.adopt(row.entry);
+                let base = JournalEntry::of_state(&entry, is_near);
+                journal.set_base(&entry.feature_id, &base)
+            },
+        )?;
+
         Ok(Self {
             reached: tail.clone(),
             histories: Histories {
@@ -112,21 +124,24 @@ impl Baseline {
     ) -> Result<(), Fault> {
         worker.begin("records read");
         let areas = Arc::clone(&self.outline.areas);
-        let keeps = move |envelope: &_| reaches(envelope, Some(&areas));
-        let add = |row: FeatureRow| {
-            let mut entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
-            entry.is_fresh = row.entry.is_fresh(self.histories.snapshot.latest());
-            self.histories.journal.add(&row.entry.feature_id, &entry)
-        };
-        let is_whole = self.state.rows_in(ranges, keeps, worker, add)?;
+        let is_whole = self.state.rows_in(
+            ranges,
+            move |envelope| reaches(envelope, Some(&areas)),
+            worker,
+            |row| {
+                let mut entry = JournalEntry::of_state(&row.entry, self.outline.is_near(&row));
+                entry.postdates_snapshot = row.entry.postdates(self.histories.snapshot.latest());
+                self.histories.journal.add(&row.entry.feature_id, &entry)
+            },
+        )?;
         self.histories.is_complete &= is_whole;
         Ok(())
     }
 
     fn ranges_to(&self, ends: &Offsets) -> BTreeMap<i32, Range<i64>> {
-        let ranges = ends
-            .iter()
-            .map(|(id, end)| (*id, offset_of(&self.reached, *id)..*end));
-        ranges.filter(|(_, range)| !range.is_empty()).collect()
+        ends.iter()
+            .map(|(id, end)| (*id, offset_of(&self.reached, *id)..*end))
+            .filter(|(_, range)| !range.is_empty())
+            .collect()
     }
 }

@@ -179,7 +179,7 @@ impl PartitionCheckpoint {
     /// Begins a move, unless the checkpoint has this selection.
     pub(super) fn select(&mut self, selection: &StoredName) {
         let history = &mut self.selection;
-        // Earlier releases have not listed them.
+        // A checkpoint of an earlier release counts its moves, but lists no former selections.
         let is_unlisted = history.moves > 0 && history.former.is_empty();
         if is_unlisted || history.former.len() > FORMER_SELECTIONS {
             history.former = [StoredName::Unknown].into();
@@ -341,7 +341,7 @@ mod tests {
             (0..=moves).for_each(|n| checkpoint.select(&name(&n.to_string())));
             checkpoint.selection.earlier.clear();
             checkpoint.repeat_moves();
-            Vec::from_iter(checkpoint.selection.earlier)
+            checkpoint.selection.earlier.into_iter().collect::<Vec<_>>()
         };
         assert_eq!(earlier_after(0, 0), []);
         assert_eq!(earlier_after(0, 2), ["0", "1"].map(name));

@@ -42,7 +42,7 @@ pub(crate) struct GroupPast {
     pub(crate) was_unordered: bool,
     /// Where a start from the state begins the partitions without an offset.
     pub(crate) first: Offsets,
-    /// Takes the place of the offsets, in a job without a group.
+    /// Replaces the committed offsets, in a job without a group.
     pub(crate) uncommitted: Option<Arc<UncommittedOffsets>>,
 }
 
@@ -68,9 +68,12 @@ impl CheckpointStore {
         group: &str,
         continues: bool,
     ) -> Self {
-        let store = continues.then(|| context.store.clone());
         Self {
-            store: store.unwrap_or_else(|| Arc::new(InMemory::new())),
+            store: if continues {
+                context.store.clone()
+            } else {
+                Arc::new(InMemory::new())
+            },
             group: group.to_owned(),
             folder: state.snapshots.folder.to_string(),
             unstored: Arc::new(InMemory::new()),
@@ -90,7 +93,10 @@ impl CheckpointStore {
         let predecessor = stored.as_ref().map(PartitionCheckpoint::digest);
         let unstored = StoredJson::new(&self.unstored, key).read().await?;
         let latest = unstored.intact()?.or(stored);
-        Ok(latest.map(|it| PartitionCheckpoint { predecessor, ..it }))
+        Ok(latest.map(|checkpoint| PartitionCheckpoint {
+            predecessor,
+            ..checkpoint
+        }))
     }
 
     /// Writes a checkpoint. Returns [`FaultKind::Fenced`] if another member has acquired it.
@@ -99,17 +105,18 @@ impl CheckpointStore {
         id: i32,
         own: &PartitionCheckpoint,
     ) -> Result<WritePermission, Fault> {
-        let replace = |stored: Option<PartitionCheckpoint>| {
-            if stored.is_none_or(|it| it.owner == own.owner || Some(it.digest()) == own.predecessor)
-            {
+        self.update(&id.to_string(), |stored: Option<PartitionCheckpoint>| {
+            if stored.is_none_or(|checkpoint| {
+                checkpoint.owner == own.owner || Some(checkpoint.digest()) == own.predecessor
+            }) {
                 return Ok(Some(own.within(FILE_BYTES)));
             }
             let detail = format!(
                 "cannot save the checkpoint of partition {id}: another member has acquired it"
             );
             Err(Fault::new(FaultKind::Fenced, detail))
-        };
-        self.update(&id.to_string(), replace).await
+        })
+        .await
     }
 
     pub(super) async fn read_topic(&self) -> Result<Option<GroupTopic>, Fault> {
@@ -118,10 +125,14 @@ impl CheckpointStore {
 
     /// Stores what the group knows of its topic. Returns that of another member, if it was first.
     pub(super) async fn agree_on(&self, own: GroupTopic) -> Result<GroupTopic, Fault> {
-        let is_same =
-            |it: GroupTopic| it.topic_id == own.topic_id && it.partitions == own.partitions;
-        let replace = |stored: Option<_>| Ok((!stored.is_some_and(is_same)).then(|| own.clone()));
-        self.update(TOPIC_FILE, replace).await.map(drop)?;
+        self.update(TOPIC_FILE, |stored: Option<GroupTopic>| {
+            let differs = stored.is_none_or(|topic| {
+                topic.topic_id != own.topic_id || topic.partitions != own.partitions
+            });
+            Ok(differs.then(|| own.clone()))
+        })
+        .await
+        .map(drop)?;
         Ok(self.read_topic().await?.unwrap_or(own))
     }
 
@@ -129,9 +140,9 @@ impl CheckpointStore {
     #[cfg(feature = "kafka")]
     pub(super) async fn has_read(&self, topic: &str) -> Result<bool, Fault> {
         let folder = crate::parts::Snapshots::of(&self.store, topic, None).folder;
-        let key = self.key_in(folder.as_ref(), "0");
+        let key = group_file(folder.as_ref(), &self.group, "0");
         let file = StoredJson::<PartitionCheckpoint>::new(&self.store, key);
-        Ok(matches!(file.read().await?, JsonContent::Found(it) if it.has_owner()))
+        Ok(matches!(file.read().await?, JsonContent::Found(checkpoint) if checkpoint.has_owner()))
     }
 
     /// Saves the offsets of trimmed records for the next takeover, before a position that is not
@@ -145,23 +156,27 @@ impl CheckpointStore {
         let name = StoredName::Known(name_of(selection.shape()));
         self.write_outline(selection).await?;
         for (id, range) in missed {
-            let stored = self.read(*id).await?;
-            let known = stored.unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
-            let add = |stored: Option<PartitionCheckpoint>| {
-                let mut checkpoint = stored.unwrap_or_else(|| known.clone());
+            let fallback = self
+                .read(*id)
+                .await?
+                .unwrap_or_else(|| past.first_checkpoint(*id, range, &name));
+            self.update(&id.to_string(), |stored: Option<PartitionCheckpoint>| {
+                let mut checkpoint = stored.unwrap_or_else(|| fallback.clone());
                 checkpoint.gaps.miss_from(range.start);
                 Ok(Some(checkpoint.within(FILE_BYTES)))
-            };
-            self.update(&id.to_string(), add).await.map(drop)?;
+            })
+            .await
+            .map(drop)?;
         }
         Ok(())
     }
 
     pub(super) async fn write_outline(&self, selection: &Selection) -> Result<(), Fault> {
-        let outline = |_| Ok(Some(StoredOutline::of(selection)));
-        self.update(&name_of(selection.shape()), outline)
-            .await
-            .map(drop)
+        self.update(&name_of(selection.shape()), |_| {
+            Ok(Some(StoredOutline::of(selection)))
+        })
+        .await
+        .map(drop)
     }
 
     pub(super) async fn read_outline(
@@ -175,6 +190,7 @@ impl CheckpointStore {
         let Some(mut stored) = self.find::<StoredOutline>(name).await? else {
             return Ok(SelectionOutline::unknown());
         };
+
         // In a dataset, a filter depends on the types that the columns had at its time.
         if stored.filter.is_some()
             && is_dataset(&context.store, context.connection.topic_name()).await?
@@ -197,11 +213,7 @@ impl CheckpointStore {
     }
 
     fn key(&self, name: &str) -> Path {
-        self.key_in(&self.folder, name)
-    }
-
-    fn key_in(&self, folder: &str, name: &str) -> Path {
-        group_file(folder, &self.group, name)
+        group_file(&self.folder, &self.group, name)
     }
 
     /// Changes a file. If the store allows this client to read only, keeps the result in memory.
@@ -215,9 +227,12 @@ impl CheckpointStore {
             self.unstored.delete(&self.key(name)).await?;
             return Ok(Ok(()));
         };
-        let is_same = |it: &Notice| matches!(it, Notice::UnnotedGroup { .. });
+
         if let Some(notices) = self.notices.lock().take()
-            && !notices.all().iter().any(is_same)
+            && !notices
+                .all()
+                .iter()
+                .any(|notice| matches!(notice, Notice::UnnotedGroup { .. }))
         {
             let cause = refusal.one_line();
             notices.give(Notice::UnnotedGroup { cause });

@@ -15,7 +15,7 @@ use geoclaim_consumer::sink::{Change, Effect};
 use super::journal::EventJournal;
 
 /// Number of features below which none is forgotten.
-const KEPT: usize = 25_000;
+const MIN_FEATURES: usize = 25_000;
 
 /// The latest change of a feature that is on its way to the sink.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +62,7 @@ impl FeatureDelivery {
         match self.done {
             Some((event, _)) if event == event_hash(&change.event_id) => Some(Effect::Duplicate),
             // The change has waited for its body while a later one has passed.
-            Some((_, at)) if change.position.is_before(&at) => Some(Effect::Stale),
+            Some((_, position)) if change.position.is_before(&position) => Some(Effect::Stale),
             _ => (change.state().is_none() && !self.is_held).then_some(Effect::NotStored),
         }
     }
@@ -77,7 +77,7 @@ impl FeatureDelivery {
 pub(super) struct Deliveries {
     features: HashMap<Box<str>, FeatureDelivery>,
     /// Number of features after some were last forgotten.
-    kept: usize,
+    len_after_pruning: usize,
 }
 
 impl Deliveries {
@@ -89,7 +89,7 @@ impl Deliveries {
         self.features.get_mut(id)
     }
 
-    /// Announces a change. Its `was_held` counts only for a feature that is not known better.
+    /// Announces a change. Its `was_held` counts only for a feature without a recent change.
     pub(super) fn announce(&mut self, id: &str, awaited: AwaitedChange) {
         let first = FeatureDelivery {
             awaited,
@@ -106,37 +106,42 @@ impl Deliveries {
         mut journal: Option<&mut EventJournal>,
         is_done: impl Fn(&AwaitedChange) -> bool,
     ) {
-        if self.features.len() <= 2 * self.kept.max(KEPT) {
+        if self.features.len() <= 2 * self.len_after_pruning.max(MIN_FEATURES) {
             return;
         }
-        self.features.retain(|id, it| {
-            if it.is_open() || !is_done(&it.awaited) {
-                true
-            } else if it.is_held {
-                !it.awaited.is_near
-            } else {
-                let mark = |to: &mut EventJournal| to.mark_outside(id, it.awaited.event).is_ok();
-                it.awaited.is_near && !journal.as_deref_mut().is_some_and(mark)
+
+        self.features.retain(|id, delivery| {
+            let change = &delivery.awaited;
+            if delivery.is_open() || !is_done(change) {
+                return true;
             }
+            // The journal counts a near feature as one that the sink has. Keep those for which that is wrong.
+            if delivery.is_held {
+                return !change.is_near;
+            }
+            change.is_near
+                && journal
+                    .as_mut()
+                    .is_none_or(|journal| journal.mark_outside(id, change.event).is_err())
         });
-        self.kept = self.features.len();
+        self.len_after_pruning = self.features.len();
     }
 
     /// Forgets the features of a partition, which another member can change from now on. Returns
     /// those with a call that runs, or has ended within some time.
     pub(super) fn release(&mut self, partition: i32, within: Duration) -> Vec<String> {
-        let mut called = Vec::new();
-        let released = self
+        let mut ids = Vec::new();
+        for (id, delivery) in self
             .features
-            .extract_if(|_, known| known.awaited.partition == partition);
-        for (id, known) in released {
-            match known.call {
+            .extract_if(|_, delivery| delivery.awaited.partition == partition)
+        {
+            match delivery.call {
                 LastCall::None => {}
                 LastCall::Ended(since) if since.elapsed() >= within => {}
-                LastCall::Running | LastCall::Ended(_) => called.push(id.into()),
+                LastCall::Running | LastCall::Ended(_) => ids.push(id.into()),
             }
         }
-        called.sort_unstable();
-        called
+        ids.sort_unstable();
+        ids
     }
 }

@@ -1,14 +1,13 @@
 //! Where a group begins that starts from the state. Its takeover treats the earlier records as trimmed.
 
-use std::collections::BTreeMap;
-
 use futures_util::future::try_join_all;
-use geoclaim_common::{Fault, stream::GroupPosition};
+use geoclaim_common::Fault;
 
 use super::{
     Offsets,
     checkpoint::StoredName,
     checkpoint_store::{CheckpointStore, GroupPast},
+    group_topic::GroupPositions,
 };
 use crate::state::CurrentState;
 
@@ -20,21 +19,22 @@ impl CheckpointStore {
     pub(crate) async fn first_offsets(
         &self,
         now: &CurrentState,
-        group: &BTreeMap<i32, GroupPosition>,
+        group: &GroupPositions,
         past: &GroupPast,
     ) -> Result<Offsets, Fault> {
         let mut unread = group.clone();
-        unread.retain(|_, at| at.next == at.missed);
-        let stored = try_join_all(unread.keys().map(|id| self.read(*id))).await?;
+        unread.retain(|_, position| position.next == position.missed);
+        let checkpoints = try_join_all(unread.keys().map(|id| self.read(*id))).await?;
         let has_offsets = unread.len() < group.len() || !past.committed.is_empty();
-        if !has_offsets && stored.iter().all(Option::is_none) {
+        if !has_offsets && checkpoints.iter().all(Option::is_none) {
             return Ok(now.manifest.offsets.clone());
         }
+
         let mut first = Offsets::new();
-        for ((id, at), checkpoint) in unread.into_iter().zip(stored) {
+        for ((id, position), checkpoint) in unread.into_iter().zip(checkpoints) {
             if let Some(checkpoint) = checkpoint
-                && matches!(&checkpoint.topic_id, StoredName::Known(it) if now.span.has_id(it))
-                && checkpoint.delivered.began <= at.end
+                && matches!(&checkpoint.topic_id, StoredName::Known(topic_id) if now.span.has_id(topic_id))
+                && checkpoint.delivered.began <= position.end
             {
                 first.insert(id, checkpoint.delivered.began);
             }

@@ -1,7 +1,8 @@
 //! What all members of a group must agree on about their topic. The store has one such file.
 //!
 //! After partitions were added, a feature can have records in two of them, and so two members can
-//! pass it on. When the group has read these *mixed* records, each partition resyncs once.
+//! pass it on. When the group has read all records from before this repartitioning, each partition
+//! resyncs once.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ pub(super) struct GroupTopic {
     /// Number of partitions.
     pub(super) partitions: usize,
     /// The ends of the log when all writers had noticed that number. Empty if it has not changed.
-    pub(super) mixed_before: Offsets,
+    #[serde(rename = "mixed_before")]
+    pub(super) repartitioned_at: Offsets,
     /// Whether the group has begun after them, so that its first delivery is its resync.
     pub(super) began_later: bool,
     /// Whether the group has come from another topic with the same features. No resync repairs that.
@@ -31,24 +33,25 @@ pub(super) struct GroupTopic {
 impl GroupTopic {
     /// Returns whether a partition still needs its resync for the added partitions.
     pub(super) fn awaits_resync(&self, checkpoint: &PartitionCheckpoint) -> bool {
-        !self.mixed_before.is_empty() && checkpoint.partitions != Some(self.partitions)
+        !self.repartitioned_at.is_empty() && checkpoint.partitions != Some(self.partitions)
     }
 
-    /// Returns whether the group has read all mixed records.
+    /// Returns whether the group has read all records from before partitions were added.
     pub(super) fn is_passed(&self, group: &GroupPositions) -> bool {
-        group
-            .iter()
-            .all(|(id, at)| at.next >= at.end || !self.is_mixed(*id, at.next))
+        group.iter().all(|(id, position)| {
+            position.next >= position.end || !self.precedes_repartitioning(*id, position.next)
+        })
     }
 
-    pub(super) fn is_mixed(&self, partition: i32, offset: i64) -> bool {
-        !self.mixed_before.is_empty() && offset < offset_of(&self.mixed_before, partition)
+    /// Returns whether a record can have been written for a smaller number of partitions.
+    pub(super) fn precedes_repartitioning(&self, partition: i32, offset: i64) -> bool {
+        !self.repartitioned_at.is_empty() && offset < offset_of(&self.repartitioned_at, partition)
     }
 
     /// Returns whether a record shows further partitions, or another partitioner.
-    pub(super) fn is_unexpected(&self, feature: &str, at: LogPosition) -> bool {
+    pub(super) fn is_unexpected(&self, feature: &str, position: LogPosition) -> bool {
         self.partitions > 0
-            && partition_of_key(feature.as_bytes(), self.partitions) != at.partition
-            && !self.is_mixed(at.partition, at.offset)
+            && partition_of_key(feature.as_bytes(), self.partitions) != position.partition
+            && !self.precedes_repartitioning(position.partition, position.offset)
     }
 }

@@ -65,10 +65,21 @@ struct EarlierEntries {
     has_later: bool,
 }
 
+/// What the snapshot says about a record. In the examples, it ends at offset 100.
+#[derive(Clone, Copy)]
+enum SnapshotView<'a> {
+    /// The record is at 130, so the snapshot has its past.
+    Behind,
+    /// The record is at 70, and the snapshot still has the change at 60, so the record has lost.
+    Overruling,
+    /// The record is at 70, and the snapshot has its future: the change at 90, or no entry.
+    Ahead(Option<&'a JournalEntry>),
+}
+
 impl Histories {
     /// Judges a record, and adds it to the journal if it wins. The journal must have all records before it.
     ///
-    /// A redriven record has an `original`, which has counted in its place.
+    /// A redriven record has an `original`, the position at which its event has counted.
     /// In the examples, the snapshot ends at offset 100.
     pub(super) fn judge(
         &mut self,
@@ -78,69 +89,80 @@ impl Histories {
     ) -> Result<Judgement, Fault> {
         let links = self.journal.links(id)?;
         let base = self.journal.read(links.base)?.map(|(entry, _)| entry);
-        let at = record.position;
-        let is_in_snapshot = self.is_in_snapshot(at.partition, at.offset);
-        let earlier = self.entries_before(links.last, at, base.is_some())?;
+        let position = record.position;
+        let is_in_snapshot = self.is_in_snapshot(position.partition, position.offset);
+        let earlier = self.entries_before(links.last, position, base.is_some())?;
+
         // The journal begins with the near features. One that enters can have a higher version far
         // away. The earlier records count too: only if they have won do they tell where it was.
-        let lacking = base.is_none().then(|| self.unread_part(id)).flatten();
-        let is_fresh = record.is_fresh && earlier.records.iter().all(|it| it.is_fresh);
-        if let Some(part) = lacking.filter(|_| !is_fresh || is_in_snapshot || original.is_some()) {
+        let missing_part = if base.is_none() {
+            self.unread_part(id)
+        } else {
+            None
+        };
+        let are_all_new = record.postdates_snapshot
+            && earlier.records.iter().all(|entry| entry.postdates_snapshot);
+        if let Some(part) = missing_part
+            && (!are_all_new || is_in_snapshot || original.is_some())
+        {
             return Ok(Judgement::NeedsPart(part));
         }
-        // The record is at 70, and the snapshot has the change at 90. That entry is then the future of
-        // the record, and not its past. With the change at 60, the record has lost.
-        let is_ahead = is_in_snapshot && base.as_ref().is_none_or(|it| it.is_from(at));
-        let future = base.as_ref().filter(|_| is_ahead);
-        // The snapshot has no trace of a deletion at 80 that it has dropped, but the sink needs it.
-        let is_dropped = |it: &JournalEntry| it.is_deletion && self.snapshot.drops(it.position);
-        let may_win = |record: &JournalEntry| match future {
-            _ if !is_ahead => !is_in_snapshot,
-            _ if is_dropped(record) => true,
-            // The snapshot has judged its records already, and lists the events that have won.
-            Some(last) => last.may_follow(record),
-            // It has forgotten the feature, which a late event at 85 must not bring back.
-            None => self.snapshot.forgotten.is_empty(),
-        };
-        let mut before = if is_ahead {
-            earlier.folded
+
+        // Replay the earlier records, to get the last change before this one.
+        let (view, mut before) = if !is_in_snapshot {
+            (SnapshotView::Behind, earlier.folded.or(base.clone()))
+        } else if base.as_ref().is_none_or(|base| base.is_from(position)) {
+            (SnapshotView::Ahead(base.as_ref()), earlier.folded)
         } else {
-            earlier.folded.filter(|_| !is_in_snapshot).or(base.clone())
+            (SnapshotView::Overruling, base.clone())
         };
         // A deletion at 80 counts for the record at 130, unless a snapshot up to 130 has dropped it.
-        for next in earlier.records.iter().filter(|it| may_win(it)) {
-            before.take_if(|it| it.is_forgotten(&mut self.forgotten, next.position));
-            before = next.onto(before);
+        for next in &earlier.records {
+            if self.may_win(next, view) {
+                before =
+                    before.filter(|last| !last.is_forgotten(&mut self.forgotten, next.position));
+                before = next.onto(before);
+            }
         }
-        before.take_if(|it| it.is_forgotten(&mut self.forgotten, at));
+        before = before.filter(|last| !last.is_forgotten(&mut self.forgotten, position));
         if self.forgotten.waiting.is_some() {
             return Ok(Judgement::NeedsSnapshots);
         }
 
-        let ruling = match record.ruling(before.as_ref(), original.unwrap_or(at)) {
-            // The record at 90 itself. It wins whatever the journal says, so that the sink ends right.
-            _ if future.is_some_and(|it| it.position.offset == at.offset) => Ruling::Wins,
-            // Version 4 at 70 has lost against version 9 at 20, which the log no longer has.
-            Ruling::Wins if !may_win(record) => Ruling::Loses,
-            // A complete history has counted the original. It looks new only if it is very old.
-            Ruling::Wins if original.is_some() && self.is_complete => Ruling::Loses,
-            ruling => ruling,
-        };
-        let was_near = match &before {
-            Some(before) if before.is_near => Some(true),
+        let mut ruling = record.ruling(before.as_ref(), original.unwrap_or(position));
+        if let SnapshotView::Ahead(Some(last)) = view
+            && last.position.offset == position.offset
+        {
+            // The snapshot has this very record. It wins whatever the journal says, so that the sink ends right.
+            ruling = Ruling::Wins;
+        } else if ruling == Ruling::Wins
+            && (!self.may_win(record, view) || (original.is_some() && self.is_complete))
+        {
+            // Version 4 at 70 has lost against version 9 at 20, which the log no longer has. Or a
+            // complete history has counted the original, which looks new only because it is very old.
+            ruling = Ruling::Loses;
+        }
+
+        let was_near = if before.as_ref().is_some_and(|last| last.is_near) {
+            Some(true)
+        } else if !self.is_complete && before == base {
             // The lost records 100..120 can have brought the feature near.
-            _ if !self.is_complete && before == base => None,
-            // So can the trimmed records before 70, unless the feature has had only one change.
-            _ if is_ahead && future.is_none_or(|it| !it.history.earlier.is_empty()) => None,
-            // Or it has had others, which the snapshot has forgotten with this deletion.
-            _ if is_ahead && is_dropped(record) => None,
-            _ => Some(false),
+            None
+        } else if let SnapshotView::Ahead(last) = view
+            && (last.is_none_or(|last| !last.history.earlier.is_empty()) || self.is_dropped(record))
+        {
+            // So can the trimmed records before 70, if the feature has had several changes, or if the
+            // snapshot has forgotten them with this deletion.
+            None
+        } else {
+            Some(false)
         };
+
         // A folded entry hides those before it, so it must not follow one of a later record.
         let can_fold = earlier.read >= FOLDED_FROM && !earlier.has_later;
         if can_fold && let Some(mut folded) = before {
-            folded.folded_to = Some((at.partition, at.offset - 1));
-            folded.is_fresh = lacking.is_some();
+            folded.folded_to = Some((position.partition, position.offset - 1));
+            folded.postdates_snapshot = missing_part.is_some();
             self.journal.add(id, &folded)?;
         }
         if ruling == Ruling::Wins {
@@ -149,7 +171,26 @@ impl Histories {
         Ok(Judgement::Ruled { ruling, was_near })
     }
 
-    /// Returns the part of the index that a record of a feature waits for, unless it is fresh.
+    /// Returns whether the snapshot leaves it possible that a record has won.
+    fn may_win(&self, record: &JournalEntry, view: SnapshotView<'_>) -> bool {
+        match view {
+            SnapshotView::Behind => true,
+            SnapshotView::Overruling => false,
+            // The snapshot has no trace of a deletion that it has dropped, but the sink needs it.
+            SnapshotView::Ahead(_) if self.is_dropped(record) => true,
+            // The snapshot has judged its records already, and lists the events that have won.
+            SnapshotView::Ahead(Some(last)) => last.may_follow(record),
+            // It has forgotten the feature, which a late event must not bring back.
+            SnapshotView::Ahead(None) => self.snapshot.forgotten.is_empty(),
+        }
+    }
+
+    /// Returns whether a record is a deletion that the snapshot no longer lists.
+    fn is_dropped(&self, record: &JournalEntry) -> bool {
+        record.is_deletion && self.snapshot.drops(record.position)
+    }
+
+    /// Returns the part of the index that a record of a feature waits for, unless it postdates the snapshot.
     pub(super) fn lacking_part(&mut self, id: &str) -> Option<usize> {
         let part = self.unread_part(id)?;
         // `judge` reports an error of the journal.
@@ -180,35 +221,39 @@ impl Histories {
     fn entries_before(
         &self,
         mut link: u64,
-        at: LogPosition,
+        position: LogPosition,
         has_base: bool,
     ) -> Result<EarlierEntries, Fault> {
-        let side = self.is_in_snapshot(at.partition, at.offset);
-        let mut found = EarlierEntries::default();
+        let is_in_snapshot = self.is_in_snapshot(position.partition, position.offset);
+        let mut earlier = EarlierEntries::default();
         while let Some((entry, next)) = self.journal.read(link)? {
             link = next;
-            found.read += 1;
-            let (partition, offset) = entry.folded_to.unwrap_or(entry.place());
-            if partition == at.partition && offset >= at.offset {
-                found.has_later = true;
-            } else if self.is_in_snapshot(partition, offset) != side {
-                found.has_later |= side;
+            earlier.read += 1;
+            let (partition, offset) = entry.folded_to.unwrap_or(entry.partition_and_offset());
+            if partition == position.partition && offset >= position.offset {
+                earlier.has_later = true;
+            } else if self.is_in_snapshot(partition, offset) != is_in_snapshot {
+                earlier.has_later |= is_in_snapshot;
             } else if entry.folded_to.is_none() {
-                found.records.push(entry);
-            } else if !(entry.is_fresh && has_base) {
-                let is_new = |it: &JournalEntry| {
-                    it.position.partition != partition || it.position.offset > offset
-                };
-                found.records.retain(is_new);
-                found.folded = Some(entry);
+                earlier.records.push(entry);
+            } else if !(entry.postdates_snapshot && has_base) {
+                earlier.records.retain(|record| {
+                    record.position.partition != partition || record.position.offset > offset
+                });
+                earlier.folded = Some(entry);
                 break;
             }
         }
+
         // Records that were read again have two entries.
-        found.records.sort_by_key(JournalEntry::place);
-        found.records.dedup_by_key(|it| it.place());
-        found.records = in_order_of_time(found.records, |it| it.position);
-        Ok(found)
+        earlier
+            .records
+            .sort_by_key(JournalEntry::partition_and_offset);
+        earlier
+            .records
+            .dedup_by_key(|record| record.partition_and_offset());
+        earlier.records = in_order_of_time(earlier.records, |record| record.position);
+        Ok(earlier)
     }
 }
 
@@ -219,18 +264,18 @@ impl JournalEntry {
             position: entry.position,
             is_deletion: entry.content.is_none(),
             is_near,
-            is_fresh: false,
+            postdates_snapshot: false,
             folded_to: None,
         }
     }
 
-    fn place(&self) -> (i32, i64) {
+    fn partition_and_offset(&self) -> (i32, i64) {
         (self.position.partition, self.position.offset)
     }
 
     /// Returns whether the change is at a position, or after it in its partition.
-    fn is_from(&self, at: LogPosition) -> bool {
-        self.position.partition == at.partition && self.position.offset >= at.offset
+    fn is_from(&self, position: LogPosition) -> bool {
+        self.position.partition == position.partition && self.position.offset >= position.offset
     }
 
     /// Returns whether the event of a record can be an earlier change in this history.
@@ -248,20 +293,25 @@ impl JournalEntry {
     }
 
     /// Returns whether this is a deletion that the state has dropped before a position.
-    pub(crate) fn is_forgotten(&self, state: &mut ForgottenDeletions, at: LogPosition) -> bool {
-        self.is_deletion && state.includes(self.position, at)
+    pub(crate) fn is_forgotten(
+        &self,
+        state: &mut ForgottenDeletions,
+        position: LogPosition,
+    ) -> bool {
+        self.is_deletion && state.includes(self.position, position)
     }
 
     /// Applies the rule to this record, as if it were at a position.
-    pub(crate) fn ruling(&self, before: Option<&Self>, at: LogPosition) -> Ruling {
+    pub(crate) fn ruling(&self, before: Option<&Self>, position: LogPosition) -> Ruling {
         let Some(before) = before else {
             return Ruling::Wins;
         };
         // Partitions are read side by side, so only the times order the records of two.
         let last = before.position;
-        let is_elsewhere = last.partition >= 0 && last.partition != at.partition;
+        let is_elsewhere = last.partition >= 0 && last.partition != position.partition;
         before.history.judge(Arrival {
-            is_overtaken: at.is_before(&last) || (is_elsewhere && at.timestamp < last.timestamp),
+            is_overtaken: position.is_before(&last)
+                || (is_elsewhere && position.timestamp < last.timestamp),
             ..self.arrival()
         })
     }
@@ -271,7 +321,7 @@ impl JournalEntry {
         if self.ruling(before.as_ref(), self.position) != Ruling::Wins {
             return before;
         }
-        let before = before.map(|it| it.history);
+        let before = before.map(|last| last.history);
         Some(Self {
             history: FeatureHistory::after(before.as_ref(), self.arrival()),
             ..*self

@@ -12,8 +12,10 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::SubmittedRecord;
 
-use crate::parts::failed;
-use crate::state::{IdTable, IdValue};
+use crate::{
+    parts::failed,
+    state::{IdTable, IdValue},
+};
 
 /// Size of the table of features that stays in memory, in bytes.
 const TABLE_BYTES: usize = 32 << 20;
@@ -32,16 +34,17 @@ pub(crate) struct JournalEntry {
     pub(crate) is_deletion: bool,
     /// Whether the change may put the feature into the selection.
     pub(crate) is_near: bool,
-    /// Whether the snapshot has no say on the record, because it has no version, and its event id
-    /// was generated later. A fresh result has only such records, and lacks the snapshot's entry.
-    pub(crate) is_fresh: bool,
+    /// Whether the record has no version, and its event id was generated after the snapshot. It then
+    /// neither repeats an event of the snapshot nor loses to one. For a folded entry: whether it has
+    /// only such records, and lacks the entry of the snapshot.
+    pub(crate) postdates_snapshot: bool,
     /// For the result of all earlier entries, the partition and the offset of the last record.
     pub(crate) folded_to: Option<(i32, i64)>,
 }
 
-/// Returns when the event id of a record was generated, unless it has a version. The record is
-/// [fresh](JournalEntry::is_fresh) for a snapshot that is older.
-pub(super) fn fresh_since(record: &SubmittedRecord<'_>) -> Option<Timestamp> {
+/// Returns when the event id of a record was generated, unless it has a version. The record
+/// [postdates](JournalEntry::postdates_snapshot) each snapshot that is older.
+pub(super) fn originated_at(record: &SubmittedRecord<'_>) -> Option<Timestamp> {
     if record.identity.version.is_some() {
         return None;
     }
@@ -57,7 +60,7 @@ impl JournalEntry {
             position: record.position,
             is_deletion: record.is_deletion,
             is_near: record.is_near,
-            is_fresh: fresh_since(record) > Some(snapshot_time),
+            postdates_snapshot: originated_at(record) > Some(snapshot_time),
             folded_to: None,
         }
     }
@@ -172,12 +175,15 @@ impl EventJournal {
         id: &str,
         change: impl FnOnce(&mut FeatureLinks, &mut ScratchFile) -> io::Result<()>,
     ) -> Result<(), Fault> {
-        let updated = self.features.update(id, |value| {
-            let mut links = FeatureLinks::decode(value);
-            change(&mut links, &mut self.entries)?;
-            Ok(Some(links.encode()).filter(|new| Some(*new) != value))
-        });
-        updated.map(drop).map_err(failed)
+        self.features
+            .update(id, |value| {
+                let mut links = FeatureLinks::decode(value);
+                change(&mut links, &mut self.entries)?;
+                let new_value = Some(links.encode());
+                Ok(if new_value == value { None } else { new_value })
+            })
+            .map(drop)
+            .map_err(failed)
     }
 }
 
@@ -200,8 +206,9 @@ fn entry_of(mut from: &[u8]) -> (JournalEntry, u64) {
         is_folded,
         is_deletion,
         is_near,
-        is_fresh,
+        postdates_snapshot,
     ] = std::array::from_fn(|bit| flags >> bit & 1 == 1);
+
     let position = LogPosition {
         partition: from.get_i32_le(),
         offset: from.get_i64_le(),
@@ -216,12 +223,13 @@ fn entry_of(mut from: &[u8]) -> (JournalEntry, u64) {
         },
         earlier: vec![0; from.get_u16_le().into()],
     };
+
     let entry = JournalEntry {
         history,
         position,
         is_deletion,
         is_near,
-        is_fresh,
+        postdates_snapshot,
         folded_to,
     };
     (entry, before)
@@ -253,9 +261,10 @@ fn header_of(entry: &JournalEntry, before: u64) -> [u8; HEADER_BYTES] {
         entry.folded_to.is_some(),
         entry.is_deletion,
         entry.is_near,
-        entry.is_fresh,
+        entry.postdates_snapshot,
     ];
     let (folded_partition, folded_offset) = entry.folded_to.unwrap_or_default();
+
     let mut header = [0; HEADER_BYTES];
     let mut to = &mut header[..];
     to.put_u64_le(before);

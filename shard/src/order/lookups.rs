@@ -60,19 +60,19 @@ impl HistoryLookups {
     pub(super) fn put(&mut self, baseline: Baseline) {
         self.wanted_parts.clear();
         self.baseline = Some(baseline);
-        for (id, fresh_since) in std::mem::take(&mut self.upcoming) {
-            self.read_ahead(&id, fresh_since);
+        for (id, originated_at) in std::mem::take(&mut self.upcoming) {
+            self.read_ahead(&id, originated_at);
         }
     }
 
     /// Asks for the part of the index that a polled record needs, so that the requests of many
-    /// records overlap. It needs none of a snapshot from before `fresh_since`.
-    pub(super) fn read_ahead(&mut self, id: &str, fresh_since: Option<Timestamp>) {
+    /// records overlap. It needs none of a snapshot from before `originated_at`.
+    pub(super) fn read_ahead(&mut self, id: &str, originated_at: Option<Timestamp>) {
         let Some(histories) = self.histories() else {
-            self.upcoming.push((id.to_owned(), fresh_since));
+            self.upcoming.push((id.to_owned(), originated_at));
             return;
         };
-        if fresh_since <= Some(histories.snapshot.latest())
+        if originated_at <= Some(histories.snapshot.latest())
             && let Some(part) = histories.lacking_part(id)
         {
             self.want(part);

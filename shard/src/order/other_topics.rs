@@ -13,14 +13,22 @@ pub(super) async fn follows_other(run: &OrderedRun) -> Result<bool, Fault> {
     if run.checkpoints.has_read(own).await? {
         return Ok(false);
     }
+
     let source = source_of(run, own).await?;
-    let listed = unless_refused(topics(&run.context.store).await)?;
-    let mut names = Vec::from_iter(listed.iter().filter_map(|it| it.split('@').next()));
+    let folders = unless_refused(topics(&run.context.store).await)?;
+    let mut names: Vec<_> = folders
+        .iter()
+        .filter_map(|folder| folder.split('@').next())
+        .collect();
     names.push(&source);
     names.retain(|name| *name != own);
+
     for names in names.chunks(TRANSFERS) {
-        let reading = Vec::from_iter(names.iter().map(|it| run.checkpoints.has_read(it)));
-        for (name, has_read) in names.iter().zip(try_join_all(reading).await?) {
+        let reads: Vec<_> = names
+            .iter()
+            .map(|name| run.checkpoints.has_read(name))
+            .collect();
+        for (name, has_read) in names.iter().zip(try_join_all(reads).await?) {
             if has_read && (*name == source || source_of(run, name).await? == source) {
                 return Ok(true);
             }
@@ -32,7 +40,7 @@ pub(super) async fn follows_other(run: &OrderedRun) -> Result<bool, Fault> {
 /// Returns the source of a regional topic, and any other topic itself.
 async fn source_of(run: &OrderedRun, topic: &str) -> Result<String, Fault> {
     let route = unless_refused(RouteRecord::read(&run.context.store, topic).await)?;
-    Ok(route.map_or_else(|| topic.to_owned(), |it| it.source))
+    Ok(route.map_or_else(|| topic.to_owned(), |route| route.source))
 }
 
 /// A consumer need not be allowed to read the files of other topics.

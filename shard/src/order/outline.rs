@@ -82,10 +82,11 @@ impl SelectionOutline {
         if row.envelope.is_empty() {
             return Presence::Outside;
         }
+
         let bbox = row
             .bbox
             .and_then(|[west, south, east, north]| Bbox::new(west, south, east, north).ok());
-        let is_within = bbox.is_some_and(|it| self.areas.selects_all_of(&it));
+        let is_within = bbox.is_some_and(|bbox| self.areas.selects_all_of(&bbox));
         if !is_within || self.areas.filter().is_some() {
             match StateRow::examine(&row.envelope, row.entry.position, &self.areas) {
                 Some(change) if change.state().is_some() => {}
@@ -93,6 +94,7 @@ impl SelectionOutline {
                 _ => return Presence::Outside,
             }
         }
+
         if self.is_exact && (is_within || !self.clips) {
             Presence::Whole
         } else {
@@ -100,17 +102,20 @@ impl SelectionOutline {
         }
     }
 
-    pub(super) fn is_reached_by(&self, row: &FeatureRow) -> bool {
-        let envelope = Envelope::decode_shared(&row.envelope);
-        envelope.map_or(true, |it| reaches(&it, Some(&self.areas)))
+    fn is_reached_by(&self, row: &FeatureRow) -> bool {
+        Envelope::decode_shared(&row.envelope)
+            .map_or(true, |envelope| reaches(&envelope, Some(&self.areas)))
     }
 }
 
 impl StoredOutline {
     pub(super) fn of(selection: &Selection) -> Self {
         let areas = selection.areas.all().areas();
-        let polygons = areas.iter().flat_map(|area| &area.polygons);
-        let mut polygons = Vec::from_iter(polygons.map(rings_of));
+        let mut polygons: Vec<_> = areas
+            .iter()
+            .flat_map(|area| &area.polygons)
+            .map(rings_of)
+            .collect();
         let vertices = polygons.iter().flatten().flatten();
         let exact =
             vertices.clone().count() <= STORED_VERTICES && !selection.areas.is_transformed();
@@ -141,7 +146,7 @@ impl StoredOutline {
 /// Returns the ring of the bounding box of some vertices, with a margin.
 fn ring_around<'a>(vertices: impl Iterator<Item = &'a [f64; 2]> + Clone) -> Vec<[f64; 2]> {
     let range = |axis: usize, limit: f64| {
-        let values = vertices.clone().map(|at| at[axis]);
+        let values = vertices.clone().map(|vertex| vertex[axis]);
         let least = values.clone().fold(limit, f64::min) - AreaSet::TRANSFORM_MARGIN_DEGREES;
         let most = values.fold(-limit, f64::max) + AreaSet::TRANSFORM_MARGIN_DEGREES;
         [least.max(-limit), most.min(limit)]

@@ -50,8 +50,8 @@ impl OwnOffset {
     /// Takes the offset of the group as its own. `resync` is the offset of a planned resync.
     pub(super) fn adopt(&mut self, group: &str, next: i64, label: String, resync: Option<i64>) {
         self.next = next;
-        let counted = resyncs_in(&label, group, next).unwrap_or(0);
-        self.resyncs = self.resyncs.max(counted);
+        let resyncs = resyncs_in(&label, group, next).unwrap_or(0);
+        self.resyncs = self.resyncs.max(resyncs);
         if let Some(offset) = resync {
             self.resyncs = self.resyncs.saturating_add(1);
             self.resynced_at = offset;

@@ -30,7 +30,7 @@ impl RepeatedRange {
     fn repeat(&self, change: &Change) -> Option<Change> {
         let offset = change.position.offset;
         let applied = self.applied.get(&digest_of(change));
-        let is_overwritten = applied.map_or(self.resend_as.is_some(), |it| *it < offset);
+        let is_overwritten = applied.map_or(self.resend_as.is_some(), |last| *last < offset);
         (is_overwritten && offset < self.end).then(|| Change {
             event_id: match &self.resend_as {
                 Some(owner) => format!("{}@again-{owner}", change.event_id),
@@ -54,15 +54,21 @@ impl RepeatedRanges {
 
     /// Forgets a range if the records before `next` include all of it.
     pub(super) fn advance(&mut self, partition: i32, next: i64) {
-        if self.0.get(&partition).is_some_and(|it| it.end <= next) {
+        if self
+            .0
+            .get(&partition)
+            .is_some_and(|range| range.end <= next)
+        {
             self.0.remove(&partition);
         }
     }
 
     /// Returns what the next owner must know.
     pub(super) fn applied(&self, partition: i32) -> AppliedOffsets {
-        let range = self.0.get(&partition);
-        range.map(|range| range.applied.clone()).unwrap_or_default()
+        self.0
+            .get(&partition)
+            .map(|range| range.applied.clone())
+            .unwrap_or_default()
     }
 
     pub(super) fn release(&mut self, partition: i32) {
@@ -71,30 +77,32 @@ impl RepeatedRanges {
 
     pub(super) fn mark_applied(&mut self, change: &Change) {
         if let Some(range) = self.0.get_mut(&change.position.partition) {
-            let feature = digest_of(change);
-            range.applied.insert(feature, change.position.offset);
+            range
+                .applied
+                .insert(digest_of(change), change.position.offset);
         }
     }
 
     /// Records the effects of a batch, and returns the changes that the sink must get again, with their new ids.
     pub(super) fn overwritten(&mut self, changes: &[Change], effects: &[Effect]) -> Vec<Change> {
-        let mut found = HashMap::new();
+        let mut repeats = HashMap::new();
         for (change, effect) in changes.iter().zip(effects) {
             match effect {
                 Effect::Applied | Effect::Left => {
                     self.mark_applied(change);
-                    found.remove(&change.feature_id);
+                    repeats.remove(&change.feature_id);
                 }
                 Effect::Duplicate => {
-                    let range = self.0.get(&change.position.partition);
-                    if let Some(again) = range.and_then(|it| it.repeat(change)) {
-                        found.insert(&change.feature_id, again);
+                    if let Some(range) = self.0.get(&change.position.partition)
+                        && let Some(repeat) = range.repeat(change)
+                    {
+                        repeats.insert(&change.feature_id, repeat);
                     }
                 }
                 _ => {}
             }
         }
-        found.into_values().collect()
+        repeats.into_values().collect()
     }
 }
 
@@ -121,8 +129,10 @@ mod tests {
             kind: ChangeKind::Delete,
         };
         let repeats = ranges.overwritten(&[change], &[Effect::Duplicate]);
-        repeats.iter().for_each(|it| ranges.mark_applied(it));
-        repeats.into_iter().map(|it| it.event_id).collect()
+        repeats
+            .iter()
+            .for_each(|change| ranges.mark_applied(change));
+        repeats.into_iter().map(|change| change.event_id).collect()
     }
 
     #[test]

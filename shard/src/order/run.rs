@@ -118,22 +118,24 @@ impl OrderedRun {
     /// partition. So the run commits nothing more and stops, and the job joins the group again.
     pub(super) async fn save(&self, partitions: &[i32]) -> Result<(), Fault> {
         let _saving = self.saving.lock().await;
-        let saved = try_join_all(partitions.iter().map(|id| self.write_checkpoint(*id))).await;
-        if let Err(fault) = &saved
+        let outcome = try_join_all(partitions.iter().map(|id| self.write_checkpoint(*id))).await;
+        if let Err(fault) = &outcome
             && fault.kind == FaultKind::Fenced
         {
             tracing::warn!(target: "geoclaim::stream::order::run", "{}; joining the group again", fault.one_line());
             self.state.lock().halted(Halt::Fenced);
             self.failed.notify_one();
         }
-        saved.map(drop)
+        outcome.map(drop)
     }
 
     async fn write_checkpoint(&self, id: i32) -> Result<(), Fault> {
-        let checkpoint = {
-            let state = self.state.lock();
-            state.owned(id).map(OwnedPartition::checkpoint).cloned()
-        };
+        let checkpoint = self
+            .state
+            .lock()
+            .owned(id)
+            .map(OwnedPartition::checkpoint)
+            .cloned();
         if let Some(checkpoint) = checkpoint {
             let permission = self.checkpoints.write(id, &checkpoint).await?;
             self.state.lock().saved(id, &checkpoint, permission.err());

@@ -11,7 +11,9 @@ use geoclaim_consumer::{
 
 use super::run::OrderedRun;
 
-/// It does not ask the sink what it has applied: an earlier change that comes again can still replace that.
+/// Stands between the engine and the sink of an ordered run.
+///
+/// It does not forward [`Sink::has_applied`]: an earlier change that comes again can still replace an applied one.
 #[derive(Debug)]
 pub(super) struct OrderedSink {
     pub(super) run: Arc<OrderedRun>,
@@ -31,7 +33,7 @@ impl Drop for RunningCalls<'_> {
 }
 
 impl OrderedRun {
-    /// Returns the engine that writes to the wrapped sink. `referee` sets its ordering filter.
+    /// Returns the builder of an engine that writes to the wrapped sink. `referee` sets its ordering filter.
     pub(crate) fn engine(self: &Arc<Self>) -> ConsumerBuilder {
         let sink = OrderedSink {
             run: Arc::clone(self),
@@ -52,14 +54,17 @@ impl OrderedSink {
         if changes.is_empty() {
             return Ok(Vec::new());
         }
-        let batch = Arc::clone(&changes);
-        let effects = self.sink.apply_with_progress(batch, progress).await?;
+        let effects = self
+            .sink
+            .apply_with_progress(Arc::clone(&changes), progress)
+            .await?;
         Effect::check_count(&effects, changes.len())?;
+
         let state = &self.run.state;
         let overwritten = state.lock().applied(&changes, &effects);
-        for again in overwritten {
-            self.sink.apply(Arc::new(vec![again.clone()])).await?;
-            state.lock().applied_again(&again);
+        for repeat in overwritten {
+            self.sink.apply(Arc::new(vec![repeat.clone()])).await?;
+            state.lock().applied_again(&repeat);
         }
         Ok(effects)
     }

@@ -28,7 +28,7 @@ use super::{
     deliveries::{AwaitedChange, Deliveries, FeatureDelivery, LastCall},
     group_topic::GroupTopic,
     histories::Judgement,
-    journal::{JournalEntry, fresh_since},
+    journal::{JournalEntry, originated_at},
     lookups::HistoryLookups,
     offset_of,
     partition::{
@@ -41,7 +41,7 @@ use crate::{CopyGap, parts::StateEntry, state::CurrentState};
 /// Why a run must end. Of two causes, the later one in this list counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Halt {
-    /// The group has passed the mixed records, so the next run resyncs.
+    /// The group has passed the records from before partitions were added, so the next run resyncs.
     ResyncDue,
     /// The engine of a resync has failed, which no retry repairs.
     EngineFailed,
@@ -158,7 +158,7 @@ impl OrderState {
         self.releasing.keys().next().copied()
     }
 
-    /// Returns that partition with that checkpoint.
+    /// Returns the partition of [`Self::next_release`], with the checkpoint to write.
     pub(super) fn last_checkpoint(&self) -> Option<(i32, PartitionCheckpoint)> {
         let (id, ReleasedPartition { last, .. }) = self.releasing.first_key_value()?;
         let mut checkpoint = last.checkpoint.clone();
@@ -169,7 +169,8 @@ impl OrderState {
         Some((*id, checkpoint))
     }
 
-    /// Returns whether only such a checkpoint can tell if the sink is right.
+    /// Returns whether a call may have overlapped with the next owner, which only the write of the
+    /// last checkpoint shows.
     pub(super) fn has_late_calls(&self) -> bool {
         self.releasing
             .values()
@@ -187,22 +188,27 @@ impl OrderState {
 
     /// Returns whether a takeover has yet to tell if the sink is right.
     pub(super) fn is_busy(&self) -> bool {
-        let mut partitions = self.partitions.values();
-        partitions.any(MemberPartition::awaits_takeover)
+        self.partitions
+            .values()
+            .any(MemberPartition::awaits_takeover)
     }
 
     /// Returns whether records wait for the histories, or for a new look at the topic.
     pub(super) fn lacks_histories(&self) -> bool {
-        let baseline = self.lookups.baseline();
         self.unexpected.is_some()
-            || baseline.is_none_or(|baseline| baseline.histories.forgotten.waiting.is_some())
+            || self
+                .lookups
+                .baseline()
+                .is_none_or(|baseline| baseline.histories.forgotten.waiting.is_some())
     }
 
-    /// Returns whether a partition resyncs once the group has committed the mixed records.
+    /// Returns whether a partition resyncs once the group has committed the records from before partitions were added.
     pub(super) fn awaits_resync(&self) -> bool {
         let holds_offset = self.all_owned().any(|(_, owned)| owned.holds_offset());
-        let mut partitions = self.all_owned();
-        !holds_offset && partitions.any(|(_, owned)| self.topic.awaits_resync(owned.checkpoint()))
+        !holds_offset
+            && self
+                .all_owned()
+                .any(|(_, owned)| self.topic.awaits_resync(owned.checkpoint()))
     }
 
     /// Returns the offsets before which this member has finished its partitions.
@@ -225,23 +231,22 @@ impl OrderState {
 
     /// Returns why the sink may differ from the state, in the partitions that this run has taken over.
     pub(super) fn gap(&self) -> Option<CopyGap> {
-        let owned = self.all_owned().filter_map(|(_, owned)| owned.gap());
-        let mut gaps: Vec<CopyGap> = owned
-            .chain(self.released.values().flatten().copied())
-            .collect();
-        gaps.extend(self.is_incomplete.then_some(CopyGap::IncompleteState));
         if self.topic.follows_other {
             return Some(CopyGap::OtherTopic);
         }
         // The remedy for any other gap also covers the failed features.
-        gaps.into_iter()
+        self.all_owned()
+            .filter_map(|(_, owned)| owned.gap())
+            .chain(self.released.values().flatten().copied())
+            .chain(self.is_incomplete.then_some(CopyGap::IncompleteState))
             .min_by_key(|gap| *gap == CopyGap::FailedFeatures)
     }
 
     /// Returns whether the sink may have a feature whose record has passed.
     pub(super) fn may_hold(&self, id: &str) -> bool {
-        let delivery = self.deliveries.get(id);
-        delivery.is_none_or(|delivery| delivery.is_held)
+        self.deliveries
+            .get(id)
+            .is_none_or(|delivery| delivery.is_held)
     }
 
     /// Returns whether this member still has the partition of a change that has passed.
@@ -252,8 +257,9 @@ impl OrderState {
 
     /// Returns what the sink has got of a feature, unless the partition of its latest change is revoked.
     fn delivery(&self, id: &str) -> Option<&FeatureDelivery> {
-        let known = self.deliveries.get(id);
-        known.filter(|known| !self.is_revoked(known.awaited.partition))
+        self.deliveries
+            .get(id)
+            .filter(|delivery| !self.is_revoked(delivery.awaited.partition))
     }
 
     fn is_revoked(&self, id: i32) -> bool {
@@ -263,15 +269,15 @@ impl OrderState {
     }
 
     /// Returns whether a record must wait until a takeover has counted the partitions.
-    fn is_unexpected(&self, id: &str, at: LogPosition) -> bool {
-        self.topic.is_unexpected(id, at) && !self.has_warned.load(Ordering::Relaxed)
+    fn is_unexpected(&self, id: &str, position: LogPosition) -> bool {
+        self.topic.is_unexpected(id, position) && !self.has_warned.load(Ordering::Relaxed)
     }
 
     /// Returns whether a change can be the repeat of a much older event. A sink that ignores such a removal still
     /// has the feature.
     fn may_repeat(&self, change: &Change) -> bool {
-        let owned = self.owned(change.position.partition);
-        owned.is_some_and(|owned| owned.is_unknown_at(change.position.offset))
+        self.owned(change.position.partition)
+            .is_some_and(|owned| owned.is_unknown_at(change.position.offset))
     }
 
     /// Returns `N` if a change needs the event id `ID@move-N`. The sink can have had the event
@@ -322,28 +328,28 @@ impl OrderState {
 
     /// The source has read a record. Returns whether it skips that.
     pub(super) fn polled(&mut self, record: &SubmittedRecord<'_>) -> bool {
-        let at = record.position;
-        self.polled.insert(at.partition, at.offset + 1);
+        let position = record.position;
+        self.polled.insert(position.partition, position.offset + 1);
         let Ok(id) = str::from_utf8(record.identity.feature_id) else {
             return false;
         };
 
         if record.is_near {
-            self.lookups.read_ahead(id, fresh_since(record));
-            let histories = self.lookups.histories();
+            self.lookups.read_ahead(id, originated_at(record));
             // After an error, the record goes on to `judged`, which reports it.
-            if histories.is_some_and(|histories| histories.journal.mark_near(id).is_err())
-                && let Some(owned) = self.owned_mut(at.partition)
+            if let Some(histories) = self.lookups.histories()
+                && histories.journal.mark_near(id).is_err()
+                && let Some(owned) = self.owned_mut(position.partition)
             {
-                owned.polled_without_histories(at.offset + 1);
+                owned.polled_without_histories(position.offset + 1);
             }
             return false;
         }
 
-        let ready = self.ready(at.partition);
-        let is_distant =
-            ready.is_some_and(|owned| owned.can_skip() && owned.is_distant(id, record));
-        if !is_distant || self.is_unexpected(id, at) {
+        let is_distant = self
+            .ready(position.partition)
+            .is_some_and(|owned| owned.can_skip() && owned.is_distant(id, record));
+        if !is_distant || self.is_unexpected(id, position) {
             return false;
         }
         self.lookups.histories().is_some_and(|histories| {
@@ -402,7 +408,7 @@ impl OrderState {
         };
         self.released.insert(id, owned.gap());
         let late = self.deliveries.release(id, lost_since);
-        // Otherwise the store has no checkpoint of this member yet.
+        // While a partition is new, the store has no checkpoint of this member that needs an end.
         if !owned.planned().is_new {
             let last = owned.planned().clone();
             self.releasing.insert(id, ReleasedPartition { last, late });
@@ -411,8 +417,9 @@ impl OrderState {
 
     /// The store has refused the last checkpoint of a partition. Returns the features with a late call.
     pub(super) fn successor_found(&mut self, id: i32) -> Vec<String> {
-        let partition = self.releasing.remove(&id);
-        let late = partition
+        let late = self
+            .releasing
+            .remove(&id)
             .map(|partition| partition.late)
             .unwrap_or_default();
         if !late.is_empty() {
@@ -454,24 +461,24 @@ impl OrderState {
             MemberPartition::Assigned(offset) => MemberPartition::Acquiring(offset),
             other => other,
         });
-        let mut taken = Vec::new();
+        let mut ids = Vec::new();
         for (id, partition) in &self.partitions {
             if partition.awaits_takeover() {
-                taken.push(*id);
+                ids.push(*id);
             }
         }
-        (self.lookups.take(), taken)
+        (self.lookups.take(), ids)
     }
 
     /// The takeover has counted the partitions. Returns a record that is still unexpected, for a warning.
     pub(super) fn topic_checked(&mut self, topic: GroupTopic) -> Option<(String, LogPosition)> {
         self.topic = topic;
-        let (id, at) = self.unexpected.take()?;
-        if !self.topic.is_unexpected(&id, at) {
+        let (id, position) = self.unexpected.take()?;
+        if !self.topic.is_unexpected(&id, position) {
             return None;
         }
         self.has_warned.store(true, Ordering::Relaxed);
-        Some((id, at))
+        Some((id, position))
     }
 
     /// The takeover has read the checkpoint of a partition that is [acquiring](MemberPartition::Acquiring).
@@ -571,22 +578,22 @@ impl OrderState {
         original: Option<LogPosition>,
     ) -> Result<Admission, Fault> {
         let id = &*String::from_utf8_lossy(record.identity.feature_id);
-        let at = record.position;
-        let is_held_back = self.holds_records();
-        let is_unexpected = self.is_unexpected(id, at);
+        let position = record.position;
+        // The record waits for the next run. The engine asks again.
+        if self.holds_records() {
+            return Ok(Admission::Undecided);
+        }
+        let is_unexpected = self.is_unexpected(id, position);
 
-        // The record waits for the end of a takeover, or for the next run. The engine asks again.
-        let partition = self.partitions.get_mut(&at.partition);
+        // The record waits for the end of a takeover.
+        let partition = self.partitions.get_mut(&position.partition);
         let (Some(MemberPartition::Ready(owned)), Some(histories)) =
             (partition, self.lookups.histories())
         else {
             return Ok(Admission::Undecided);
         };
-        if is_held_back {
-            return Ok(Admission::Undecided);
-        }
         if is_unexpected {
-            self.unexpected = Some((id.to_owned(), at));
+            self.unexpected = Some((id.to_owned(), position));
             self.lookups.wake();
             return Ok(Admission::Undecided);
         }
@@ -613,22 +620,22 @@ impl OrderState {
 
         // If the history cannot tell, a needless removal is better than a feature that stays for good.
         let was_held =
-            was_near.unwrap_or(owned.is_unknown_at(at.offset)) || owned.may_hold(id, record);
+            was_near.unwrap_or(owned.is_unknown_at(position.offset)) || owned.may_hold(id, record);
         // The feature was outside, and stays there. For one with a recent change, `batch_began` decides.
         if !record.is_near && !was_held && self.deliveries.get(id).is_none() {
             return Ok(Admission::Ends(Outcome::Discarded));
         }
 
         let awaited = AwaitedChange {
-            partition: at.partition,
-            offset: at.offset,
+            partition: position.partition,
+            offset: position.offset,
             event: entry.history.last,
             is_near: record.is_near,
             is_move: false,
             was_held,
         };
         self.deliveries.announce(id, awaited);
-        owned.admitted(at.offset);
+        owned.admitted(position.offset);
         Ok(Admission::Passes)
     }
 
@@ -641,8 +648,8 @@ impl OrderState {
         for change in batch {
             let id = change.feature_id.as_str();
             let effect = match self.delivery(id) {
-                Some(known) => {
-                    let plan = planned.entry(id).or_insert(*known);
+                Some(delivery) => {
+                    let plan = planned.entry(id).or_insert(*delivery);
                     let effect = plan.withholds(change);
                     if matches!(effect, None | Some(Effect::NotStored)) {
                         plan.finish(change);
@@ -660,9 +667,9 @@ impl OrderState {
                     change.event_id = format!("{}@move-{number}", change.event_id);
                 }
                 self.calling.insert(change.position.partition);
-                if let Some(known) = self.deliveries.get_mut(id) {
-                    known.call = LastCall::Running;
-                    self.calling.insert(known.awaited.partition);
+                if let Some(delivery) = self.deliveries.get_mut(id) {
+                    delivery.call = LastCall::Running;
+                    self.calling.insert(delivery.awaited.partition);
                 }
                 passed.push(change);
             }
@@ -685,8 +692,8 @@ impl OrderState {
         self.calling.clear();
         let ended = LastCall::Ended(Stopwatch::start());
         for change in changes {
-            if let Some(known) = self.deliveries.get_mut(&change.feature_id) {
-                known.call = ended;
+            if let Some(delivery) = self.deliveries.get_mut(&change.feature_id) {
+                delivery.call = ended;
             }
         }
     }
@@ -695,9 +702,9 @@ impl OrderState {
     pub(super) fn batch_failed(&mut self, batch: &[Change]) {
         for change in batch {
             if change.state().is_some()
-                && let Some(known) = self.deliveries.get_mut(&change.feature_id)
+                && let Some(delivery) = self.deliveries.get_mut(&change.feature_id)
             {
-                known.is_held = true;
+                delivery.is_held = true;
             }
         }
     }
@@ -721,11 +728,14 @@ impl OrderState {
             }
         }
 
-        let histories = self.lookups.histories();
-        let journal = histories.map(|histories| &mut histories.journal);
+        let journal = self
+            .lookups
+            .histories()
+            .map(|histories| &mut histories.journal);
         self.deliveries.prune(journal, |change| {
-            let partition = self.partitions.get(&change.partition);
-            partition.is_none_or(|partition| change.offset < partition.done())
+            self.partitions
+                .get(&change.partition)
+                .is_none_or(|partition| change.offset < partition.done())
         });
         effects
     }
@@ -733,7 +743,10 @@ impl OrderState {
     /// A change has become a dead letter. Returns its partition, if that must store its checkpoint now.
     pub(super) fn failed(&mut self, id: &str) -> Option<i32> {
         let delivery = self.deliveries.get(id)?;
-        let change = delivery.is_open().then_some(delivery.awaited)?;
+        if !delivery.is_open() {
+            return None;
+        }
+        let change = delivery.awaited;
         let must_save = self.owned_mut(change.partition)?.failed(id, change.offset);
         must_save.then_some(change.partition)
     }
@@ -741,15 +754,15 @@ impl OrderState {
     /// The sink has had a change, or has not needed it.
     fn delivered(&mut self, change: &Change, effect: &Effect) {
         let may_repeat = self.may_repeat(change);
-        let Some(known) = self.deliveries.get_mut(&change.feature_id) else {
+        let Some(delivery) = self.deliveries.get_mut(&change.feature_id) else {
             return;
         };
-        known.finish(change);
-        known.is_held |= matches!(effect, Effect::Rejected(_));
-        known.is_held |= may_repeat && *effect == Effect::Duplicate;
+        delivery.finish(change);
+        delivery.is_held |= matches!(effect, Effect::Rejected(_));
+        delivery.is_held |= may_repeat && *effect == Effect::Duplicate;
 
-        let partition = known.awaited.partition;
-        if !known.is_open()
+        let partition = delivery.awaited.partition;
+        if !delivery.is_open()
             && let Some(owned) = self.owned_mut(partition)
         {
             owned.delivered(&change.feature_id);

@@ -48,15 +48,16 @@ impl OrderedRun {
             pending::<Infallible>().await
         };
         let mut running = std::pin::pin!(async {
-            let ended = tokio::select! {
-                ended = engine => ended,
+            let outcome = tokio::select! {
+                outcome = engine => outcome,
                 never = stopping => match never {},
             };
             self.close().await;
-            ended
+            outcome
         });
+
         let fault = tokio::select! {
-            ended = &mut running => return ended,
+            outcome = &mut running => return outcome,
             fault = self.serve() => fault,
             never = Box::pin(self.keep_up()) => match never {},
         };
@@ -79,16 +80,18 @@ impl OrderedRun {
                 self.work.notified().await;
                 self.is_working.store(true, Ordering::Relaxed);
             }
+
             // A takeover also lists the snapshots. Without a new partition, it then only catches up
             // with the records that the other members have read.
             let lacks_histories = self.state.lock().lacks_histories();
-            let done = if lacks_histories || self.is_busy() {
+            let outcome = if lacks_histories || self.is_busy() {
                 Box::pin(self.take_over(&mut damaged)).await
             } else {
                 self.read_wanted_parts(&mut damaged).await
             };
-            self.context.progress.note_attempt(&done);
-            match done {
+
+            self.context.progress.note_attempt(&outcome);
+            match outcome {
                 Ok(()) => failures = 0,
                 Err(fault) if self.halt() == Some(Halt::EngineFailed) => return fault,
                 Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
@@ -111,8 +114,10 @@ impl OrderedRun {
             return;
         };
 
-        let mut reached = state.reached().into_iter();
-        let is_passed = reached.all(|(id, next)| now.manifest.offset(id) <= next);
+        let is_passed = state
+            .reached()
+            .into_iter()
+            .all(|(id, next)| now.manifest.offset(id) <= next);
         let has_later = is_passed && baseline.state.list.numbers.last() < now.list.numbers.last();
         // A plain topic has no snapshots, but deletes its records.
         let sum = |offsets: &Offsets| offsets.values().sum::<i64>();
@@ -131,46 +136,52 @@ impl OrderedRun {
         self: &Arc<Self>,
         damaged: &mut DamagedSnapshots,
     ) -> Result<(), Fault> {
-        let Some((wanted, source)) = self.state.lock().lookups().wanted() else {
+        let Some((parts, source)) = self.state.lock().lookups().wanted() else {
             return Ok(());
         };
         let number = source.manifest.number;
         let run = Arc::clone(self);
-        let read = move |worker: &Worker| {
-            for (part, entries) in wanted.iter().zip(source.index_parts(&wanted, worker)) {
+        let outcome = Worker::run(&self.context.progress, move |worker| {
+            for (part, entries) in parts.iter().zip(source.index_parts(&parts, worker)) {
                 let entries = entries?;
                 run.state.lock().part_read(*part, &entries)?;
             }
             Ok(())
-        };
-        match Worker::run(&self.context.progress, read).await {
+        })
+        .await;
+
+        match outcome {
             Err(fault) if fault.kind == FaultKind::Corrupt => {
                 damaged.insert(number, fault);
                 self.state.lock().histories_outdated();
                 Ok(())
             }
-            read => read,
+            outcome => outcome,
         }
     }
 
     /// Brings the histories and the sink to the offsets at which the new partitions start.
     async fn take_over(self: &Arc<Self>, damaged: &mut DamagedSnapshots) -> Result<(), Fault> {
         tokio::time::sleep(ASSIGNMENT_TIME).await;
-        // A new name in such a checkpoint would look like a successor.
+        // A released partition can be assigned again. Its last checkpoint comes first, or its write
+        // would take this takeover for that of another member.
         self.save_releases().await?;
-        let (earlier, taken) = self.state.lock().takeover_began();
+        let (earlier, new_partitions) = self.state.lock().takeover_began();
         let context = &self.context;
         let (group, mut now) = self.check_topic().await?;
-        now.list.numbers.retain(|it| !damaged.contains_key(it));
-        self.acquire(&taken, &group, &now).await?;
+        now.list
+            .numbers
+            .retain(|number| !damaged.contains_key(number));
+        self.acquire(&new_partitions, &group, &now).await?;
 
         let (starts, ends) = history_range(&self.state.lock(), starts_of(&group), &now);
-        let lacking = to_resync(&self.state.lock());
+        let resyncs = to_resync(&self.state.lock());
 
-        let earlier = earlier.filter(|it| lacking.is_empty() && it.leads_to(&now, &ends));
+        let earlier =
+            earlier.filter(|baseline| resyncs.is_empty() && baseline.leads_to(&now, &ends));
         // Earlier histories are still right for the partitions that this member had before.
         let (mut baseline, affected) = match earlier {
-            Some(earlier) => (earlier, taken.clone()),
+            Some(earlier) => (earlier, new_partitions.clone()),
             None => {
                 let all = starts.keys().copied().collect();
                 (Baseline::read(context, &now, &starts).await?, all)
@@ -187,23 +198,25 @@ impl OrderedRun {
             .lock()
             .baseline_read(affected, &baseline, &now, &ends);
 
-        // From here on, the last owners are fenced. The sink has had nothing of this one yet.
-        self.save(&taken).await?;
+        // This write fences the last owners, before the sink gets any change from this takeover.
+        self.save(&new_partitions).await?;
         self.check_moves()?;
-        let catch_up = move |worker: &Worker| {
+        let baseline = Worker::run(&context.progress, move |worker| {
             baseline.add_records(&covered, worker)?;
-            baseline.catch_up(&ends, worker).map(|()| baseline)
-        };
-        let baseline = Worker::run(&context.progress, catch_up).await?;
-        if !lacking.is_empty() {
-            let resync = HandlerResync::open(self, now, lacking).await?;
+            baseline.catch_up(&ends, worker)?;
+            Ok(baseline)
+        })
+        .await?;
+
+        if !resyncs.is_empty() {
+            let resync = HandlerResync::open(self, now, resyncs).await?;
             match resync.run(&baseline.state).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
                     damaged.insert(baseline.state.manifest.number, fault);
                     self.work.notify_one();
                     return Ok(());
                 }
-                resynced => resynced?,
+                outcome => outcome?,
             }
         }
         self.state.lock().takeover_ended(baseline);
@@ -212,17 +225,15 @@ impl OrderedRun {
 
     /// Refuses a move that the store does not record, because no later run could undo it.
     fn check_moves(&self) -> Result<(), Fault> {
-        let state = self.state.lock();
-        let refusal = state
-            .all_owned()
-            .find_map(|(_, owned)| owned.refused_move());
-        match refusal {
-            Some(refusal) => Err(Fault::configuration(format!(
-                "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
-                refusal.one_line()
-            ))),
-            None => Ok(()),
+        for (_, owned) in self.state.lock().all_owned() {
+            if let Some(refusal) = owned.refused_move() {
+                return Err(Fault::configuration(format!(
+                    "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
+                    refusal.one_line()
+                )));
+            }
         }
+        Ok(())
     }
 }
 
@@ -240,9 +251,9 @@ fn history_range(
     for (id, end) in &mut ends {
         *end = state.passed(*id).unwrap_or(*end);
     }
-    // Any of the mixed records can belong to a feature of this member.
-    for (id, mixed) in &state.topic().mixed_before {
-        ends.insert(*id, offset_of(&ends, *id).max(*mixed));
+    // Any record from before partitions were added can belong to a feature of this member.
+    for (id, end) in &state.topic().repartitioned_at {
+        ends.insert(*id, offset_of(&ends, *id).max(*end));
     }
 
     for (id, next) in starts.iter_mut().chain(&mut ends) {
@@ -254,15 +265,15 @@ fn history_range(
 
 /// Returns the partitions whose takeover has something to pass on from the state.
 pub(super) fn to_resync(state: &OrderState) -> BTreeMap<i32, PlannedPartition> {
-    let mut lacking = BTreeMap::new();
+    let mut resyncs = BTreeMap::new();
     for (id, partition) in state.partitions() {
         if let MemberPartition::Acquired(owned) = partition
             && owned.planned().plan != TakeoverPlan::Continue
         {
-            lacking.insert(*id, owned.planned().clone());
+            resyncs.insert(*id, owned.planned().clone());
         }
     }
-    lacking
+    resyncs
 }
 
 #[cfg(all(test, feature = "kafka", feature = "gpkg"))]

@@ -173,7 +173,7 @@ impl HandlerMember {
 
         let mut changes = Vec::new();
         for row in rows {
-            let was_near = resync.earlier.values().any(|it| it.is_near(&row));
+            let was_near = resync.earlier.values().any(|outline| outline.is_near(&row));
             let needed = if was_near || self.outline.is_near(&row) {
                 resync.change_for(&row)
             } else {
@@ -312,7 +312,7 @@ fn two_features() -> ListedLog {
     for feature in 0..2 {
         let event = crate::tests::Event {
             feature,
-            place: Some(0),
+            longitude: Some(0),
             version: None,
         };
         log.append(
@@ -356,7 +356,11 @@ async fn no_delayed_write_of_a_former_owner_replaces_the_checkpoint_of_its_succe
         client.delay(write, overtake).await;
 
         let stored = successor.run.checkpoints.read(0).await.unwrap().unwrap();
-        assert_eq!(Vec::from_iter(stored.gaps.failed), ["f1"], "{delayed}");
+        assert_eq!(
+            stored.gaps.failed.iter().collect::<Vec<_>>(),
+            ["f1"],
+            "{delayed}"
+        );
         assert_eq!(former.listener.keeper().unwrap().advance(0, 1), None);
         assert_eq!(successor.run.save(&[0]).await, Ok(()));
     }
@@ -376,7 +380,7 @@ async fn a_stalled_takeover_does_not_erase_a_failure_that_the_owner_has_added_si
         .await;
 
     let stored = owner.run.checkpoints.read(0).await.unwrap().unwrap();
-    assert_eq!(Vec::from_iter(stored.gaps.failed), ["f0"]);
+    assert_eq!(stored.gaps.failed.iter().collect::<Vec<_>>(), ["f0"]);
     assert_eq!(taken.unwrap_err().kind, FaultKind::Fenced);
 }
 
@@ -435,8 +439,8 @@ async fn a_member_that_may_only_read_is_not_fenced_and_remembers_its_failures() 
         .map(|change| change.feature_id)
         .collect();
     assert_eq!(delivered, ["f0"]);
-    let kept = reader.run.checkpoints.read(0).await.unwrap().unwrap();
-    assert_eq!(Vec::from_iter(kept.gaps.failed), ["f1"]);
+    let checkpoint = reader.run.checkpoints.read(0).await.unwrap().unwrap();
+    assert_eq!(checkpoint.gaps.failed.iter().collect::<Vec<_>>(), ["f1"]);
     assert_eq!(reader.run.halt(), None);
     assert!(matches!(
         reader.run.context.notices.all()[..],

@@ -23,15 +23,17 @@ impl OrderedRun {
         if connection.place().is_local() {
             return Ok((group, now));
         }
+
         let stored = self.checkpoints.read_topic().await?;
         // Both `first_topic` and the baseline would fetch a batch of each partition for this.
         if stored.is_none() && !self.past.first.is_empty() {
-            now = now.tied().await?;
+            now = now.compare_with_log().await?;
         }
         let mut topic = match &stored {
             Some(stored) if now.span.has_id(&stored.topic_id) => stored.clone(),
             _ => self.first_topic(&now, &group).await?,
         };
+
         while topic.partitions < now.span.offsets.len() {
             topic.partitions = now.span.offsets.len();
             tracing::warn!(
@@ -41,21 +43,22 @@ impl OrderedRun {
             );
             tokio::time::sleep(PARTITION_NOTICE_TIME).await;
             now = now.again().await?;
-            topic.mixed_before = now.span.ends();
+            topic.repartitioned_at = now.span.ends();
             topic.began_later = false;
         }
         if stored.as_ref() != Some(&topic) {
             topic = self.checkpoints.agree_on(topic).await?;
         }
+
         // Another member can have seen later ends of the log.
-        if !topic.mixed_before.is_empty() {
+        if !topic.repartitioned_at.is_empty() {
             group = self.group_positions().await?;
             now = now.again().await?;
         }
 
         let unexpected = self.state.lock().topic_checked(topic);
-        if let Some((id, at)) = unexpected {
-            let cause = unexpected_partition(&id, at);
+        if let Some((id, position)) = unexpected {
+            let cause = unexpected_partition(&id, position);
             self.context.notices.give(Notice::WeakOrdering { cause });
         }
         Ok((group, now))
@@ -67,8 +70,10 @@ impl OrderedRun {
         if let Some(uncommitted) = &self.past.uncommitted {
             uncommitted.apply_to(&mut group);
         }
-        for (id, at) in &mut group {
-            at.next = at.next.max(self.past.start_of(*id, at.next - at.missed));
+        for (id, position) in &mut group {
+            position.next = position
+                .next
+                .max(self.past.start_of(*id, position.next - position.missed));
         }
         Ok(group)
     }
@@ -80,8 +85,12 @@ impl OrderedRun {
         group: &GroupPositions,
     ) -> Result<GroupTopic, Fault> {
         let earlier = now.before(&starts_of(group)).await?;
-        let states = earlier.iter().chain([now]).filter(|it| it.is_complete());
-        let partitions = states.map(|it| it.manifest.offsets.len()).min();
+        let partitions = earlier
+            .iter()
+            .chain([now])
+            .filter(|state| state.is_complete())
+            .map(|state| state.manifest.offsets.len())
+            .min();
         let mut topic = GroupTopic {
             topic_id: now.span.id.clone(),
             partitions: partitions.unwrap_or(now.span.offsets.len()),
@@ -89,10 +98,11 @@ impl OrderedRun {
             follows_other: super::other_topics::follows_other(self).await?,
             ..GroupTopic::default()
         };
+
         // Partitions were added before that snapshot. A group that has run since needs no resync.
         let snapshot = &earlier.as_ref().unwrap_or(now).manifest;
         if snapshot.epoch_before_partitions.is_some() && self.past.committed.is_empty() {
-            topic.mixed_before.clone_from(&snapshot.offsets);
+            topic.repartitioned_at.clone_from(&snapshot.offsets);
             topic.began_later = topic.is_passed(group);
         }
         Ok(topic)
@@ -100,5 +110,8 @@ impl OrderedRun {
 }
 
 pub(super) fn starts_of(group: &GroupPositions) -> Offsets {
-    group.iter().map(|(id, at)| (*id, at.next)).collect()
+    group
+        .iter()
+        .map(|(id, position)| (*id, position.next))
+        .collect()
 }

@@ -3,12 +3,9 @@
 //! A committed offset would outlast the job: Kafka keeps the group for a week, with a growing lag, and
 //! a local directory keeps it for good, with its unread records.
 
-use std::collections::BTreeMap;
-
-use geoclaim_common::stream::GroupPosition;
 use parking_lot::Mutex;
 
-use super::{Offsets, offset_of};
+use super::{Offsets, group_topic::GroupPositions, offset_of};
 
 /// What the job would have committed. Its next run continues there, as after a moved border.
 #[derive(Debug, Default)]
@@ -24,11 +21,11 @@ impl UncommittedOffsets {
     }
 
     /// Moves the positions of a group to these offsets.
-    pub(crate) fn apply_to(&self, positions: &mut BTreeMap<i32, GroupPosition>) {
-        for (id, at) in positions {
+    pub(crate) fn apply_to(&self, positions: &mut GroupPositions) {
+        for (id, position) in positions {
             let next = self.get(*id);
-            at.next = next.clamp(at.start, at.end);
-            at.missed = (at.start - next).max(0);
+            position.next = next.clamp(position.start, position.end);
+            position.missed = (position.start - next).max(0);
         }
     }
 }

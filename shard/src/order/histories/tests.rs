@@ -15,7 +15,7 @@ fn record(offset: i64, event: &str, version: Option<i64>) -> JournalEntry {
         },
         is_deletion: false,
         is_near: false,
-        is_fresh: false,
+        postdates_snapshot: false,
         folded_to: None,
     }
 }
@@ -46,11 +46,13 @@ fn ruling(histories: &mut Histories, record: &JournalEntry) -> Ruling {
 #[test]
 fn the_same_records_win_wherever_the_snapshot_is_and_however_often_they_are_read() {
     // Of each three records, the second is late, and the third repeats an event.
-    let records = Vec::from_iter((0..60).map(|n| match n % 3 {
-        0 => record(n, &n.to_string(), (n % 2 == 0).then_some(n)),
-        1 => record(n, "late", Some(-1)),
-        _ => record(n, &(n / 6 * 3).to_string(), None),
-    }));
+    let records: Vec<_> = (0..60)
+        .map(|n| match n % 3 {
+            0 => record(n, &n.to_string(), (n % 2 == 0).then_some(n)),
+            1 => record(n, "late", Some(-1)),
+            _ => record(n, &(n / 6 * 3).to_string(), None),
+        })
+        .collect();
     for snapshot in [0, 1, 29, 31, 60] {
         let mut histories = after_snapshot(&records[..snapshot]);
         for start in [0, 40, 3] {
@@ -101,7 +103,7 @@ fn a_change_that_has_turned_out_to_miss_the_selection_needs_no_removal() {
 
 #[test]
 fn a_redriven_record_loses_also_if_its_event_is_forgotten() {
-    let records = Vec::from_iter((0..200).map(|n| record(n, &n.to_string(), None)));
+    let records: Vec<_> = (0..200).map(|n| record(n, &n.to_string(), None)).collect();
     let mut histories = after_snapshot(&records);
     for (offset, ruling) in [(0, Ruling::Loses), (199, Ruling::IsLast)] {
         let again = record(200, &offset.to_string(), None);
@@ -135,7 +137,7 @@ proptest! {
     })]
 
     #[test]
-    fn fresh_records_need_no_index_and_let_no_late_or_repeated_one_win(
+    fn records_that_postdate_the_snapshot_need_no_index_and_let_no_late_or_repeated_one_win(
         steps in vec((0..30_u8, any::<bool>()), 1..40),
         committed in 0..6_usize,
     ) {
@@ -153,15 +155,15 @@ proptest! {
                 1 => record(offset, "late", Some(4)),
                 _ => record(offset, &kind.to_string(), None),
             };
-            next.is_fresh = kind > 1;
+            next.postdates_snapshot = kind > 1;
             next.is_near = is_near;
-            let wins = seen.insert(kind) && next.is_fresh;
+            let wins = seen.insert(kind) && next.postdates_snapshot;
             if number < committed {
                 histories.journal.add("f", &next).unwrap();
             } else {
                 let mut judged = histories.judge("f", &next, None).unwrap();
                 if judged == Judgement::NeedsPart(0) {
-                    assert!(seen.first() < Some(&2), "all records are fresh");
+                    assert!(seen.first() < Some(&2), "all records postdate the snapshot");
                     histories.journal.set_base("f", &base).unwrap();
                     judged = histories.judge("f", &next, None).unwrap();
                 }

@@ -36,10 +36,10 @@ impl LocalTopic {
     }
 
     /// Appends an event whose id is its offset.
-    fn send(&mut self, feature: usize, place: Option<u8>, version: Option<i64>, days_ago: i64) {
+    fn send(&mut self, feature: usize, longitude: Option<u8>, version: Option<i64>, days_ago: i64) {
         let record = Event {
             feature,
-            place,
+            longitude,
             version,
         }
         .record(self.records);
@@ -113,14 +113,14 @@ async fn a_moved_border_passes_on_each_failed_feature_under_the_new_selection() 
     let mut topic = LocalTopic::new().await;
     (0..5).for_each(|feature| topic.send(feature, Some(1), None, 0));
     assert_eq!(topic.follow(WEST).await, "0 1 2 3 4");
-    for (feature, place) in [1, 2, 0, 3, 1].into_iter().enumerate() {
-        topic.send(feature, Some(place), None, 0);
+    for (feature, longitude) in [1, 2, 0, 3, 1].into_iter().enumerate() {
+        topic.send(feature, Some(longitude), None, 0);
     }
     let failed = topic.job(WEST, || false).until_end().await.unwrap();
     assert_eq!(failed.gap, Some(CopyGap::FailedFeatures));
     topic.send(4, None, None, 0);
     let applied = topic.follow(MIDDLE).await;
-    let mut applied = Vec::from_iter(applied.split(' '));
+    let mut applied: Vec<_> = applied.split(' ').collect();
     applied.sort_unstable();
     assert_eq!(
         applied,
@@ -140,7 +140,10 @@ async fn a_fenced_member_that_still_has_the_partition_starts_again_and_loses_no_
         let Some(folder) = folder.lock().take() else {
             return true;
         };
-        for file in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+        for file in fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+        {
             let text = fs::read_to_string(&file).unwrap();
             fs::write(file, text.replace(r#""owner":""#, r#""owner":"other "#)).unwrap();
         }
