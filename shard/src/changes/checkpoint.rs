@@ -53,21 +53,22 @@ impl GroupCheckpoint {
     pub(super) fn offsets(&self) -> Option<&GroupOffsets> {
         [&self.committed, &self.first_batch]
             .into_iter()
-            .find(|it| !it.is_empty())
+            .find(|offsets| !offsets.is_empty())
     }
 
     /// Returns whether the group may have a feature whose deletion the state has forgotten. A checkpoint without
     /// offsets, as earlier releases wrote it, does not tell.
     pub(super) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
-        let of = |offsets: &GroupOffsets, id: &i32| offsets.get(id).copied().unwrap_or(0);
         if !self.committed.is_empty() {
             return now.has_forgotten_since(&self.committed);
         }
-        let mut forgotten = now.manifest.forgotten.iter();
+
         // The group reads again what the log still has.
         let log = now.span.starts();
         !self.first_batch.is_empty()
-            && forgotten.any(|(id, end)| of(&self.first_batch, id) < of(&log, id).min(*end))
+            && now.manifest.forgotten.iter().any(|(id, end)| {
+                self.first_batch.get(id).unwrap_or(&0) < log.get(id).unwrap_or(&0).min(end)
+            })
     }
 
     pub(super) fn check(&self, new: &Self, now: &CurrentState, group: &str) -> Result<(), Fault> {

@@ -104,6 +104,7 @@ impl ChangeBatch {
             );
             return Err(Fault::new(FaultKind::Missing, detail));
         }
+
         match run {
             Some(run) => Box::pin(run.check_calls()).await,
             None => Ok(()),
@@ -150,15 +151,15 @@ impl Connection {
         batch_size: NonZeroUsize,
     ) -> (ConsumeJob, ChangeBatches) {
         let (batches, receiver) = mpsc::channel(1);
-        let shared = Arc::new(Mutex::new(GroupTracker::new(self.clone(), group)));
+        let tracker = Arc::new(Mutex::new(GroupTracker::new(self.clone(), group)));
         let sink = BatchSink {
             batches,
-            group: Arc::clone(&shared),
+            group: Arc::clone(&tracker),
             batch_size,
         };
         let job = self.consume_into(sink).group(group).areas(areas);
         (
-            job.ordered(true).of_changes(shared),
+            job.ordered(true).of_changes(tracker),
             ChangeBatches(receiver),
         )
     }
@@ -176,11 +177,15 @@ fn last_changes(
     batch: &[Change],
     spool: &Spool,
 ) -> Result<(Vec<RegionFeature>, Vec<ChangeEvent>), Fault> {
-    let last: HashMap<&str, usize> = batch.iter().map(|it| &*it.feature_id).zip(0..).collect();
+    let last_indexes: HashMap<&str, usize> = batch
+        .iter()
+        .map(|change| &*change.feature_id)
+        .zip(0..)
+        .collect();
     batch
         .iter()
         .enumerate()
-        .filter(|(at, change)| last.get(&*change.feature_id) == Some(at))
+        .filter(|(index, change)| last_indexes.get(&*change.feature_id) == Some(index))
         .map(|(_, change)| {
             let event = ChangeEvent {
                 event_id: change.event_id.clone(),
@@ -195,14 +200,21 @@ fn last_changes(
 #[async_trait]
 impl Sink for BatchSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let effect = |it: &Change| it.state().map_or(Effect::Left, |_| Effect::Applied);
-        let effects = batch.iter().map(effect).collect();
+        let effects = batch
+            .iter()
+            .map(|change| match change.state() {
+                Some(_) => Effect::Applied,
+                None => Effect::Left,
+            })
+            .collect();
+
         let mut group = self.group.lock().await;
         let token = token::token_of(&group.topic_id, &batch);
         let spool = group.spool.clone();
         let run = group.run.clone();
         group.save_first_batch().await;
         drop(group);
+
         let (features, events) = blocking(move || last_changes(&batch, &spool)).await?;
         let (commit, committed) = oneshot::channel();
         let _ = self
@@ -215,23 +227,24 @@ impl Sink for BatchSink {
                 run,
             })
             .await;
+
         let is_committed = tokio::select! {
             biased;
             answer = committed => answer.is_ok(),
             () = self.batches.closed() => false,
         };
-        match (is_committed, self.batches.is_closed()) {
-            (true, _) => {}
-            (false, true) => {
-                let detail = "cannot pass on the changes: nobody takes them any more";
-                return Err(Fault::new(FaultKind::Fenced, detail));
-            }
-            (false, false) => {
-                let detail = "the last batch was not committed, so it comes again";
-                return Err(Fault::unavailable(detail));
-            }
+        if is_committed {
+            Ok(effects)
+        } else if self.batches.is_closed() {
+            Err(Fault::new(
+                FaultKind::Fenced,
+                "cannot pass on the changes: nobody takes them any more",
+            ))
+        } else {
+            Err(Fault::unavailable(
+                "the last batch was not committed, so it comes again",
+            ))
         }
-        Ok(effects)
     }
 
     fn max_events(&self) -> Option<usize> {

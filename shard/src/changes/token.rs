@@ -16,7 +16,7 @@ use crate::{
 pub(super) fn token_of(topic_id: &str, batch: &[Change]) -> String {
     let last = batch
         .iter()
-        .max_by_key(|it| (it.position.partition >= 0, it.position.offset));
+        .max_by_key(|change| (change.position.partition >= 0, change.position.offset));
     let (partition, offset, event) = last.map_or((-1, -1, 0), |last| {
         let event = number_of(last.event_id.as_bytes());
         (last.position.partition, last.position.offset, event)
@@ -24,31 +24,40 @@ pub(super) fn token_of(topic_id: &str, batch: &[Change]) -> String {
     format!("{partition}:{offset}:{event:x}:{topic_id}")
 }
 
+/// Returns the partition, the offset, the hash of the event id, and the id of the topic.
+fn parse_token(token: &str) -> Option<(i32, i64, i64, &str)> {
+    let mut parts = token.splitn(4, ':');
+    let partition = parts.next()?.parse().ok()?;
+    let offset = parts.next()?.parse().ok()?;
+    let event = u64::from_str_radix(parts.next()?, 16).ok()?;
+    Some((partition, offset, event.cast_signed(), parts.next()?))
+}
+
 /// Checks that the topic has the record of a token, unless it has deleted that.
 pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(), Fault> {
-    let parse = || {
-        let mut parts = token.splitn(4, ':');
-        let partition = parts.next()?.parse::<i32>().ok()?;
-        let offset = parts.next()?.parse::<i64>().ok()?;
-        let event = u64::from_str_radix(parts.next()?, 16).ok()?;
-        Some((partition, offset, event.cast_signed(), parts.next()?))
-    };
-    let (partition, offset, event, topic_id) = parse().ok_or_else(|| {
+    let (partition, offset, event, topic_id) = parse_token(token).ok_or_else(|| {
         Fault::configuration(format!(
             "cannot follow the changes after {token:?}: that is no token; hint: pass the token of a batch unchanged"
         ))
     })?;
-    let cause = match state.span.offsets.get(&partition).cloned() {
-        _ if !state.span.has_id(topic_id) => "the topic was recreated",
-        None if partition < 0 => return Ok(()),
-        Some(range) if offset < range.start || state.span.is_compacted => return Ok(()),
-        Some(range)
-            if range.contains(&offset) && has_event(state, (partition, offset), event).await? =>
-        {
+
+    let cause = if state.span.has_id(topic_id) {
+        let is_consistent = match state.span.offsets.get(&partition) {
+            // A batch that comes from the state names no record.
+            None => partition < 0,
+            Some(range) if offset < range.start || state.span.is_compacted => true,
+            Some(range) => {
+                range.contains(&offset) && has_event(state, partition, offset, event).await?
+            }
+        };
+        if is_consistent {
             return Ok(());
         }
-        _ => "the topic has lost its last records, as after a restore",
+        "the topic has lost its last records, as after a restore"
+    } else {
+        "the topic was recreated"
     };
+
     let detail = format!(
         "cannot follow the changes after the token: {cause}, so the features that you have may be wrong; hint: begin anew without them, with a new group and no token"
     );
@@ -57,7 +66,8 @@ pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(),
 
 async fn has_event(
     state: &CurrentState,
-    (partition, offset): (i32, i64),
+    partition: i32,
+    offset: i64,
     event: i64,
 ) -> Result<bool, Fault> {
     let state = state.clone();

@@ -27,7 +27,7 @@ const SAVING_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct GroupTracker {
     group: String,
     /// The topic, if it deletes the offsets of an idle group, which then looks new. Kafka does.
-    expiring: Option<Connection>,
+    expiring_topic: Option<Connection>,
     /// `None` before the first run.
     checkpoint: Option<GroupCheckpoint>,
     /// `None` if the store does not take the checkpoint.
@@ -47,7 +47,7 @@ impl GroupTracker {
     pub(crate) fn new(connection: Connection, group: &str) -> Self {
         Self {
             group: group.to_owned(),
-            expiring: Some(connection).filter(|it| !it.place().is_local()),
+            expiring_topic: Some(connection).filter(|connection| !connection.place().is_local()),
             ..Self::default()
         }
     }
@@ -67,15 +67,18 @@ impl GroupTracker {
         let file = self.find_file(now).await?;
         let new = GroupCheckpoint::new(context, now);
         let mut own = new.clone();
-        let open = |stored: Option<GroupCheckpoint>| {
-            own = stored.clone().unwrap_or_else(|| new.clone());
-            // After an upgrade of the brokers, the longer id also tells a recreated topic.
-            if now.span.has_id(&own.topic_id) && own.topic_id.len() < new.topic_id.len() {
-                own.topic_id.clone_from(&new.topic_id);
-            }
-            Ok((stored.as_ref() != Some(&own)).then(|| own.clone()))
-        };
-        self.file = match file.update(open).await.flatten() {
+
+        let outcome = file
+            .update(|stored| {
+                own = stored.clone().unwrap_or_else(|| new.clone());
+                // After an upgrade of the brokers, the longer id also tells a recreated topic.
+                if now.span.has_id(&own.topic_id) && own.topic_id.len() < new.topic_id.len() {
+                    own.topic_id.clone_from(&new.topic_id);
+                }
+                Ok((stored.as_ref() != Some(&own)).then(|| own.clone()))
+            })
+            .await;
+        self.file = match outcome.flatten() {
             Ok(()) => Some(file),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // The store may allow this client to read only.
@@ -85,6 +88,7 @@ impl GroupTracker {
                 None
             }
         };
+
         own.check(&new, now, &self.group)?;
         self.begin(own, now).await;
         Ok(())
@@ -100,18 +104,21 @@ impl GroupTracker {
         if self.checkpoint.is_none() {
             self.notices = Some(context.notices.clone());
         }
+
         let file = self.file.insert(self.find_file(now).await?);
-        let stored = file
+        let checkpoint = file
             .read()
             .await?
             .intact()
             .unwrap_or_default()
-            .filter(|it| now.span.has_id(&it.topic_id));
-        let checkpoint = stored.unwrap_or_else(|| GroupCheckpoint::new(context, now));
+            .filter(|checkpoint| now.span.has_id(&checkpoint.topic_id))
+            .unwrap_or_else(|| GroupCheckpoint::new(context, now));
         self.begin(checkpoint, now).await;
+
         // Such a sink saves its first batch in advance, and an empty topic has none.
-        self.unsaved_log
-            .take_if(|_| now.span.ends().values().all(|end| *end == 0));
+        if now.span.ends().values().all(|end| *end == 0) {
+            self.unsaved_log = None;
+        }
         Ok(())
     }
 
@@ -126,7 +133,7 @@ impl GroupTracker {
     async fn begin(&mut self, checkpoint: GroupCheckpoint, now: &CurrentState) {
         self.checkpoint = Some(checkpoint);
         self.save_offsets().await;
-        let is_new = self.expiring.is_some() && self.saved_offsets().is_none();
+        let is_new = self.expiring_topic.is_some() && self.saved_offsets().is_none();
         self.unsaved_log = is_new.then(|| now.span.starts());
     }
 
@@ -136,75 +143,89 @@ impl GroupTracker {
             self.checkpoint.iter_mut().for_each(change);
             return Ok(());
         };
-        let mut changed = None;
-        let apply = |stored: Option<GroupCheckpoint>| {
-            changed = stored.filter(|it| it.topic_id == own.topic_id);
-            change(changed.get_or_insert_with(|| own.clone()));
-            Ok(changed.clone())
-        };
-        file.update(apply).await??;
-        self.checkpoint = changed;
+
+        let mut new_checkpoint = None;
+        file.update(|stored| {
+            new_checkpoint = stored.filter(|checkpoint| checkpoint.topic_id == own.topic_id);
+            change(new_checkpoint.get_or_insert_with(|| own.clone()));
+            Ok(new_checkpoint.clone())
+        })
+        .await??;
+        self.checkpoint = new_checkpoint;
         Ok(())
     }
 
-    fn report(&mut self, action: &'static str, saved: Result<(), Fault>) {
-        let Err(fault) = saved else { return };
-        let is_refused = fault.kind != FaultKind::Unavailable;
-        let cause = fault.one_line();
-        match self.notices.take_if(|_| is_refused) {
-            Some(notices) => notices.give(Notice::UnnotedGroup { cause }),
-            None => telemetry::minor_failure(action, &fault),
+    fn report(&mut self, action: &'static str, outcome: Result<(), Fault>) {
+        let Err(fault) = outcome else { return };
+        if fault.kind != FaultKind::Unavailable
+            && let Some(notices) = self.notices.take()
+        {
+            notices.give(Notice::UnnotedGroup {
+                cause: fault.one_line(),
+            });
+        } else {
+            telemetry::minor_failure(action, &fault);
         }
     }
 
     /// Saves the offsets of the group in the store, where they do not expire.
     pub(crate) async fn save_offsets(&mut self) {
-        let saved = self.try_save_offsets().await;
-        self.report("save the offsets of the group", saved);
+        let outcome = self.try_save_offsets().await;
+        self.report("save the offsets of the group", outcome);
     }
 
     async fn try_save_offsets(&mut self) -> Result<(), Fault> {
-        let (Some(topic), Some(own)) = (&self.expiring, &self.checkpoint) else {
+        let (Some(topic), Some(own)) = (&self.expiring_topic, &self.checkpoint) else {
             return Ok(());
         };
+
         // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
-        let group = positions(topic, &self.group)
+        let offsets: GroupOffsets = positions(topic, &self.group)
             .await
-            .map_err(|it| Fault::unavailable(it.detail))?
-            .into_iter();
-        let offsets = GroupOffsets::from_iter(group.map(|(id, at)| (id, at.next - at.missed)));
+            .map_err(|fault| Fault::unavailable(fault.detail))?
+            .into_iter()
+            .map(|(id, position)| (id, position.next - position.missed))
+            .collect();
         if offsets == own.committed || !offsets.values().any(|next| *next > 0) {
             return Ok(());
         }
+
         let mut first_read = None;
-        let advance = |it: &mut GroupCheckpoint| {
+        self.change(|checkpoint| {
             // A member that overtakes this write has later offsets, which must stay.
-            if *first_read.get_or_insert_with(|| it.committed.clone()) == it.committed {
-                it.committed.clone_from(&offsets);
+            if *first_read.get_or_insert_with(|| checkpoint.committed.clone())
+                == checkpoint.committed
+            {
+                checkpoint.committed.clone_from(&offsets);
             }
-        };
-        self.change(advance).await
+        })
+        .await
     }
 
     /// Saves that the sink gets features. A run that is killed before the group has offsets leaves
     /// no other trace of that.
     pub(crate) async fn save_first_batch(&mut self) {
         if let Some(log) = self.unsaved_log.take() {
-            let saving = self.change(|it| {
-                if it.offsets().is_none() {
-                    it.first_batch.clone_from(&log);
+            let saving = self.change(|checkpoint| {
+                if checkpoint.offsets().is_none() {
+                    checkpoint.first_batch.clone_from(&log);
                 }
             });
-            let late = Err(Fault::unavailable("the store has not answered in time"));
-            let saved = tokio::time::timeout(SAVING_TIME, saving).await;
-            self.report("save the first batch of the group", saved.unwrap_or(late));
+            let outcome = tokio::time::timeout(SAVING_TIME, saving)
+                .await
+                .unwrap_or(Err(Fault::unavailable(
+                    "the store has not answered in time",
+                )));
+            self.report("save the first batch of the group", outcome);
         }
     }
 
     /// Saves that the sink has features whose deletions are forgotten. Returns whether later runs know it.
     pub(crate) async fn save_loss(&mut self) -> bool {
-        let saved = self.change(|it| it.has_missed_deletions = true).await;
-        self.report("save the missed deletions of the group", saved);
+        let outcome = self
+            .change(|checkpoint| checkpoint.has_missed_deletions = true)
+            .await;
+        self.report("save the missed deletions of the group", outcome);
         self.has_loss()
     }
 
@@ -226,8 +247,11 @@ impl GroupTracker {
 
     /// For a group without offsets, returns whether the state has forgotten a deletion after the saved ones.
     pub(crate) fn lacks_forgotten(&self, now: &CurrentState) -> bool {
-        let checkpoint = self.checkpoint.as_ref();
-        self.expiring.is_some() && checkpoint.is_some_and(|it| it.lacks_forgotten(now))
+        self.expiring_topic.is_some()
+            && self
+                .checkpoint
+                .as_ref()
+                .is_some_and(|checkpoint| checkpoint.lacks_forgotten(now))
     }
 }
 

@@ -6,11 +6,7 @@ use geoclaim_common::{Fault, FaultKind, Setting, telemetry};
 use geoclaim_consumer::Bookmarks;
 
 use super::{
-    live::LiveSelection,
-    parts::JobParts,
-    plan::Step,
-    shared_group::OtherBookmarks,
-    start::{RunStart, group_positions},
+    live::LiveSelection, parts::JobParts, plan::Step, shared_group::OtherBookmarks, start::RunStart,
 };
 use crate::{order::OrderedRun, state::CurrentState};
 
@@ -45,6 +41,7 @@ pub(super) async fn answer(
             Ok(CatchUpFinding::Unknown) => tokio::time::sleep(RETRY_PAUSE).await,
             Err(fault) => {
                 telemetry::minor_failure("find out whether the copy has caught up", &fault);
+
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
@@ -63,36 +60,38 @@ async fn look(
         let fault = Fault::configuration(detail).about(Setting::Sink);
         return Ok(CatchUpFinding::Answer(Err(fault)));
     }
-    if let Err(refusal) = selection.taken().await {
+    if let Err(refusal) = selection.wait_until_applied().await {
         return Ok(CatchUpFinding::Answer(Err(refusal)));
     }
     if selection.differs_from(&parts.context.selection.areas) {
         // The engine stops for the new selection, and the next one gets the question.
         return pending().await;
     }
+
     let state = start.state.again().await?;
-    let is_reached = |bookmarks: &Bookmarks| {
-        state
-            .span
-            .offsets
-            .iter()
-            .all(|(id, range)| bookmarks.reached(*id) >= range.end)
-    };
-    while bookmarks.is_some_and(|it| it.have_other_areas() || !is_reached(it)) {
+    while let Some(bookmarks) = bookmarks
+        && (bookmarks.have_other_areas()
+            || state
+                .span
+                .offsets
+                .iter()
+                .any(|(id, range)| bookmarks.reached(*id) < range.end))
+    {
         tokio::time::sleep(BOOKMARK_INTERVAL).await;
     }
     if let Some(order) = order {
         wait_for_group(parts, order, &state).await?;
         parts.show_gap_of(order);
     }
-    // The records alone do not make every copy right, so the plan has the last word.
+
+    // A copy can be wrong although it has read all records, so it may still need a load.
     let state = state.again().await?;
     #[cfg(feature = "kafka")]
     parts.route.look(&state, &selection.areas.now()).await?;
-    let mut others = OtherBookmarks::new();
-    let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
-    let step = parts.decide(&facts).await?;
-    match step {
+    let facts = start
+        .later_facts(parts, &state, Some(&mut OtherBookmarks::new()))
+        .await?;
+    match parts.decide(&facts).await? {
         Step::Follow => {}
         // The next look of the job begins that comparison, unless it is running.
         Step::Compare(_) => return Ok(CatchUpFinding::Unknown),
@@ -101,12 +100,14 @@ async fn look(
     if parts.status.is_unchecked() || bookmarks.is_some_and(Bookmarks::is_lost) {
         return Ok(CatchUpFinding::Unknown);
     }
-    let incomplete = |gap| {
-        let detail = format!("cannot complete the copy: {gap}");
-        Err(Fault::new(FaultKind::Missing, detail))
-    };
-    let gap = parts.status.now().gap;
-    Ok(CatchUpFinding::Answer(gap.map_or(Ok(()), incomplete)))
+
+    Ok(CatchUpFinding::Answer(match parts.status.now().gap {
+        Some(gap) => Err(Fault::new(
+            FaultKind::Missing,
+            format!("cannot complete the copy: {gap}"),
+        )),
+        None => Ok(()),
+    }))
 }
 
 /// Waits until the members of a group have passed on a state, for the selection of this one.
@@ -123,10 +124,13 @@ async fn wait_for_group(
                     && !order.is_busy()
                     && !parts.job.connection.place().is_local() =>
                 {
-                    let positions = group_positions(parts).await?;
-                    let is_read = positions
+                    let is_read = parts
+                        .status
+                        .positions()
+                        .await?
                         .get(&id)
-                        .is_some_and(|at| at.next - at.missed >= end);
+                        .is_some_and(|position| position.next - position.missed >= end);
+
                     if is_read && order.has_selection(id).await? {
                         break;
                     }

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use super::{parts::JobParts, start::RunStart};
 use crate::{
     Notice,
-    copy::{CopyStamp, LiveCheckEnd, LoadKind},
+    copy::{LiveCheckEnd, LoadKind},
     state::CurrentState,
 };
 
@@ -23,7 +23,7 @@ const HEAD_START: Duration = Duration::from_secs(60);
 /// Result of one comparison.
 struct EndedComparison {
     kind: LoadKind,
-    /// Number of unsure events before the state was read.
+    /// Number of events that the state may judge otherwise than the sink, before the state was read.
     unsure: u64,
     /// [Identity](CurrentState::identity) of the state.
     identity: String,
@@ -39,8 +39,8 @@ pub(super) struct LiveComparisons<'a> {
     running: JoinSet<EndedComparison>,
     /// Number of failures in a row.
     failures: u32,
-    failed: Option<Stopwatch>,
-    due: Option<Stopwatch>,
+    last_failure: Option<Stopwatch>,
+    due_since: Option<Stopwatch>,
 }
 
 impl<'a> LiveComparisons<'a> {
@@ -51,55 +51,59 @@ impl<'a> LiveComparisons<'a> {
             budgets,
             running: JoinSet::new(),
             failures: 0,
-            failed: None,
-            due: None,
+            last_failure: None,
+            due_since: None,
         }
     }
 
     pub(super) fn note_none_due(&mut self) {
-        self.due = None;
+        self.due_since = None;
     }
 
     /// Begins a comparison that is due, unless one is running or it is too early.
     pub(super) fn begin(&mut self, kind: LoadKind, state: &CurrentState) {
         let parts = self.parts;
-        let due = *self.due.get_or_insert_with(Stopwatch::start);
-        let must_wait = !self.running.is_empty()
-            || self.is_resting()
-            || (self.is_left_to_other(kind, state) && due.elapsed() < HEAD_START);
-        if must_wait {
+        let due_since = *self.due_since.get_or_insert_with(Stopwatch::start);
+        if !self.running.is_empty()
+            || self.is_backing_off()
+            || (self.is_left_to_other(kind, state) && due_since.elapsed() < HEAD_START)
+        {
             return;
         }
         let Some(copy) = parts.copy.clone() else {
             return;
         };
+
         let context = parts
             .context
             .beside_engine(&parts.job.settings, self.budgets.clone());
         let unsure = parts.context.counters.unsure();
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
-        // This job replaces the unclean one in `open_run`, because the engine keeps writing.
-        let record_run = move |stamp: &mut CopyStamp| {
-            if unclean_run.is_some() && stamp.open_run == unclean_run {
-                stamp.open_run = Some(run.clone());
-            }
-        };
+
         // After an upgrade of the brokers, only a load gives the bookmarks the new id of the topic.
         let has_new_id = state.span.id != self.start.state.span.id;
         let state = state.clone();
+
         self.running.spawn(async move {
             let mut identity = state.identity();
-            let compare = async {
+            let end = Box::pin(async {
                 if has_new_id {
                     return Ok(LiveCheckEnd::Different);
                 }
                 // This state has the records of all unsure events that were counted.
-                let found = state.again().await?;
-                identity = found.identity();
-                context.check_live(&copy, &found, kind, record_run).await
-            };
-            let end = Box::pin(compare).await;
+                let latest_state = state.again().await?;
+                identity = latest_state.identity();
+                context
+                    .check_live(&copy, &latest_state, kind, move |stamp| {
+                        // The engine keeps writing, so this job replaces the one that did not end cleanly.
+                        if unclean_run.is_some() && stamp.open_run == unclean_run {
+                            stamp.open_run = Some(run.clone());
+                        }
+                    })
+                    .await
+            })
+            .await;
             EndedComparison {
                 kind,
                 unsure,
@@ -109,30 +113,35 @@ impl<'a> LiveComparisons<'a> {
         });
     }
 
-    fn is_resting(&self) -> bool {
+    fn is_backing_off(&self) -> bool {
         let factor = 2_u32.saturating_pow(self.failures.saturating_sub(1));
         let pause = FIRST_PAUSE.saturating_mul(factor).min(LONGEST_PAUSE);
-        self.failed.is_some_and(|since| since.elapsed() < pause)
+        self.last_failure
+            .is_some_and(|since| since.elapsed() < pause)
     }
 
     /// Returns whether another member has the first partition, and the same reason to compare.
     fn is_left_to_other(&self, kind: LoadKind, state: &CurrentState) -> bool {
         let bookmarks = self.start.bookmarks.as_deref();
-        let is_mine = |id: &i32| bookmarks.is_some_and(|marks| marks.is_assigned(*id));
-        let first_of_mine = state.span.offsets.keys().position(is_mine);
+
+        let first_assigned_index = state
+            .span
+            .offsets
+            .keys()
+            .position(|id| bookmarks.is_some_and(|marks| marks.is_assigned(*id)));
         kind == LoadKind::Routine
             && self.parts.loads.lock().unclean_run.is_none()
-            && first_of_mine > Some(0)
+            && first_assigned_index > Some(0)
     }
 
     /// Waits until a comparison finds a difference. Returns the load that repairs it.
     pub(super) async fn difference(&mut self) -> LoadKind {
         loop {
             match self.running.join_next().await {
-                Some(Ok(ended)) if matches!(ended.end, Ok(LiveCheckEnd::Different)) => {
-                    return ended.kind;
+                Some(Ok(comparison)) if matches!(comparison.end, Ok(LiveCheckEnd::Different)) => {
+                    return comparison.kind;
                 }
-                Some(Ok(ended)) => self.note(ended),
+                Some(Ok(comparison)) => self.note(comparison),
                 Some(Err(error)) => self.note_failure(&Fault::unavailable(format!(
                     "cannot compare the copy: its task failed: {error}"
                 ))),
@@ -141,19 +150,21 @@ impl<'a> LiveComparisons<'a> {
         }
     }
 
-    fn note(&mut self, ended: EndedComparison) {
+    fn note(&mut self, comparison: EndedComparison) {
         let loads = &self.parts.loads;
-        match ended.end {
+        match comparison.end {
             Ok(LiveCheckEnd::Equal { is_whole }) => {
-                let unsure = if is_whole { ended.unsure } else { 0 };
-                loads.lock().add_equal(ended.kind, unsure);
+                let unsure = if is_whole { comparison.unsure } else { 0 };
+                loads.lock().add_equal(comparison.kind, unsure);
                 *self = Self::new(self.parts, self.start, self.budgets);
             }
-            Ok(LiveCheckEnd::Unreadable) => loads.lock().unreadable = Some(ended.identity),
+            Ok(LiveCheckEnd::Unreadable) => {
+                loads.lock().unreadable_state = Some(comparison.identity);
+            }
             Ok(LiveCheckEnd::Different | LiveCheckEnd::Outdated) => {}
             Err(fault) if fault.kind == FaultKind::Corrupt => {
                 self.report(&fault);
-                loads.lock().unreadable = Some(ended.identity);
+                loads.lock().unreadable_state = Some(comparison.identity);
             }
             // Another process loads the copy.
             Err(fault) if fault.kind == FaultKind::Fenced => {}
@@ -168,13 +179,15 @@ impl<'a> LiveComparisons<'a> {
 
     fn note_failure(&mut self, fault: &Fault) {
         self.failures += 1;
-        self.failed = Some(Stopwatch::start());
+        self.last_failure = Some(Stopwatch::start());
         telemetry::retried("compare the copy with the state", fault, self.failures);
     }
 
     fn report(&self, fault: &Fault) {
         let cause = fault.one_line();
-        let notices = &self.parts.status.notices;
-        notices.give(Notice::NotCompared { cause });
+        self.parts
+            .status
+            .notices
+            .give(Notice::NotCompared { cause });
     }
 }

@@ -8,9 +8,11 @@ use crate::{Notice, Shortfall, sink::SinkUrl};
 impl RunStart {
     /// Says what the sink lacks at the start.
     pub(super) async fn give_notices(&self, parts: &JobParts) -> Result<(), Fault> {
-        let (job, notices) = (&parts.job, &parts.status.notices);
+        let job = &parts.job;
+        let notices = &parts.status.notices;
         let is_replay = job.replay.is_some();
         let progress = GroupProgress::of(self.positions.values());
+
         // A replay needs all deleted events.
         let events = if is_replay {
             progress.deleted
@@ -20,15 +22,19 @@ impl RunStart {
         if events > 0 && self.kind != StateKind::Complete {
             notices.give(Notice::DeletedEvents { events });
         }
-        let events = GroupProgress::of(self.of_group.values())
+
+        let events = GroupProgress::of(self.group_positions.values())
             .read
             .saturating_sub(progress.read);
-        if let Some(cause) = self.cause.filter(|_| events > 0) {
+        if let Some(cause) = self.cause
+            && events > 0
+        {
             notices.give(Notice::ReadingAgain { cause, events });
         }
         if self.cause == Some(Shortfall::NewAreas) && progress.deleted > 0 && !self.kind.is_kept() {
             notices.give(Notice::OldAreas);
         }
+
         let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
         if continues_topic && !is_replay && parts.context.sink.features(0).await?.is_empty() {
             notices.give(Notice::EmptyOutput);
@@ -42,10 +48,13 @@ impl RunStart {
         let progress = GroupProgress::of(self.positions.values());
         let group = parts.job.group_name();
         let areas = parts.context.selection.areas.digests().len();
+        if parts.loads.lock().has_changed {
+            return None;
+        }
+
         match (report.consumed, progress.read) {
-            _ if parts.loads.lock().has_changed => None,
             (0, _) if parts.job.replay.is_some() => None,
-            (0, 0) if self.first.values().any(|at| *at > 0) => {
+            (0, 0) if self.state_offsets.values().any(|offset| *offset > 0) => {
                 Some(Notice::NothingInAreas { areas })
             }
             // The start has said what is missing.

@@ -7,7 +7,7 @@ use geoclaim_consumer::sink::CopyStatus;
 
 use super::{
     parts::JobParts,
-    plan::{CopyFacts, CopyPlace, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
+    plan::{CopyFacts, CopyPosition, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
     shared_group::{OtherBookmarks, is_group_shared},
     start::RunStart,
 };
@@ -50,51 +50,60 @@ impl RunStart {
             None => SinkFacts::Other,
         };
         if let Some(status) = &self.status {
-            let place = self.first_place(parts, missed.is_empty()).await?;
+            let position = self.first_position(parts, missed.is_empty()).await?;
             // A replay also misses the records that the copy has read before.
-            if let Some(bookmarks) = self
-                .bookmarks
-                .as_ref()
-                .filter(|_| parts.job.replay.is_some())
+            if let Some(bookmarks) = &self.bookmarks
+                && parts.job.replay.is_some()
             {
                 missed.retain(|id, range| bookmarks.reached(*id) < range.end);
             }
             sink = SinkFacts::Copy(CopyFacts {
                 phase: status.phase,
-                place,
+                position,
                 has_basis: true,
                 is_due: false,
                 is_unsure: false,
-                resting: None,
+                gap_in_backoff: None,
             });
         }
+
         // A sink that begins with the state has none of the forgotten features.
         let can_lose = missed.values().any(|range| range.start > 0);
         #[cfg(feature = "kafka")]
         let can_lose = can_lose && !(self.watches_output(parts) && parts.job.emits_envelopes());
+
         #[cfg(feature = "kafka")]
         if let Some(output) = self.output(parts) {
-            let has_read =
-                self.positions.values().any(|at| at.next > 0) || !self.state.is_log_enough();
+            let has_read = self.positions.values().any(|position| position.next > 0)
+                || !self.state.is_log_enough();
             let is_outdated = output
                 .is_outdated(&parts.context, &self.state, has_read)
                 .await?;
             sink = SinkFacts::Output { is_outdated };
         }
-        let looks_new = !self.has_offsets() && self.bookmarks.is_none();
-        let has_lost = match parts.any_tracker() {
-            Some(tracker) if looks_new => tracker.lock().await.lacks_forgotten(&self.state),
-            _ if matches!(parts.job.url, Some(SinkUrl::Objects(_))) => false,
-            _ => can_lose && self.state.has_forgotten(&missed),
+
+        let has_lost_deletions = if let Some(tracker) = parts.any_tracker()
+            && !self.has_offsets()
+            && self.bookmarks.is_none()
+        {
+            // The group looks new, but Kafka may have deleted its offsets.
+            tracker.lock().await.lacks_forgotten(&self.state)
+        } else {
+            !matches!(parts.job.url, Some(SinkUrl::Objects(_)))
+                && can_lose
+                && self.state.has_forgotten(&missed)
         };
+
         Ok(Facts {
-            moment: Occasion::Start,
+            occasion: Occasion::Start,
             reading: parts.reading(),
             state: self.kind,
-            missed: match missed.is_empty() {
-                true => Missed::Nothing,
-                false if has_lost => Missed::Deletions,
-                false => Missed::Records,
+            missed: if missed.is_empty() {
+                Missed::Nothing
+            } else if has_lost_deletions {
+                Missed::Deletions
+            } else {
+                Missed::Records
             },
             is_replaced: false,
             sink,
@@ -102,96 +111,118 @@ impl RunStart {
     }
 
     /// Returns where a copy is at the start. `has_log` says that the run misses no record.
-    async fn first_place(&self, parts: &JobParts, has_log: bool) -> Result<CopyPlace, Fault> {
+    async fn first_position(&self, parts: &JobParts, has_log: bool) -> Result<CopyPosition, Fault> {
         let Some(bookmarks) = &self.bookmarks else {
-            return Ok(CopyPlace::InLog);
+            return Ok(CopyPosition::InLog);
         };
+
         let needs_state = !(has_log && self.state.is_log_enough());
         if parts.job.replay.is_some() {
-            // A replay skips the records that a load has stood for.
+            // A replay skips the records whose effects a load has already written.
             let was_loaded = bookmarks.all().iter().any(|mark| mark.first > 0);
             let needs_load = needs_state || was_loaded;
-            return Ok(CopyPlace::Nowhere { needs_load });
+            return Ok(CopyPosition::Nowhere { needs_load });
         }
-        let reached = BTreeMap::from_iter(
-            self.positions
-                .keys()
-                .map(|id| (*id, bookmarks.reached(*id))),
-        );
+
+        let reached: BTreeMap<_, _> = self
+            .positions
+            .keys()
+            .map(|id| (*id, bookmarks.reached(*id)))
+            .collect();
         if self.cause != Some(Shortfall::OlderSink) && reached.values().all(|next| *next == 0) {
             let needs_load = needs_state || self.prefers_load(parts);
-            return Ok(CopyPlace::Nowhere { needs_load });
+            return Ok(CopyPosition::Nowhere { needs_load });
         }
+
         // Other members can have moved the bookmarks since the ends were read.
-        let is_beyond = self.positions.iter().any(|(id, at)| reached[id] > at.end)
+        let is_beyond = self
+            .positions
+            .iter()
+            .any(|(id, position)| reached[id] > position.end)
             && !span(&parts.job.connection).await?.reaches(&reached);
-        Ok(match is_beyond {
-            true => CopyPlace::Beyond,
-            false if self.cause == Some(Shortfall::OlderSink) => CopyPlace::InLog,
-            // The sink has taken the offsets of its group, and was never at an earlier place.
-            false => CopyPlace::Nowhere { needs_load: false },
+        Ok(if is_beyond {
+            CopyPosition::Beyond
+        } else if self.cause == Some(Shortfall::OlderSink) {
+            CopyPosition::InLog
+        } else {
+            // The sink has taken the offsets of its group, and never had earlier ones.
+            CopyPosition::Nowhere { needs_load: false }
         })
     }
 
     /// Returns whether a copy without a position loads the state, although the log would do.
     fn prefers_load(&self, parts: &JobParts) -> bool {
         let snapshot = &self.state.manifest;
-        let covered: i64 = snapshot.offsets.values().sum();
-        let records = covered.unsigned_abs() + self.state.tail_records();
+        let snapshot_records: i64 = snapshot.offsets.values().sum();
+        let records = snapshot_records.unsigned_abs() + self.state.tail_records();
         // Even a short log can have many versions of a large body.
         let is_superseded =
             self.cause == Some(Shortfall::NewSink) && records >= 2 * snapshot.features();
         // The empty first snapshot of a topic says nothing about the number of its features.
-        covered > WORTH_A_LOAD
-            || (covered > 0 && is_superseded)
+        snapshot_records > WORTH_A_LOAD
+            || (snapshot_records > 0 && is_superseded)
             || (records > 0 && parts.job.starts_from_state)
     }
 
-    /// Returns the facts beside the engine, or after it. `others` has those of the look before.
+    /// Returns the facts beside the engine, or after it. Beside it, `others` has the bookmarks that the
+    /// other members had at the previous call.
     pub(super) async fn later_facts(
         &self,
         parts: &JobParts,
         state: &CurrentState,
         others: Option<&mut OtherBookmarks>,
     ) -> Result<Facts, Fault> {
-        let moment = others.as_ref().map_or(Occasion::End, |_| Occasion::Running);
+        let occasion = if others.is_some() {
+            Occasion::Running
+        } else {
+            Occasion::End
+        };
         let is_ordered = parts.checkpoints.is_some();
-        let has_begun =
+        let has_gained_state =
             (parts.copy.is_some() || is_ordered) && state.is_kept() && !self.state.is_kept();
         let is_output_old =
             (self.watches_output(parts) || is_ordered) && !state.has_basis(&self.state.basis());
+
         let mut facts = Facts {
-            moment,
+            occasion,
             reading: parts.reading(),
             state: parts.kind_of(state).await,
             missed: Missed::Nothing,
             // The client would keep its offsets in a recreated topic.
             is_replaced: !state.span.has_id(&self.state.span.id)
-                || (moment == Occasion::Running && (has_begun || is_output_old))
+                || (occasion == Occasion::Running && (has_gained_state || is_output_old))
                 || parts.has_recreated_output().await?,
             sink: SinkFacts::Other,
         };
-        let both = parts.copy.as_ref().zip(self.bookmarks.as_deref());
-        let Some((copy, bookmarks)) = both.filter(|_| !facts.is_replaced) else {
+
+        if facts.is_replaced {
+            return Ok(facts);
+        }
+        let (Some(copy), Some(bookmarks)) = (&parts.copy, &self.bookmarks) else {
             return Ok(facts);
         };
-        let is_stranded = match others {
+
+        let is_unattended = match others {
             Some(others) => is_group_shared(parts, bookmarks, state, others).await?,
-            None if facts.state == StateKind::Complete && facts.reading == Reading::Onwards => {
-                self.is_behind(parts, state).await?
+            None => {
+                facts.state == StateKind::Complete
+                    && facts.reading == Reading::Onwards
+                    && self.is_behind(parts, state).await?
             }
-            None => false,
         };
-        let place = match position_in_tail(bookmarks, state) {
-            _ if is_stranded => CopyPlace::Stranded,
-            Some(_) => CopyPlace::InTail,
-            None => CopyPlace::InLog,
+        let position = if is_unattended {
+            CopyPosition::Unattended
+        } else if position_in_tail(bookmarks, state).is_some() {
+            CopyPosition::InTail
+        } else {
+            CopyPosition::InLog
         };
+
         if bookmarks.take_redriven() {
             parts.loads.lock().retry_now();
         }
         let status = copy.status("").await?;
-        facts.sink = SinkFacts::Copy(copy_facts(parts, state, &status, place, moment).await?);
+        facts.sink = SinkFacts::Copy(copy_facts(parts, state, &status, position, occasion).await?);
         Ok(facts)
     }
 
@@ -202,15 +233,17 @@ impl RunStart {
             return Ok(false);
         };
         // The log can have lost its end during the run.
-        let mut wanted = self.state.clone();
-        for (id, range) in &mut wanted.span.offsets {
+        let mut target = self.state.clone();
+        for (id, range) in &mut target.span.offsets {
             range.end = range
                 .end
                 .min(now.span.offsets.get(id).map_or(0, |now| now.end));
         }
-        let behind = records_behind(&bookmarks, &wanted, PATIENCE).await?;
-        let has_records = || wanted.span.offsets.values().any(|at| at.end > 0);
-        Ok(behind.map_or_else(has_records, |records| records > 0))
+
+        Ok(match records_behind(&bookmarks, &target, PATIENCE).await? {
+            Some(records) => records > 0,
+            None => target.span.offsets.values().any(|range| range.end > 0),
+        })
     }
 }
 
@@ -218,12 +251,14 @@ async fn copy_facts(
     parts: &JobParts,
     state: &CurrentState,
     status: &CopyStatus,
-    place: CopyPlace,
-    moment: Occasion,
+    position: CopyPosition,
+    occasion: Occasion,
 ) -> Result<CopyFacts, Fault> {
-    let (stamp, context) = (CopyStamp::of(&status.basis), &parts.context);
+    let stamp = CopyStamp::of(&status.basis);
+    let context = &parts.context;
     let compared = context.compared_with(state).await?;
     stamp.inform(&context.counters);
+
     let is_outdated = stamp.compared != compared;
     // The topic was plain when this copy began, and its state has not been complete since.
     let is_older = stamp.basis.is_empty() && state.manifest.epoch == 0 && !state.manifest.complete;
@@ -231,24 +266,26 @@ async fn copy_facts(
     let mut loads = parts.loads.lock();
     let is_unclean = loads.unclean_run.is_some() && loads.unclean_run == stamp.open_run;
     let is_unsure = loads.is_unsure(&context.counters);
+
     Ok(CopyFacts {
         phase: status.phase,
-        place,
+        position,
         has_basis: (state.has_basis(&stamp.basis) || is_older)
             && !stamp.compared.is_contradicted_by(&compared),
         // A busy publisher must not keep a job from ending. The next run takes its snapshot.
         is_due: (is_outdated || is_unclean)
-            && !(moment == Occasion::End && loads.has_loaded && state.ahead.is_none()),
-        is_unsure: match moment {
+            && !(occasion == Occasion::End && loads.has_loaded && state.ahead.is_none()),
+        is_unsure: if !(state.is_kept() && state.is_complete()) {
             // No comparison can follow. A copy that has read all events needs none.
-            _ if !(state.is_kept() && state.is_complete()) => {
-                let was_unsure = is_unclean || stamp.compared.snapshot == CopyStamp::UNSURE;
-                stamp.known_since_ms.is_some() && (is_unsure || was_unsure)
-            }
-            Occasion::End => is_unsure || loads.has_duplicates(&context.counters),
-            // Each rebalance brings duplicates, and each load a rebalance.
-            _ => is_unsure && !loads.is_calm(),
+            let was_unsure = is_unclean || stamp.compared.snapshot == CopyStamp::UNSURE;
+            stamp.known_since_ms.is_some() && (is_unsure || was_unsure)
+        } else if occasion == Occasion::End {
+            is_unsure || loads.has_duplicates(&context.counters)
+        } else {
+            // Duplicates do not count here: each rebalance brings some, and each load causes a rebalance.
+            is_unsure && !loads.is_comparison_paused()
         },
-        resting: loads.resting(status.phase, report.dead_lettered + report.rejected > 0),
+        gap_in_backoff: loads
+            .gap_in_backoff(status.phase, report.dead_lettered + report.rejected > 0),
     })
 }

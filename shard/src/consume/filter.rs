@@ -13,7 +13,7 @@ pub(super) struct FilterGuard {
     connection: Connection,
     store: Store,
     /// The filter, and the digest of the last release that it fits.
-    checked: Mutex<Option<(FeatureFilter, String)>>,
+    last_fit: Mutex<Option<(FeatureFilter, String)>>,
 }
 
 impl FilterGuard {
@@ -22,7 +22,7 @@ impl FilterGuard {
         Self {
             connection: connection.clone(),
             store: Store::clone(store),
-            checked: Mutex::default(),
+            last_fit: Mutex::default(),
         }
     }
 
@@ -32,26 +32,26 @@ impl FilterGuard {
         filter: Option<FeatureFilter>,
     ) -> Result<Option<FeatureFilter>, Fault> {
         let Some(filter) = filter else {
-            *self.checked.lock() = None;
+            *self.last_fit.lock() = None;
             return Ok(None);
         };
-        let (fitted, release) = self.for_new_release(&filter, "").await?.unzip();
-        *self.checked.lock() = Some((filter.clone(), release.unwrap_or_default()));
-        Ok(fitted.or(Some(filter)))
+        let (fitted_filter, release) = self.for_new_release(&filter, "").await?.unzip();
+        *self.last_fit.lock() = Some((filter.clone(), release.unwrap_or_default()));
+        Ok(fitted_filter.or(Some(filter)))
     }
 
-    /// Returns the filter for the latest release, and its digest; `None` for a stream, and for the `checked` release.
+    /// Returns the filter for the latest release, and its digest; `None` for a stream, and for the release `last_fit`.
     async fn for_new_release(
         &self,
         filter: &FeatureFilter,
-        checked: &str,
+        last_fit: &str,
     ) -> Result<Option<(FeatureFilter, String)>, Fault> {
         let Some(releases) = self.connection.releases(&self.store).await? else {
             return Ok(None);
         };
         let topic = self.connection.topic_name();
         releases
-            .fit_filter(&self.store, topic, filter, checked)
+            .fit_filter(&self.store, topic, filter, last_fit)
             .await
     }
 }
@@ -59,19 +59,24 @@ impl FilterGuard {
 #[async_trait::async_trait]
 impl RemovalGuard for FilterGuard {
     async fn check(&self) -> Result<(), Fault> {
-        // Another kind would make the engine set the records aside.
-        let stopping = |fault: Fault| match fault.kind {
-            geoclaim_common::FaultKind::Unavailable => fault,
-            _ => Fault::configuration(fault.detail),
-        };
-        let Some((filter, checked)) = self.checked.lock().clone() else {
+        let Some((filter, last_fit)) = self.last_fit.lock().clone() else {
             return Ok(());
         };
-        let found = self.for_new_release(&filter, &checked).await;
-        if let Some((_, release)) = found.map_err(stopping)?
-            && let Some(guarded) = self.checked.lock().as_mut().filter(|it| it.0 == filter)
+
+        let new_release = self
+            .for_new_release(&filter, &last_fit)
+            .await
+            .map_err(|fault| match fault.kind {
+                geoclaim_common::FaultKind::Unavailable => fault,
+                // This kind stops the job. Another one would make dead letters of the records.
+                _ => Fault::configuration(fault.detail),
+            })?;
+
+        if let Some((_, digest)) = new_release
+            && let Some((current_filter, checked_digest)) = self.last_fit.lock().as_mut()
+            && *current_filter == filter
         {
-            guarded.1 = release;
+            *checked_digest = digest;
         }
         Ok(())
     }

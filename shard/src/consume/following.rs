@@ -63,11 +63,13 @@ impl<'a> EngineRun<'a> {
     async fn watch(&self, topic: &mut StateWatch, order: Option<&OrderedRun>) -> Step {
         let Self { parts, start, .. } = *self;
         let mut others = OtherBookmarks::new();
-        let mut is_listed = true;
-        let (mut pruned, mut saved) = (None::<Stopwatch>, Stopwatch::start());
+        let mut is_listing_current = true;
+        let mut last_pruning: Option<Stopwatch> = None;
+        let mut last_checkpoint = Stopwatch::start();
         // The first checkpoint comes early, so that a job that has caught up is soon silent.
         let mut saving_pause = LOOK_INTERVAL;
         let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
+
         loop {
             let state = &topic.state;
             #[cfg(feature = "kafka")]
@@ -83,45 +85,48 @@ impl<'a> EngineRun<'a> {
             match look.await {
                 Ok(Step::Follow) => comparisons.note_none_due(),
                 // Another member can have compared the copy with a newer snapshot.
-                Ok(_) if !is_listed => {
+                Ok(_) if !is_listing_current => {
                     topic.refresh().await;
-                    is_listed = true;
+                    is_listing_current = true;
                     continue;
                 }
                 Ok(Step::Compare(kind)) => comparisons.begin(kind, state),
                 Ok(step) => return step,
                 Err(fault) => telemetry::minor_failure("read the status of the copy", &fault),
             }
+
             if let Some(order) = order {
                 order.forget_released();
                 order.observe(state);
                 parts.show_gap_of(order);
             }
-            if pruned.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
+            if last_pruning.is_none_or(|since| since.elapsed() > PRUNING_INTERVAL) {
                 parts.prune_ledger(state).await;
-                pruned = Some(Stopwatch::start());
+                last_pruning = Some(Stopwatch::start());
             }
-            if saved.elapsed() >= saving_pause {
+            if last_checkpoint.elapsed() >= saving_pause {
                 parts.save_offsets().await;
-                saved = Stopwatch::start();
+                last_checkpoint = Stopwatch::start();
                 saving_pause = CHECKPOINT_INTERVAL;
             }
+
             tokio::select! {
                 kind = comparisons.difference() => return Step::Load(kind),
                 () = tokio::time::sleep(LOOK_INTERVAL) => {}
             }
-            is_listed = topic.look().await;
+            is_listing_current = topic.look().await;
         }
     }
 
-    /// Lets the report of a job that is stopped rest on the last snapshot. The next run takes the
-    /// step that follows from it.
+    /// Updates the status of a stopped job from the latest snapshot. A load that this calls for is left
+    /// to the next run.
     async fn look_last(&self, topic: &StateWatch) -> Result<(), Fault> {
         let Self { parts, start, .. } = *self;
         if topic.state.snapshots.list().await?.numbers != topic.state.list.numbers {
             let state = topic.state.again().await?;
-            let mut others = OtherBookmarks::new();
-            let facts = start.later_facts(parts, &state, Some(&mut others)).await?;
+            let facts = start
+                .later_facts(parts, &state, Some(&mut OtherBookmarks::new()))
+                .await?;
             parts.decide(&facts).await?;
         }
         Ok(())
@@ -129,15 +134,16 @@ impl<'a> EngineRun<'a> {
 
     /// Returns the engine for the records of the topic.
     fn engine(&self, order: Option<&Arc<OrderedRun>>) -> ConsumerBuilder {
-        let JobParts { context, input, .. } = self.parts;
-        let stamp = self
-            .start
+        let Self { parts, start, .. } = *self;
+        let context = &parts.context;
+        let stamp = start
             .status
             .as_ref()
-            .map(|it| CopyStamp::of(&it.basis));
+            .map(|status| CopyStamp::of(&status.basis));
         if let Some(stamp) = &stamp {
             stamp.inform(&context.counters);
         }
+
         let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
         let mut engine = order
             .map_or_else(
@@ -147,13 +153,15 @@ impl<'a> EngineRun<'a> {
             .budgets(self.budgets.clone())
             .knowing_since(known_since.map(Timestamp::from_millis));
         // Also in a topic that looks plain, which it does with a wrong store.
-        if let Some(copy) = self.parts.copy.clone() {
-            let letters = DeadLetters::new(DoubtingWriter(copy, Arc::clone(&input.dead_letters)));
-            engine = engine.dead_letters(letters.of_consumer(&*self.parts.status.name));
+        if let Some(copy) = parts.copy.clone() {
+            let letters =
+                DeadLetters::new(DoubtingWriter(copy, Arc::clone(&parts.input.dead_letters)));
+            engine = engine.dead_letters(letters.of_consumer(&*parts.status.name));
         }
-        match &self.start.bookmarks {
+
+        match &start.bookmarks {
             Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
-            None if order.is_some() || self.start.watches_output(self.parts) => engine,
+            None if order.is_some() || start.watches_output(parts) => engine,
             None => engine.live_areas(Arc::clone(&self.control.selection.areas)),
         }
     }
@@ -161,26 +169,35 @@ impl<'a> EngineRun<'a> {
     /// Runs the engine until its source ends, the job is stopped, or the bookmarks no longer fit.
     /// Returns why it must run again, if not for lost bookmarks.
     pub(super) async fn run(&self, is_restarted: bool) -> Result<Option<Step>, Fault> {
-        let control = self.control;
-        let status = &self.parts.status;
-        let has_records = self.start.positions.values().any(|at| at.next < at.end);
+        let Self {
+            parts,
+            start,
+            control,
+            ..
+        } = *self;
+        let status = &parts.status;
+        let has_records = start
+            .positions
+            .values()
+            .any(|position| position.next < position.end);
         if has_records
-            && self.start.is_stamped(self.parts)
-            && !self.parts.outlive(self.parts.open_run().await).await?
+            && start.is_stamped(parts)
+            && !parts.has_succeeded(parts.open_run().await).await?
         {
             return Ok(Some(Step::Restart));
         }
-        let order = self
-            .parts
-            .ordered_run(self.start.kind != StateKind::Plain, &self.start.first)
+
+        let order = parts
+            .ordered_run(start.kind != StateKind::Plain, &start.state_offsets)
             .await;
         *status.copy.order.lock() = order.as_ref().map(Arc::downgrade).unwrap_or_default();
-        let outdated = async {
-            let bookmarks = self.start.bookmarks.as_deref();
-            if bookmarks.is_none() && order.is_none() && !self.start.watches_output(self.parts) {
+
+        let restart_needed = async {
+            let bookmarks = start.bookmarks.as_deref();
+            if bookmarks.is_none() && order.is_none() && !start.watches_output(parts) {
                 return pending().await;
             }
-            while !control.has_other_areas(self.parts) {
+            while !control.has_other_areas(parts) {
                 tokio::select! {
                     Some(()) = OptionFuture::from(bookmarks.map(Bookmarks::lost)) => return,
                     () = control.selection.changed.notified() => {}
@@ -192,69 +209,74 @@ impl<'a> EngineRun<'a> {
             super::waiting::explain(status).await;
             pending::<Infallible>().await
         };
-        let gap = OptionFuture::from(self.start.gaps.as_deref().map(Resumption::gap));
+        let gap = OptionFuture::from(start.gaps.as_deref().map(Resumption::gap));
         let answering = Box::pin(catch_up::answer(
-            self.parts,
-            self.start,
+            parts,
+            start,
             &control.selection,
             order.as_deref(),
         ));
-        let failing = OptionFuture::from(order.as_ref().map(|it| it.failure()));
+        let failing = OptionFuture::from(order.as_ref().map(|order| order.failure()));
+
         let mut interruption = None;
-        let mut topic = StateWatch::new(self.start.state.clone());
+        let mut topic = StateWatch::new(start.state.clone());
         let stop = async {
             tokio::select! {
                 () = control.stopped() => {}
                 Some(()) = failing => {}
                 Some(()) = gap => interruption = Some(Step::Restart),
-                () = outdated => interruption = Some(Step::Restart),
-                found = self.watch(&mut topic, order.as_deref()), if !self.parts.has_end() => interruption = Some(found),
-                found = answering, if !self.parts.has_end() => interruption = Some(found),
+                () = restart_needed => interruption = Some(Step::Restart),
+                step = self.watch(&mut topic, order.as_deref()), if !parts.has_end() => interruption = Some(step),
+                step = answering, if !parts.has_end() => interruption = Some(step),
                 never = waiting => match never {},
             }
         };
-        let consumed = || status.now().report.consumed;
-        let before = consumed();
+
+        let consumed_before = status.now().report.consumed;
         let engine = self.engine(order.as_ref()).build()?;
         status.copy.is_paused.store(false, Ordering::Relaxed);
-        let source = self
-            .parts
+        let source = parts
             .input
             .source
-            .watched_by(order.clone(), self.start.gaps.clone());
+            .watched_by(order.clone(), start.gaps.clone());
         let running = Box::pin(engine.run_until(source, stop));
-        let ended = match &order {
+        let outcome = match &order {
             Some(order) => Box::pin(order.accompany(running, control.stopped())).await,
             None => running.await,
         };
         status.copy.is_paused.store(true, Ordering::Relaxed);
-        if control.is_stopped() && !self.parts.has_end() {
+
+        if control.is_stopped() && !parts.has_end() {
             drop(tokio::time::timeout(CLOSING_TIME, Box::pin(self.look_last(&topic))).await);
         }
         if let Some(order) = &order {
-            self.parts.show_gap_of(order);
+            parts.show_gap_of(order);
         }
+
         let halt = order.as_deref().and_then(OrderedRun::halt);
         let is_fenced = halt == Some(Halt::Fenced);
         if halt == Some(Halt::ResyncDue) {
             interruption = Some(Step::Restart);
         }
-        match ended {
-            Ok(_) if is_fenced || self.start.has_gap() => Ok(Some(Step::Restart)),
+
+        match outcome {
+            Ok(_) if is_fenced || start.has_gap() => Ok(Some(Step::Restart)),
             Err(fault) if is_fenced && fault.kind == FaultKind::Fenced => Ok(Some(Step::Restart)),
-            Err(fault) if self.parts.is_fenced(&fault) => Ok(Some(Step::Restart)),
-            Err(fault) if fault.is_full_disk() && self.parts.has_end() => Err(fault),
-            // An outage between two runs must not end a service that outlives all others.
+            Err(fault) if parts.is_fenced(&fault) => Ok(Some(Step::Restart)),
+            Err(fault) if fault.is_full_disk() && parts.has_end() => Err(fault),
+            // A service survives an outage during a run, so one between two runs must not end it either.
             Err(fault)
                 if fault.kind == FaultKind::Unavailable
                     && (interruption.is_some()
-                        || (is_restarted && !self.parts.has_end() && consumed() == before)) =>
+                        || (is_restarted
+                            && !parts.has_end()
+                            && status.now().report.consumed == consumed_before)) =>
             {
                 telemetry::retried("start the consumer again", &fault, 1);
                 tokio::time::sleep(RESTART_PAUSE).await;
                 Ok(Some(Step::Restart))
             }
-            ended => ended.map(|_| interruption),
+            outcome => outcome.map(|_| interruption),
         }
     }
 }

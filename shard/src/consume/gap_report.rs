@@ -23,7 +23,7 @@ pub(super) struct GapReport {
     is_lasting: bool,
     has_checkpoints: bool,
     /// Number of the verdict that was saved last.
-    saved: u64,
+    saved_verdict: u64,
 }
 
 impl GapReport {
@@ -33,7 +33,7 @@ impl GapReport {
             gaps: GroupGaps::of(state.snapshots.clone(), &parts.status.group),
             is_lasting: parts.job.has_lasting_group(),
             has_checkpoints: parts.checkpoints.is_some(),
-            saved: 0,
+            saved_verdict: 0,
         }
     }
 
@@ -47,7 +47,7 @@ impl GapReport {
     /// Saves the verdict if it is new.
     pub(super) async fn save(&mut self) {
         let verdict = self.status.copy.verdicts.load(Ordering::Relaxed);
-        if !self.is_lasting || verdict == self.saved {
+        if !self.is_lasting || verdict == self.saved_verdict {
             return;
         }
 
@@ -57,10 +57,10 @@ impl GapReport {
             gap => gap.is_some(),
         };
         match tokio::time::timeout(PATIENCE, self.gaps.mark(is_incomplete)).await {
-            Ok(Ok(())) => self.saved = verdict,
+            Ok(Ok(())) => self.saved_verdict = verdict,
             Ok(Err(fault)) if fault.kind != FaultKind::Unavailable => {
                 telemetry::minor_failure("save whether the copy is complete", &fault);
-                self.saved = verdict;
+                self.saved_verdict = verdict;
             }
             _ => {}
         }

@@ -101,12 +101,18 @@ impl ConsumerInput {
         let letters = job.connection.dead_letter_topic_name();
         let topics =
             super::kafka_topics::KafkaTopics::open(kafka, topic, &letters, notices.clone()).await?;
-        let retention = job.settings.ledger_retention;
-        let ledger_check = topics.check_ledger(kafka, retention).await;
+
+        let ledger_check = topics
+            .check_ledger(kafka, job.settings.ledger_retention)
+            .await;
+
         if let Some(from) = job.replay.clone() {
-            let (kafka, topic, group) = (kafka.clone(), topic.to_owned(), source.group.clone());
+            let kafka = kafka.clone();
+            let topic = topic.to_owned();
+            let group = source.group.clone();
             blocking(move || kafka::begin_at(&kafka, &topic, &group, &from)).await?;
         }
+
         let dead_letters = KafkaWriter::open_compressing(kafka, &letters, topics.letter_bytes)?;
         let topic = KafkaTopic::new(kafka.clone(), topic).source_settings(source);
         Ok(Self {
@@ -126,18 +132,22 @@ impl ConsumerInput {
         directory: crate::topics::LocalDirectory,
         source: SourceSettings,
     ) -> Result<Self, Fault> {
-        let ledger_check = job.settings.ledger_retention.map_or(Ok(()), |_| {
+        let ledger_check = if job.settings.ledger_retention.is_some() {
             let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; hint: set no retention";
             Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention))
-        });
+        } else {
+            Ok(())
+        };
+
         let topic = job.connection.topic_name().to_owned();
         let letters = job.connection.dead_letter_topic_name();
         // A replay joins no group. The ordered run moves it to the offsets of the job.
         let without_group = job
             .uncommitted
-            .as_ref()
-            .map(|_| geoclaim_common::stream::ReplayFrom::Start);
+            .is_some()
+            .then_some(geoclaim_common::stream::ReplayFrom::Start);
         let replay = job.replay.clone().or(without_group);
+
         blocking(move || {
             let topic = directory.open(&topic)?;
             let id = topic.id()?;
@@ -147,11 +157,12 @@ impl ConsumerInput {
                 // A second consumer of the group must not touch the sink.
                 None => topic.check_group().map(|()| topic)?,
             };
-            let rewound = topic.clone();
+
+            let topic_to_rewind = topic.clone();
             Ok(Self {
                 ledger_check,
                 dead_letters: Arc::new(directory.create(&letters)?.writer()?),
-                rewind: Some(Box::new(move || rewound.rewind())),
+                rewind: Some(Box::new(move || topic_to_rewind.rewind())),
                 topic_id: Some(id),
                 cluster: None,
                 #[cfg(feature = "kafka")]

@@ -40,26 +40,32 @@ impl KafkaTopics {
         let kafka = kafka.clone();
         let topic = topic.to_owned();
         let letters = letters.to_owned();
+
         blocking(move || {
             let facts = facts_of_existing(&kafka, &topic)?;
-            let record_bytes = facts.max_message_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES);
-            // The consumer reads no larger record, and brokers refuse very high limits.
-            let record_bytes = record_bytes.min(kafka.receive_bytes());
+            let record_bytes = facts
+                .max_message_bytes
+                .unwrap_or(DEFAULT_MESSAGE_BYTES)
+                // The consumer reads no larger record, and brokers refuse very high limits.
+                .min(kafka.receive_bytes());
             let wanted_bytes = record_bytes + LETTER_OVERHEAD_BYTES;
-            let wanted = WantedTopic {
+
+            let letter_topic = WantedTopic {
                 name: &letters,
                 source: Some((&topic, &facts)),
                 record_bytes: Some(wanted_bytes),
                 retention: TopicRetention::Millis(LETTER_RETENTION_MS),
             };
-            let found = wanted.ensure(&kafka, || Ok(facts.partitions));
-            let found = found.map_err(|fault| match fault.kind {
-                FaultKind::Configuration => fault
-                    .advising("create the topic, or name another one")
-                    .about(Setting::DeadLetterTopic),
-                _ => fault,
-            })?;
-            let letter_bytes = found.max_message_bytes.unwrap_or(wanted_bytes);
+            let letter_facts = letter_topic
+                .ensure(&kafka, || Ok(facts.partitions))
+                .map_err(|fault| match fault.kind {
+                    FaultKind::Configuration => fault
+                        .advising("create the topic, or name another one")
+                        .about(Setting::DeadLetterTopic),
+                    _ => fault,
+                })?;
+
+            let letter_bytes = letter_facts.max_message_bytes.unwrap_or(wanted_bytes);
             if letter_bytes < record_bytes + limits::LETTER_HEADER_BYTES {
                 notices.give(Notice::SmallDeadLetterTopic {
                     topic: letters.clone(),
@@ -67,9 +73,10 @@ impl KafkaTopics {
                     needed_bytes: wanted_bytes,
                 });
             }
+
             Ok(Self {
                 letter_bytes,
-                facts: [(topic, facts), (letters, found)],
+                facts: [(topic, facts), (letters, letter_facts)],
             })
         })
         .await
@@ -91,6 +98,7 @@ impl KafkaTopics {
         let Some(retention) = retention else {
             return Ok(());
         };
+
         let kafka = kafka.clone();
         let facts = self.facts.clone();
         let [(topic, _), (letters, _)] = &self.facts;
@@ -105,16 +113,18 @@ impl KafkaTopics {
         if retention >= needed {
             return Ok(());
         }
-        // Rounded up, so that the value is short.
-        let unit = match needed.as_secs() {
-            ..=172_800 => 3_600,
-            _ => 86_400,
+
+        // Rounded up to hours, or beyond two days to days, so that the value is short.
+        let unit = if needed.as_secs() <= 172_800 {
+            3_600
+        } else {
+            86_400
         };
         let needed = Duration::from_secs(needed.as_secs().next_multiple_of(unit));
-        let kept = short_duration(retention);
+        let retention = short_duration(retention);
         let needed = short_duration(needed);
         Err(Fault::configuration(format!(
-            "cannot delete events from the ledger after {kept}: {topic} or {letters} can deliver them again for {needed}, \
+            "cannot delete events from the ledger after {retention}: {topic} or {letters} can deliver them again for {needed}, \
              and they would be applied twice; hint: keep them for {needed} or more, or set no retention"
         )).about(Setting::LedgerRetention))
     }
@@ -126,14 +136,14 @@ fn deliverable_for(
     topics: &[(String, TopicFacts)],
 ) -> Result<Duration, Fault> {
     let timing = ProtocolTiming::default();
-    let named: Vec<(&str, &TopicFacts)> = topics
+    let facts_by_name: Vec<_> = topics
         .iter()
         .map(|(name, facts)| (&**name, facts))
         .collect();
-    let configured = readable_for(&named, &timing)?;
+    let configured_time = readable_for(&facts_by_name, &timing)?;
     let logs = topics
         .iter()
         .map(|(name, _)| LogRetention::of_topic(kafka, name))
         .collect::<Result<Vec<_>, Fault>>()?;
-    Ok(configured.max(boundary(&logs, SystemClock.now(), &timing)?))
+    Ok(configured_time.max(boundary(&logs, SystemClock.now(), &timing)?))
 }

@@ -46,7 +46,7 @@ impl ConsumedLayer {
                 Err(fault) if layer.is_none() && fault.kind != crate::FaultKind::Unavailable => {
                     tracing::warn!(target: "geoclaim::stream::consume::layers", "cannot describe the layer {name:?}: {}", fault.one_line());
                 }
-                described => all.extend(described?),
+                description => all.extend(description?),
             }
         }
         Ok(all)
@@ -59,19 +59,21 @@ impl ConsumedLayer {
             for owner in owners(url, name).await? {
                 // A sink shows the status and the bookmarks of only its own consumer.
                 let sink = read(url, name, &owner.key().consumer).await?;
-                let described = Self::of(&*sink, name, &owner).await;
-                all.extend(sink.close().await.and(described)?);
+                let description = Self::of(&*sink, name, &owner).await;
+                all.extend(sink.close().await.and(description)?);
             }
             Ok(all)
         })
     }
 
     async fn of(sink: &dyn Sink, layer: &str, owner: &KnownOwner) -> Result<Option<Self>, Fault> {
-        let replica = sink.replica();
-        let Some((replica, bookkeeping)) = replica.zip(replica.and_then(|it| it.bookkeeping()))
-        else {
+        let Some(replica) = sink.replica() else {
             return Ok(None);
         };
+        let Some(bookkeeping) = replica.bookkeeping() else {
+            return Ok(None);
+        };
+
         let StoredOwner { key, bookmarks, .. } = &owner.stored;
         let status = match key.dataset {
             Some(dataset) => replica.status(dataset).await?,
@@ -81,13 +83,17 @@ impl ConsumedLayer {
             Some((topic, _)) => sink.bookmarks(topic).await?.unwrap_or_default(),
             None => Vec::new(),
         };
+
         Ok(Some(Self {
             layer: layer.to_owned(),
             consumer: key.consumer.clone(),
             topic: owner.topic().map(str::to_owned),
             rows: bookkeeping.rows_of(key.clone()).await?,
-            phase: status.map(|it| it.phase.name().to_owned()),
-            offsets: marks.iter().map(|it| (it.partition, it.next)).collect(),
+            phase: status.map(|status| status.phase.name().to_owned()),
+            offsets: marks
+                .iter()
+                .map(|mark| (mark.partition, mark.next))
+                .collect(),
         }))
     }
 }

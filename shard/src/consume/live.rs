@@ -22,7 +22,7 @@ pub(super) struct LiveSelection {
     pub(super) changed: Notify,
     handle: SelectionHandle,
     /// Version of the handle that was judged last, and why it was refused, if it was.
-    judged: watch::Sender<Option<(u64, Option<Fault>)>>,
+    last_decision: watch::Sender<Option<(u64, Option<Fault>)>>,
     file: Option<(PathBuf, Option<FeatureFilter>)>,
     area_reader: AreaReader,
     /// `None` if the selection cannot change.
@@ -32,41 +32,55 @@ pub(super) struct LiveSelection {
 
 impl LiveSelection {
     pub(super) fn of(job: &ConsumeJob) -> Self {
-        let own = || SelectionHandle::sharing(Arc::clone(&job.areas));
         let can_change =
             job.replay.is_none() && (job.selection.is_some() || job.areas_file.is_some());
         Self {
             areas: Arc::new(LiveAreas::sharing(Arc::clone(&job.areas))),
             changed: Notify::new(),
-            handle: job.selection.clone().unwrap_or_else(own),
-            judged: watch::Sender::new(None),
-            file: job.areas_file.clone().zip(Some(job.areas_filter.clone())),
+            handle: job
+                .selection
+                .clone()
+                .unwrap_or_else(|| SelectionHandle::sharing(Arc::clone(&job.areas))),
+            last_decision: watch::Sender::new(None),
+            file: job
+                .areas_file
+                .clone()
+                .map(|file| (file, job.areas_filter.clone())),
             area_reader: job.connection.area_reader,
-            guard: job.guard.clone().filter(|_| can_change),
+            guard: if can_change { job.guard.clone() } else { None },
             first_filter: job.filter.clone(),
         }
     }
 
     /// Returns whether it selects other features than these areas.
-    pub(super) fn differs_from(&self, used: &AreaSet) -> bool {
+    pub(super) fn differs_from(&self, areas: &AreaSet) -> bool {
         let latest = self.areas.now();
-        let digests = |areas: &AreaSet| BTreeSet::from_iter(areas.digests().iter().copied());
-        !std::ptr::eq(&*latest, used) && digests(&latest) != digests(used)
+        !std::ptr::eq(&*latest, areas)
+            && latest.digests().iter().collect::<BTreeSet<_>>() != areas.digests().iter().collect()
     }
 
     /// Waits until the job has taken what the handle has now.
     ///
     /// # Errors
     /// Returns why the job has kept its selection instead.
-    pub(super) async fn taken(&self) -> Result<(), Fault> {
+    pub(super) async fn wait_until_applied(&self) -> Result<(), Fault> {
         if self.guard.is_none() {
             return Ok(());
         }
+
         let version = self.handle.now().version;
-        let mut judged = self.judged.subscribe();
-        let latest = judged.wait_for(|it| it.as_ref().is_some_and(|it| it.0 >= version));
-        let refusal = latest.await.ok().and_then(|it| it.as_ref()?.1.clone());
-        refusal.map_or(Ok(()), Err)
+        let mut decisions = self.last_decision.subscribe();
+        let decision = decisions
+            .wait_for(|decision| {
+                decision
+                    .as_ref()
+                    .is_some_and(|(decided_version, _)| *decided_version >= version)
+            })
+            .await;
+        match decision.as_deref() {
+            Ok(Some((_, Some(refusal)))) => Err(refusal.clone()),
+            _ => Ok(()),
+        }
     }
 
     /// Keeps the selection up to date.
@@ -82,36 +96,46 @@ impl LiveSelection {
     }
 
     async fn follow_file(&self, notices: &NoticeList) -> Infallible {
-        let Some((file, chosen)) = &self.file else {
+        let Some((file, area_filter)) = &self.file else {
             return pending().await;
         };
-        let read = Arc::new(LiveAreas::sharing(self.handle.areas()));
-        let report = |reload| {
-            if matches!(reload, Reload::Loaded(_)) {
-                self.handle.share_areas(read.now());
-            }
-            notices.give(Notice::of_reload(file, reload));
-        };
+
+        let file_areas = Arc::new(LiveAreas::sharing(self.handle.areas()));
+
         self.area_reader
-            .reload(file, chosen.clone(), Arc::clone(&read), report)
+            .reload(
+                file,
+                area_filter.clone(),
+                Arc::clone(&file_areas),
+                |reload| {
+                    if matches!(reload, Reload::Loaded(_)) {
+                        self.handle.share_areas(file_areas.now());
+                    }
+                    notices.give(Notice::of_reload(file, reload));
+                },
+            )
             .await
     }
 
     async fn follow_handle(&self, guard: &FilterGuard, notices: &NoticeList) -> Infallible {
-        let (mut used, mut failures) = (self.first_filter.clone(), 0);
+        let mut current_filter = self.first_filter.clone();
+        let mut failures = 0;
         loop {
-            let (change, wanted) = (self.handle.next_change(), self.handle.now());
-            let filter = wanted.filter.unwrap_or_else(|| used.clone());
-            let fitted = if filter == used {
+            // Subscribes before it reads, so that it misses no change.
+            let change = self.handle.next_change();
+            let selection = self.handle.now();
+            let filter = selection.filter.unwrap_or_else(|| current_filter.clone());
+            let fitted_filter = if filter == current_filter {
                 Ok(self.areas.now().filter().cloned())
             } else {
                 guard.adopt(filter.clone()).await
             };
-            let refusal = fitted.as_ref().err().cloned();
-            match fitted {
-                Ok(fitted) => {
-                    used = filter;
-                    self.take(wanted.areas.matching(fitted.as_ref()), notices);
+
+            let refusal = fitted_filter.as_ref().err().cloned();
+            match fitted_filter {
+                Ok(fitted_filter) => {
+                    current_filter = filter;
+                    self.apply(selection.areas.matching(fitted_filter.as_ref()), notices);
                 }
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     failures += 1;
@@ -123,13 +147,15 @@ impl LiveSelection {
                     cause: fault.one_line(),
                 }),
             }
-            self.judged.send_replace(Some((wanted.version, refusal)));
+
+            self.last_decision
+                .send_replace(Some((selection.version, refusal)));
             failures = 0;
             change.await;
         }
     }
 
-    fn take(&self, set: AreaSet, notices: &NoticeList) {
+    fn apply(&self, set: AreaSet, notices: &NoticeList) {
         // A file has a notice of its own.
         let is_news = self.file.is_none() && self.differs_from(&set);
         let areas = set.digests().len();

@@ -14,7 +14,8 @@ use crate::{
 };
 
 /// First and longest pause between two loads of a running consumer for the same reason.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
+const FIRST_PAUSE: Duration = Duration::from_secs(60);
+const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 
 /// A pause that has begun.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +24,8 @@ struct LoadPause(Stopwatch, Duration);
 impl LoadPause {
     /// Begins the pause after another one, which is twice as long.
     fn after(before: Option<Self>) -> Self {
-        let pause = before.map_or(Duration::ZERO, |rest| 2 * rest.1);
-        Self(Stopwatch::start(), pause.clamp(PAUSES.0, PAUSES.1))
+        let pause = before.map_or(Duration::ZERO, |pause| 2 * pause.1);
+        Self(Stopwatch::start(), pause.clamp(FIRST_PAUSE, LONGEST_PAUSE))
     }
 
     fn lasts(self) -> bool {
@@ -39,21 +40,24 @@ pub(super) struct LoadHistory {
     pub(super) has_loaded: bool,
     pub(super) has_changed: bool,
     /// Identity of a state that could not be read whole.
-    pub(super) unreadable: Option<String>,
+    pub(super) unreadable_state: Option<String>,
     /// Whether the copy has seen snapshots of the topic.
     pub(super) had_state: bool,
     /// The run that had not ended when this job began.
     pub(super) unclean_run: Option<String>,
     /// Whether the group has given records to another sink, and may still do so.
     pub(super) is_group_shared: bool,
-    /// Numbers of unsure events and of duplicates at the last load.
-    judged: (u64, u64),
+    /// Number of *unsure* events at the last load: those that the state may judge otherwise than the
+    /// sink did, because it remembers more or less of their features.
+    unsure_at_load: u64,
+    /// Number of duplicates at the last load.
+    duplicates_at_load: u64,
     /// What the last load has left wrong.
     gap: Option<CopyGap>,
     /// Pause before a doubtful copy is loaded again.
     retry: Option<LoadPause>,
     /// Pause before unsure events lead to a further comparison.
-    calm: Option<LoadPause>,
+    comparison_pause: Option<LoadPause>,
 }
 
 impl LoadHistory {
@@ -69,15 +73,21 @@ impl LoadHistory {
     pub(super) fn add(&mut self, kind: LoadKind, end: LoadEnd, counters: &ConsumeCounters) {
         match end {
             LoadEnd::Left => {}
-            LoadEnd::Unreadable(state) => self.unreadable = Some(state),
+            LoadEnd::Unreadable(state) => self.unreadable_state = Some(state),
             LoadEnd::Compared { gap, has_changed } => {
-                (self.has_loaded, self.gap) = (true, gap);
-                self.judged = (counters.unsure(), counters.get(Outcome::Duplicate));
+                self.has_loaded = true;
+                self.gap = gap;
+                self.unsure_at_load = counters.unsure();
+                self.duplicates_at_load = counters.get(Outcome::Duplicate);
                 self.has_changed |= has_changed;
+
                 let is_wrong = gap.is_some() || self.is_group_shared;
                 self.retry = is_wrong.then(|| LoadPause::after(self.retry));
                 if kind == LoadKind::Events {
-                    self.calm = Some(LoadPause::after(self.calm.filter(|_| !has_changed)));
+                    if has_changed {
+                        self.comparison_pause = None;
+                    }
+                    self.comparison_pause = Some(LoadPause::after(self.comparison_pause));
                 } else {
                     // A running member sets `open_run` in the stamp of the copy again.
                     self.unclean_run = None;
@@ -88,9 +98,9 @@ impl LoadHistory {
 
     /// Notes that a comparison beside the engine has found no difference. It has covered `unsure` events.
     pub(super) fn add_equal(&mut self, kind: LoadKind, unsure: u64) {
-        self.judged.0 = self.judged.0.max(unsure);
+        self.unsure_at_load = self.unsure_at_load.max(unsure);
         if kind == LoadKind::Events {
-            self.calm = Some(LoadPause::after(self.calm));
+            self.comparison_pause = Some(LoadPause::after(self.comparison_pause));
         } else {
             self.unclean_run = None;
         }
@@ -103,30 +113,34 @@ impl LoadHistory {
 
     /// Returns what has failed too recently for another load. `has_failed` says that the job has
     /// dead-lettered a record, or that the sink has refused one.
-    pub(super) fn resting(&mut self, phase: CopyPhase, has_failed: bool) -> Option<CopyGap> {
+    pub(super) fn gap_in_backoff(&mut self, phase: CopyPhase, has_failed: bool) -> Option<CopyGap> {
         if phase == CopyPhase::Current && !self.is_group_shared {
             self.retry = None;
             return None;
         }
-        let shared = (self.is_group_shared && self.retry.is_some()).then_some(CopyGap::SharedGroup);
-        let failed = has_failed.then_some(CopyGap::FailedFeatures);
-        let gap = shared.or(self.gap).or(failed)?;
-        let rest = self.retry.get_or_insert_with(|| LoadPause::after(None));
-        rest.lasts().then_some(gap)
+
+        let group_gap =
+            (self.is_group_shared && self.retry.is_some()).then_some(CopyGap::SharedGroup);
+        let feature_gap = has_failed.then_some(CopyGap::FailedFeatures);
+        let gap = group_gap.or(self.gap).or(feature_gap)?;
+        self.retry
+            .get_or_insert_with(|| LoadPause::after(None))
+            .lasts()
+            .then_some(gap)
     }
 
     /// Returns whether the sink has had events since the last load that the state may judge otherwise.
     pub(super) fn is_unsure(&self, counters: &ConsumeCounters) -> bool {
-        counters.unsure() > self.judged.0
+        counters.unsure() > self.unsure_at_load
     }
 
     /// Returns whether it has had duplicates since then. A ledger can remember more than the state does.
     pub(super) fn has_duplicates(&self, counters: &ConsumeCounters) -> bool {
-        counters.get(Outcome::Duplicate) > self.judged.1
+        counters.get(Outcome::Duplicate) > self.duplicates_at_load
     }
 
     /// Returns whether a running consumer has just compared its copy for unsure events.
-    pub(super) fn is_calm(&self) -> bool {
-        self.calm.is_some_and(LoadPause::lasts)
+    pub(super) fn is_comparison_paused(&self) -> bool {
+        self.comparison_pause.is_some_and(LoadPause::lasts)
     }
 }

@@ -82,7 +82,7 @@ pub use verify::VerifyJob;
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ConsumeJob {
     connection: Connection,
-    /// Kind and place of the sink. `None` for a sink of the caller.
+    /// Kind and address of the sink. `None` for a sink of the caller.
     url: Option<SinkUrl>,
     /// Sink that is used instead of opening `url`.
     sink: Option<Arc<dyn Sink>>,
@@ -228,9 +228,9 @@ impl ConsumeJob {
 
     /// Begins with what the handle has now.
     fn read_selection(&mut self) {
-        if let Some(wanted) = self.selection.as_ref().map(SelectionHandle::now) {
-            self.areas = wanted.areas;
-            self.filter = wanted.filter.unwrap_or(self.filter.take());
+        if let Some(selection) = self.selection.as_ref().map(SelectionHandle::now) {
+            self.areas = selection.areas;
+            self.filter = selection.filter.unwrap_or(self.filter.take());
         }
     }
 

@@ -29,10 +29,15 @@ impl ConsumeJob {
 
     /// Returns the consumer group.
     pub(super) fn group_name(&self) -> String {
-        let is_local = self.connection.place().is_local();
-        let own = || is_local.then(|| self.group_of_layer()).flatten();
-        let group = self.group.clone().or_else(own);
-        group.unwrap_or_else(|| GROUP.to_owned())
+        if let Some(group) = &self.group {
+            group.clone()
+        } else if self.connection.place().is_local()
+            && let Some(group) = self.group_of_layer()
+        {
+            group
+        } else {
+            GROUP.to_owned()
+        }
     }
 
     /// Returns the group of the sink, with digits for a layer other than the default.
@@ -51,7 +56,7 @@ impl ConsumeJob {
 
     /// Returns a group for the sink and its consumer alone, so that they get all events.
     fn group_of_sink(&self) -> Option<String> {
-        let (place, digits) = match self.url.as_ref()? {
+        let (destination, digits) = match self.url.as_ref()? {
             SinkUrl::GeoPackage(file) => (file, short_digest(file.as_ref())),
             SinkUrl::Postgis(url) => {
                 // Without the user and the password.
@@ -83,8 +88,14 @@ impl ConsumeJob {
             SinkUrl::StandardOutput => return Some("stdout".to_owned()),
             _ => return None,
         };
-        let name = Path::new(place).file_stem().unwrap_or_default();
-        let name: String = name.to_string_lossy().chars().take(40).collect();
+
+        let name: String = Path::new(destination)
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .chars()
+            .take(40)
+            .collect();
         Some(format!("{name}-{digits}"))
     }
 
@@ -94,11 +105,12 @@ impl ConsumeJob {
     pub(super) async fn default_name(&self, topic_id: Option<&str>) -> String {
         let name = self.first_name(topic_id);
         let is_of_topic = name.starts_with(LOCAL) && self.group.is_none() && self.name.is_none();
-        let earlier = async {
-            let url = self
-                .url
-                .as_ref()
-                .filter(|url| is_of_topic && url.keeps_state())?;
+        if !is_of_topic {
+            return name;
+        }
+
+        let earlier_name = async {
+            let url = self.url.as_ref().filter(|url| url.keeps_state())?;
             // Opening the sink for the job reports its errors.
             let sink = url
                 .open(&self.options, SinkContext::quiet(&name))
@@ -113,8 +125,7 @@ impl ConsumeJob {
                 .filter(|other| other.starts_with(LOCAL) && other.len() == name.len())
                 .min()
         };
-        let earlier = earlier.await;
-        earlier.unwrap_or(name)
+        earlier_name.await.unwrap_or(name)
     }
 
     /// Returns the default name of a consumer whose sink does not know the topic yet.

@@ -37,6 +37,15 @@ use crate::{
 /// consumer group learns which features the replay has added.
 const REPLAY_LINGER: Duration = Duration::from_secs(2);
 
+fn refuse(detail: &str, setting: Setting) -> Result<(), Fault> {
+    Err(Fault::configuration(detail).about(setting))
+}
+
+/// Returns the URL of a store in a form that can be compared.
+fn normalized(url: &str) -> &str {
+    url.trim_start_matches("file://").trim_end_matches('/')
+}
+
 impl ConsumeJob {
     /// Returns whether a sink that is no copy goes on from where its group is, and keeps what it is not told to remove.
     fn can_miss_deletions(&self) -> bool {
@@ -76,11 +85,13 @@ impl ConsumeJob {
         if self.starts_from_state {
             self.is_ordered = Some(true);
         }
+
         #[cfg(feature = "kafka")]
         if let Some(pattern) = self.route_pattern().map(str::to_owned) {
             let router = Box::pin(self.open_router(pattern)).await?;
             return Ok(OpenConsume(OpenJob::Router(Box::new(router))));
         }
+
         let notices = NoticeList::new(self.connection.notice_handler());
         let source = self.source_settings();
         let group = source.group.clone();
@@ -88,15 +99,19 @@ impl ConsumeJob {
         let store = self.connection.readable_store().await?;
         let default_name = self.default_name(input.topic_id.as_deref()).await;
         let name = self.name.clone().unwrap_or_else(|| default_name.clone());
+
         let state = CurrentState::find(&self.connection, &store).await?;
         #[cfg(feature = "kafka")]
         crate::state::route::check_areas(&state, &self.areas).await?;
-        if let Some(token) = self.token.as_ref().filter(|_| self.changes.is_some()) {
+        if let Some(token) = &self.token
+            && self.changes.is_some()
+        {
             crate::changes::check_token(token, &state).await?;
         }
         if !state.is_kept() {
             input.ledger_check.clone()?;
         }
+
         let mut context = self
             .open_sink(store, &name, Some((&input, &group)), notices.clone())
             .await?;
@@ -108,6 +123,7 @@ impl ConsumeJob {
                 .calls
                 .store(self.concurrent_calls, Ordering::Relaxed);
         }
+
         let checkpoints = self.open_ordering(&context, &state, &group).await;
         if let Some(rewind) = &input.rewind
             && self.begins_anew()
@@ -116,9 +132,10 @@ impl ConsumeJob {
             rewind()?;
         }
         if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url) {
-            let held = super::replayed::held_before(&context, &state, &group, from).await?;
-            context.sink.assume_held(held);
+            let features = super::replayed::held_before(&context, &state, &group, from).await?;
+            context.sink.assume_held(features);
         }
+
         let letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
         context.engine = context.engine.dead_letters(letters);
         if state.is_kept() {
@@ -128,6 +145,7 @@ impl ConsumeJob {
                 ..self.settings.clone()
             });
         }
+
         let status = ConsumeStatus {
             connection: self.connection.clone(),
             group,
@@ -142,8 +160,11 @@ impl ConsumeJob {
             #[cfg(feature = "kafka")]
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
-        let copy = context.open_copy(&status.name, &state.span.id, self.layer_address(), true);
-        let copy = copy.await?.map(|open| open.copy);
+
+        let copy = context
+            .open_copy(&status.name, &state.span.id, self.layer_address(), true)
+            .await?
+            .map(|open| open.copy);
         let needs_tracker = copy.is_none() && self.can_miss_deletions();
         let parts = JobParts {
             copy,
@@ -178,17 +199,18 @@ impl ConsumeJob {
 
     /// Checks that the settings fit together, before any request.
     pub(super) fn check(&self) -> Result<(), Fault> {
-        let cannot = |detail: &str, setting| Err(Fault::configuration(detail).about(setting));
         self.connection.place().validate()?;
         self.settings.validate()?;
+
         let letters = self.connection.dead_letter_topic_name();
         if letters == self.connection.topic_name() {
             let detail = "cannot write dead letters to the topic of the envelopes; hint: name another topic for them";
-            return cannot(detail, Setting::DeadLetterTopic);
+            return refuse(detail, Setting::DeadLetterTopic);
         }
+
         if self.changes.is_some() && self.selection.is_some() {
             let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS";
-            return cannot(detail, Setting::Group);
+            return refuse(detail, Setting::Group);
         }
         if self.changes.is_some() && self.order != crate::ConsumeOrder::Partition {
             return Err(Fault::configuration(
@@ -200,80 +222,89 @@ impl ConsumeJob {
                 "cannot follow both a file of areas and a selection handle: each would overrule the other; hint: use one of them",
             ));
         }
+
         let calls = self.concurrent_calls;
         if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
             return Err(Fault::configuration(format!(
                 "cannot allow {calls} concurrent calls: only the closure of `consume_with` and a sink http://… take them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
             )));
         }
-        let has_layers = self.url.as_ref().is_some_and(SinkUrl::keeps_state);
-        if self.options.layer.is_some() && !has_layers {
-            self.url.as_ref().map_or(Ok(()), SinkUrl::check)?;
+
+        if let Some(url) = &self.url {
+            url.check()?;
+            // A GeoPackage and PostGIS take all the settings that are checked below.
+            if url.keeps_state() {
+                return Ok(());
+            }
+        }
+        if self.options.layer.is_some() {
             let detail =
                 "cannot choose a layer: this sink has none; hint: use gpkg:FILE or postgres://…";
-            return cannot(detail, Setting::Layer);
+            return refuse(detail, Setting::Layer);
         }
+
         let Some(url) = &self.url else {
             return Ok(());
         };
-        url.check()?;
-        let bare = |url: &str| {
-            url.trim_start_matches("file://")
-                .trim_end_matches('/')
-                .to_owned()
-        };
         let needs_state =
             "it needs a sink that stores features; hint: use gpkg:FILE or postgres://…";
-        match url {
-            SinkUrl::Topic(topic) if *topic == letters => cannot(
+        if let SinkUrl::Topic(topic) = url
+            && *topic == letters
+        {
+            refuse(
                 &format!(
                     "cannot use the sink kafka:{topic}: dead letters go to this topic; hint: name another one"
                 ),
                 Setting::Sink,
-            ),
-            SinkUrl::Objects(url) if bare(url) == bare(self.connection.store_url()) => cannot(
+            )
+        } else if let SinkUrl::Objects(url) = url
+            && normalized(url) == normalized(self.connection.store_url())
+        {
+            refuse(
                 "cannot use the sink: it is the store of the bodies; hint: name another prefix or directory",
                 Setting::Sink,
-            ),
-            _ if url.keeps_state() => Ok(()),
-            _ if self.settings.ledger_retention.is_some() => cannot(
+            )
+        } else if self.settings.ledger_retention.is_some() {
+            refuse(
                 &format!("cannot use a retention of the ledger: {needs_state}"),
                 Setting::LedgerRetention,
-            ),
-            _ if self.options.on_left == OnLeft::Mark => cannot(
+            )
+        } else if self.options.on_left == OnLeft::Mark {
+            refuse(
                 &format!("cannot mark features that leave: {needs_state}"),
                 Setting::OnLeft,
-            ),
-            _ => Ok(()),
+            )
+        } else {
+            Ok(())
         }
+    }
+
+    /// Returns whether the job stops at the end of the topic.
+    pub(super) fn has_end(&self) -> bool {
+        self.until_end || self.replay.is_some()
     }
 
     /// Returns the settings of the source. A replay has its own group, and ends at the end of the
     /// topic.
     pub(super) fn source_settings(&self) -> SourceSettings {
-        let mut group = self.group_name();
-        if self.uncommitted.is_some() {
-            group = format!("{group}.from-state.{}", new_run());
-        }
-        let source = SourceSettings {
-            group,
+        let mut source = SourceSettings {
+            group: self.group_name(),
             in_flight_bytes: self.settings.record_bytes(),
+            end: SourceEnd::Never,
             ..SourceSettings::default()
         };
-        if self.replay.is_some() {
-            return SourceSettings {
-                group: format!("{}.from-start.{}", source.group, new_run()),
-                end: SourceEnd::EndOfTopic,
-                end_linger: REPLAY_LINGER,
-                ..source
-            };
+
+        if self.uncommitted.is_some() {
+            source.group += &format!(".from-state.{}", new_run());
         }
-        let end = if self.until_end {
-            SourceEnd::EndOfTopic
-        } else {
-            SourceEnd::Never
-        };
-        SourceSettings { end, ..source }
+        if self.replay.is_some() {
+            source.group += &format!(".from-start.{}", new_run());
+            source.end_linger = REPLAY_LINGER;
+        }
+        if self.has_end() {
+            source.end = SourceEnd::EndOfTopic;
+        }
+        source
     }
 
     /// Opens the sink for the consumer with this name, and makes the engine for it. `input` has its
@@ -292,6 +323,7 @@ impl ConsumeJob {
         }
         self.areas.check_wgs84()?;
         self.guard = Some(Arc::clone(&guard));
+
         let clip_bytes = self.settings.budget_bytes / 2;
         let context = SinkContext {
             consumer: name,
@@ -309,13 +341,15 @@ impl ConsumeJob {
             Some(sink) => Arc::clone(sink),
             None => url.open(&self.options, context).await?,
         };
+
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
             .settings(self.settings.clone())
             .order(self.order)
             .cache(self.cache.take())
-            .waits_for_room(input.is_some() && !self.until_end && self.replay.is_none())
+            .waits_for_room(input.is_some() && !self.has_end())
             .removal_guard(Some(guard))
             .without_closing();
+
         // A sink in an object store always clips.
         let clips = self.is_clipping && !matches!(url, SinkUrl::Objects(_));
         Ok(CopyContext {
@@ -354,6 +388,7 @@ impl ConsumeJob {
             }
             _ => None,
         };
+
         for topic in std::iter::once(self.connection.dead_letter_topic_name()).chain(output) {
             if let Err(fault) = add_topic(store, &listed_name(&topic, cluster)).await {
                 let cause = fault.one_line();

@@ -24,14 +24,19 @@ impl ConsumeJob {
 
     /// Checks that a start from the state fits the sink and the other settings.
     pub(super) fn check_start(&self) -> Result<(), Fault> {
+        if !self.starts_from_state {
+            return Ok(());
+        }
+
         let is_copy = self.url.as_ref().is_some_and(SinkUrl::keeps_state)
-            || self.sink.as_ref().is_some_and(|it| it.replica().is_some());
+            || self
+                .sink
+                .as_ref()
+                .is_some_and(|sink| sink.replica().is_some());
         let can_order = self.takes_ordering()
             && self.is_ordered != Some(false)
             && self.areas.selected_digests().count() == self.areas.digests().len();
-        let cause = if !self.starts_from_state {
-            return Ok(());
-        } else if self.replay.is_some() {
+        let cause = if self.replay.is_some() {
             "a replay reads the log; hint: choose one of the two"
         } else if is_copy && self.uncommitted.is_some() {
             "a copy outlasts its job, so it needs a group; hint: give it one"
@@ -66,15 +71,16 @@ impl ConsumeJob {
         state: &CurrentState,
         group: &str,
     ) -> Option<Arc<CheckpointStore>> {
-        let weaken = |cause: &str| {
+        let warn = |cause: &str| {
             let cause = cause.to_owned();
             context.notices.give(Notice::WeakOrdering { cause });
         };
         if self.handler.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
-            weaken(
+            warn(
                 "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`",
             );
         }
+
         let sink = &context.sink;
         if !self.takes_ordering()
             || sink.replica().is_some()
@@ -87,13 +93,14 @@ impl ConsumeJob {
             return None;
         }
         if self.areas.selected_digests().count() < self.areas.digests().len() {
-            weaken("the job reads only some of its areas; hint: select all of them");
+            warn("the job reads only some of its areas; hint: select all of them");
             return None;
         }
+
         // The first publisher gives such a topic its state.
         let is_new = state.span.is_kept_forever && state.is_empty();
         if !(state.is_kept() || is_new) || CurrentState::has_lifecycle(&self.connection).await {
-            weaken(
+            warn(
                 "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
             );
             // The log must then stand in for a snapshot, which is too slow to be the default of a released sink.
@@ -101,6 +108,7 @@ impl ConsumeJob {
                 return None;
             }
         }
+
         sink.trust_ordering();
         Some(Arc::new(CheckpointStore::new(
             context,
@@ -124,8 +132,8 @@ impl JobParts {
             uncommitted: self.job.uncommitted.clone(),
             ..self.group_past().await
         };
-        let context = self.context.clone();
-        let run = OrderedRun::new(context, checkpoints, past, has_state);
+
+        let run = OrderedRun::new(self.context.clone(), checkpoints, past, has_state);
         if let Some(changes) = &self.job.changes {
             changes.lock().await.run = Arc::downgrade(&run);
         }

@@ -60,19 +60,25 @@ impl JobParts {
     }
 
     pub(super) fn has_end(&self) -> bool {
-        self.job.until_end || self.job.replay.is_some()
+        self.job.has_end()
     }
 
     /// Returns what a state can tell, as far as the job knows. A lifecycle rule makes each topic plain;
     /// the job asks the bucket for that once.
     pub(super) async fn kind_of(&self, state: &CurrentState) -> StateKind {
-        let ask = || CurrentState::has_lifecycle(&self.job.connection);
         let is_lost = state.is_lost() || (!state.is_kept() && self.loads.lock().had_state);
-        if !(state.is_kept() || is_lost) || *self.lifecycle.get_or_init(ask).await {
+        if !(state.is_kept() || is_lost)
+            || *self
+                .lifecycle
+                .get_or_init(|| CurrentState::has_lifecycle(&self.job.connection))
+                .await
+        {
             StateKind::Plain
         } else if is_lost {
             StateKind::Lost
-        } else if state.is_complete() && self.loads.lock().unreadable != Some(state.identity()) {
+        } else if state.is_complete()
+            && self.loads.lock().unreadable_state != Some(state.identity())
+        {
             StateKind::Complete
         } else {
             StateKind::Incomplete

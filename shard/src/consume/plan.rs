@@ -20,7 +20,7 @@ pub(super) enum Occasion {
 pub(super) enum Reading {
     /// Those after its position.
     Onwards,
-    /// All, for all its areas. `has_loaded` says that a load has stood for them already.
+    /// All, for all its areas. `has_loaded` says that a load has already written their effects.
     WholeReplay { has_loaded: bool },
     /// Those from some point on, or for some of its areas.
     PartialReplay,
@@ -46,7 +46,7 @@ impl StateKind {
 
 /// Where a copy is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CopyPlace {
+pub(super) enum CopyPosition {
     /// It has no position for its selection. `needs_load` says that the log is long, or does not lead to
     /// the state.
     Nowhere { needs_load: bool },
@@ -57,14 +57,14 @@ pub(super) enum CopyPlace {
     /// After the end of the log, which has lost records.
     Beyond,
     /// Before records that no consumer with this sink reads.
-    Stranded,
+    Unattended,
 }
 
 /// Facts about a GeoPackage or PostGIS copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CopyFacts {
     pub(super) phase: CopyPhase,
-    pub(super) place: CopyPlace,
+    pub(super) position: CopyPosition,
     /// Whether the records of the log lead from what the copy has agreed with to the state. They do not
     /// if its table was replaced, or has marked rows that are no longer wanted.
     pub(super) has_basis: bool,
@@ -74,7 +74,7 @@ pub(super) struct CopyFacts {
     /// Whether the sink has had events that the state may judge otherwise.
     pub(super) is_unsure: bool,
     /// What was left wrong so recently that another load would fail, too.
-    pub(super) resting: Option<CopyGap>,
+    pub(super) gap_in_backoff: Option<CopyGap>,
 }
 
 /// Facts about the sink.
@@ -102,7 +102,7 @@ pub(super) enum Missed {
 /// All that the next step depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Facts {
-    pub(super) moment: Occasion,
+    pub(super) occasion: Occasion,
     pub(super) reading: Reading,
     pub(super) state: StateKind,
     pub(super) missed: Missed,
@@ -150,7 +150,7 @@ pub(super) struct NextStep {
     pub(super) step: Step,
     pub(super) standing: Standing,
     /// Phase that the copy must store first, so that later runs know it.
-    pub(super) lowers: Option<CopyPhase>,
+    pub(super) new_phase: Option<CopyPhase>,
 }
 
 impl Step {
@@ -173,7 +173,19 @@ impl Step {
         NextStep {
             step: self,
             standing,
-            lowers: None,
+            new_phase: None,
+        }
+    }
+
+    fn with_gap(self, gap: CopyGap) -> NextStep {
+        self.with(Standing::Wrong(gap))
+    }
+
+    /// Reports a gap, and also marks the copy as doubtful for later runs.
+    fn doubting(self, gap: CopyGap) -> NextStep {
+        NextStep {
+            new_phase: Some(CopyPhase::Doubtful),
+            ..self.with_gap(gap)
         }
     }
 
@@ -184,25 +196,28 @@ impl Step {
 
 /// Returns the next step.
 pub(super) fn next(facts: &Facts) -> NextStep {
-    let go_on = match facts.moment {
+    if facts.is_replaced {
+        return Step::Restart.alone();
+    }
+
+    let default_step = match facts.occasion {
         Occasion::Start | Occasion::Running => Step::Follow,
         Occasion::End => Step::Done,
     };
-    match (facts.sink, facts.moment) {
-        _ if facts.is_replaced => Step::Restart.alone(),
+    match (facts.sink, facts.occasion) {
         (SinkFacts::Copy(copy), _) if copy.phase == CopyPhase::Loading => Step::Wait.alone(),
         (SinkFacts::Copy(copy), Occasion::Start) => begin_copy(facts, copy),
-        (SinkFacts::Copy(copy), _) => judge_copy(facts, copy, go_on),
+        (SinkFacts::Copy(copy), _) => judge_copy(facts, copy, default_step),
         (_, Occasion::Start) => begin_other(facts),
-        _ => go_on.alone(),
+        _ => default_step.alone(),
     }
 }
 
 /// Decides how a copy gets a position from which the records lead on.
 fn begin_copy(facts: &Facts, copy: CopyFacts) -> NextStep {
     let has_missed = facts.missed != Missed::Nothing;
-    let is_beyond = copy.place == CopyPlace::Beyond;
-    let lacks_log = has_missed || copy.place == CopyPlace::Nowhere { needs_load: true };
+    let is_beyond = copy.position == CopyPosition::Beyond;
+    let lacks_log = has_missed || copy.position == CopyPosition::Nowhere { needs_load: true };
     let needs_load = match facts.reading {
         Reading::Onwards => lacks_log || is_beyond,
         Reading::WholeReplay { has_loaded } => lacks_log && !has_loaded,
@@ -211,74 +226,90 @@ fn begin_copy(facts: &Facts, copy: CopyFacts) -> NextStep {
     if needs_load && facts.state == StateKind::Complete {
         return Step::Load(LoadKind::Fill).with(Standing::Unchecked);
     }
+
     let is_onwards = facts.reading == Reading::Onwards;
     let lacks_records = match facts.state {
         // A copy may begin in the middle of a plain topic.
-        StateKind::Plain => is_onwards && has_missed && copy.place == CopyPlace::InLog,
+        StateKind::Plain => is_onwards && has_missed && copy.position == CopyPosition::InLog,
         _ => has_missed || is_beyond,
     };
-    let step = match is_onwards {
-        true if is_beyond => Step::Rewind,
-        true if has_missed => Step::PassMissed,
-        _ => Step::Follow,
+
+    let step = if is_onwards && is_beyond {
+        Step::Rewind
+    } else if is_onwards && has_missed {
+        Step::PassMissed
+    } else {
+        Step::Follow
     };
     NextStep {
-        lowers: lacks_records.then_some(CopyPhase::Incomplete),
+        new_phase: lacks_records.then_some(CopyPhase::Incomplete),
         ..step.alone()
     }
 }
 
 /// Decides whether a copy that follows the topic is right.
-fn judge_copy(facts: &Facts, copy: CopyFacts, go_on: Step) -> NextStep {
-    let can_load = facts.state == StateKind::Complete;
-    let load = |kind, standing| match copy.place {
-        // A running consumer that is behind the snapshot gets its events first.
-        CopyPlace::InLog | CopyPlace::Nowhere { .. } if go_on == Step::Follow => {
-            go_on.with(standing)
-        }
-        // Nothing is known against the copy, so its events need not wait.
-        _ if facts.moment == Occasion::Running && standing == Standing::Right => {
-            Step::Compare(kind).with(standing)
-        }
-        _ => Step::Load(kind).with(standing),
-    };
-    if copy.place == CopyPlace::Stranded && facts.moment == Occasion::Running {
-        let step = if can_load && copy.resting.is_none() {
+fn judge_copy(facts: &Facts, copy: CopyFacts, default_step: Step) -> NextStep {
+    if copy.position == CopyPosition::Unattended && facts.occasion == Occasion::Running {
+        let step = if facts.state == StateKind::Complete && copy.gap_in_backoff.is_none() {
             Step::Load(LoadKind::Fill)
         } else {
-            go_on
+            default_step
         };
-        return NextStep {
-            lowers: Some(CopyPhase::Doubtful),
-            ..step.with(Standing::Wrong(CopyGap::SharedGroup))
-        };
+        return step.doubting(CopyGap::SharedGroup);
     }
-    let wrong = |gap| go_on.with(Standing::Wrong(gap));
-    let doubt = |gap| NextStep {
-        lowers: Some(CopyPhase::Doubtful),
-        ..wrong(gap)
-    };
+
     let is_current = copy.phase == CopyPhase::Current && copy.has_basis;
     match (facts.state, copy.phase) {
-        (StateKind::Plain, CopyPhase::Incomplete) => wrong(CopyGap::ExpiredRecords),
+        (StateKind::Plain, CopyPhase::Incomplete) => default_step.with_gap(CopyGap::ExpiredRecords),
         (StateKind::Lost, CopyPhase::Incomplete | CopyPhase::Doubtful) => {
-            wrong(CopyGap::LostSnapshots)
+            default_step.with_gap(CopyGap::LostSnapshots)
         }
-        (StateKind::Lost, _) if !copy.has_basis => wrong(CopyGap::LostSnapshots),
-        (StateKind::Lost, _) if copy.is_unsure => doubt(CopyGap::LostSnapshots),
-        (StateKind::Incomplete, _) if copy.is_unsure => doubt(CopyGap::IncompleteState),
-        (StateKind::Plain | StateKind::Lost, _) => go_on.with(Standing::Right),
-        (StateKind::Incomplete, _) if is_current => go_on.with(Standing::Right),
-        (StateKind::Incomplete, _) => wrong(CopyGap::IncompleteState),
-        _ if copy.place == CopyPlace::Stranded => load(LoadKind::Fill, Standing::Unchecked),
-        _ if is_current && copy.is_due => load(LoadKind::Routine, Standing::Right),
-        _ if is_current && copy.is_unsure => load(LoadKind::Events, Standing::Right),
-        _ if is_current => go_on.with(Standing::Right),
-        (_, phase) => match copy.resting {
-            Some(gap) if phase == CopyPhase::Doubtful && copy.has_basis => wrong(gap),
-            _ => load(LoadKind::Check, Standing::Unchecked),
-        },
+        (StateKind::Lost, _) if !copy.has_basis => default_step.with_gap(CopyGap::LostSnapshots),
+        (StateKind::Lost, _) if copy.is_unsure => default_step.doubting(CopyGap::LostSnapshots),
+        (StateKind::Incomplete, _) if copy.is_unsure => {
+            default_step.doubting(CopyGap::IncompleteState)
+        }
+        (StateKind::Plain | StateKind::Lost, _) => default_step.with(Standing::Right),
+        (StateKind::Incomplete, _) if is_current => default_step.with(Standing::Right),
+        (StateKind::Incomplete, _) => default_step.with_gap(CopyGap::IncompleteState),
+        (StateKind::Complete, _) => judge_by_complete_state(copy, is_current, default_step),
     }
+}
+
+/// Decides whether a copy is loaded from a complete state, or compared with it.
+fn judge_by_complete_state(copy: CopyFacts, is_current: bool, default_step: Step) -> NextStep {
+    let (kind, standing) = if copy.position == CopyPosition::Unattended {
+        (LoadKind::Fill, Standing::Unchecked)
+    } else if is_current && copy.is_due {
+        (LoadKind::Routine, Standing::Right)
+    } else if is_current && copy.is_unsure {
+        (LoadKind::Events, Standing::Right)
+    } else if is_current {
+        return default_step.with(Standing::Right);
+    } else if let Some(gap) = copy.gap_in_backoff
+        && copy.phase == CopyPhase::Doubtful
+        && copy.has_basis
+    {
+        return default_step.with_gap(gap);
+    } else {
+        (LoadKind::Check, Standing::Unchecked)
+    };
+
+    let is_running = default_step == Step::Follow;
+    let is_behind = matches!(
+        copy.position,
+        CopyPosition::InLog | CopyPosition::Nowhere { .. }
+    );
+    let step = if is_running && is_behind {
+        // A consumer that is behind the snapshot gets its events first.
+        default_step
+    } else if is_running && standing == Standing::Right {
+        // Nothing is known against the copy, so its events need not wait.
+        Step::Compare(kind)
+    } else {
+        Step::Load(kind)
+    };
+    step.with(standing)
 }
 
 /// Decides what a sink without rows needs before the records.
@@ -290,22 +321,23 @@ fn begin_other(facts: &Facts) -> NextStep {
     } else {
         Step::Follow
     };
+
     match facts.state {
         StateKind::Complete if is_outdated => Step::Resync.with(Standing::Right),
         // The group stays where it is, so that each run says so.
         _ if facts.missed == Missed::Deletions && facts.sink == SinkFacts::Changes => {
-            Step::Done.with(Standing::Wrong(CopyGap::ForgottenDeletions))
+            Step::Done.with_gap(CopyGap::ForgottenDeletions)
         }
         StateKind::Complete if facts.missed == Missed::Deletions => {
-            step.with(Standing::Wrong(CopyGap::ForgottenDeletions))
+            step.with_gap(CopyGap::ForgottenDeletions)
         }
         StateKind::Incomplete if has_missed || is_outdated => {
-            step.with(Standing::Wrong(CopyGap::IncompleteState))
+            step.with_gap(CopyGap::IncompleteState)
         }
         StateKind::Lost if has_missed && facts.sink == SinkFacts::Changes => {
-            Step::Done.with(Standing::Wrong(CopyGap::LostSnapshots))
+            Step::Done.with_gap(CopyGap::LostSnapshots)
         }
-        StateKind::Lost if has_missed => step.with(Standing::Wrong(CopyGap::LostSnapshots)),
+        StateKind::Lost if has_missed => step.with_gap(CopyGap::LostSnapshots),
         _ if matches!(facts.sink, SinkFacts::Output { .. }) => step.with(Standing::Right),
         _ => step.alone(),
     }

@@ -34,9 +34,12 @@ impl CatchUpQuestions {
             counts.asked += 1;
             number = counts.asked;
         });
+
         let mut counts = self.0.subscribe();
-        let settled = counts.wait_for(|it| it.answered >= number || it.has_ended);
-        match settled.await {
+        match counts
+            .wait_for(|counts| counts.answered >= number || counts.has_ended)
+            .await
+        {
             Ok(counts) if counts.answered >= number => counts.fault.clone().map_or(Ok(()), Err),
             _ => Err(Fault::new(
                 FaultKind::Fenced,
@@ -47,9 +50,11 @@ impl CatchUpQuestions {
 
     /// Waits for an open question. Returns the number of the latest one.
     pub(super) async fn next(&self) -> u64 {
-        let mut counts = self.0.subscribe();
-        let open = counts.wait_for(|it| it.asked > it.answered).await;
-        open.map_or(0, |counts| counts.asked)
+        self.0
+            .subscribe()
+            .wait_for(|counts| counts.asked > counts.answered)
+            .await
+            .map_or(0, |counts| counts.asked)
     }
 
     /// Answers the questions up to a number.

@@ -20,7 +20,10 @@ pub(super) async fn held_before(
     if matches!(from, ReplayFrom::Start) {
         return Ok(Features::default());
     }
-    let (connection, group, from) = (context.connection.clone(), group.to_owned(), from.clone());
+
+    let connection = context.connection.clone();
+    let group = group.to_owned();
+    let from = from.clone();
     let offsets = blocking(move || first_offsets(&connection, &group, &from)).await?;
     held_at(context, now, &offsets).await
 }
@@ -35,19 +38,21 @@ pub(super) async fn held_at(
     let Some(earlier) = now.before(offsets).await? else {
         return Ok(unknown);
     };
-    let wanted = earlier.span.clone();
+
+    let wanted_span = earlier.span.clone();
     let region = context.region(earlier).await?;
     // The reader takes a later state if the wanted one was deleted meanwhile.
-    if region.reader.state.span != wanted || !region.reader.is_complete() {
+    if region.reader.state.span != wanted_span || !region.reader.is_complete() {
         return Ok(unknown);
     }
+
     Worker::run(&context.progress, move |worker| {
-        let mut held = Features::default();
+        let mut features = Features::default();
         region.each_row(worker, |row| {
-            held.add(&row.entry.feature_id);
+            features.add(&row.entry.feature_id);
             Ok(())
         })?;
-        Ok(held)
+        Ok(features)
     })
     .await
 }
@@ -59,11 +64,14 @@ fn first_offsets(
     group: &str,
     from: &ReplayFrom,
 ) -> Result<BTreeMap<i32, i64>, Fault> {
-    let (place, topic) = (connection.place(), connection.topic_name());
+    let location = connection.place();
+    let topic = connection.topic_name();
     #[cfg(feature = "gpkg")]
-    if let Some(directory) = place.directory() {
+    if let Some(directory) = location.directory() {
         return Ok([(0, directory.open(topic)?.begin(from)?)].into());
     }
-    let positions = place.positions(topic, group)?()?.into_iter();
-    Ok(positions.map(|(id, at)| (id, at.next)).collect())
+    Ok(location.positions(topic, group)?()?
+        .into_iter()
+        .map(|(id, position)| (id, position.next))
+        .collect())
 }

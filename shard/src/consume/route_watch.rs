@@ -70,8 +70,12 @@ impl RouteLook {
     ) -> Result<Option<String>, Fault> {
         // Until the file is read, each look must try again.
         self.areas = None;
-        let found = TopicRoute::of(state).await?;
-        self.route = found.or(self.route.take().filter(|it| it.is_of(&state.span.id)));
+        let stored_route = TopicRoute::of(state).await?;
+        self.route = stored_route.or(self
+            .route
+            .take()
+            .filter(|route| route.is_of(&state.span.id)));
+
         let cause = match &self.route {
             Some(route) => match route.check("consume", areas).await {
                 Ok(()) => route.retirement().or(route.growth(Some(areas)).await?),
@@ -116,17 +120,27 @@ impl RouteWatch {
         let was_regional = last.is_regional();
         let is_same = last.state.list.route == state.list.route
             && last.state.span.id == state.span.id
-            && last.areas.as_ref().is_some_and(|it| Arc::ptr_eq(it, areas));
+            && last
+                .areas
+                .as_ref()
+                .is_some_and(|last_areas| Arc::ptr_eq(last_areas, areas));
+
         if !is_same {
             let cause = match last.compare(state, areas).await {
                 Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
-                compared => compared.unwrap_or_else(|fault| Some(fault.one_line())),
+                Err(fault) => Some(fault.one_line()),
+                Ok(cause) => cause,
             };
-            if let Some(cause) = cause.clone().filter(|_| cause != last.cause) {
+            if let Some(cause) = cause.clone()
+                && last.cause.as_ref() != Some(&cause)
+            {
                 self.status.notices.give(Notice::Routing { cause });
             }
-            last.cause = cause.or(last.cause.take().filter(|_| self.has_end));
+            if cause.is_some() || !self.has_end {
+                last.cause = cause;
+            }
         }
+
         last.state = state.clone();
         if was_regional || last.is_regional() {
             self.status.show_unrouted(last.cause.is_some());
@@ -161,14 +175,17 @@ impl RouteWatch {
         selection: &LiveSelection,
         is_at_end: bool,
     ) -> Result<(), Fault> {
-        let (connection, areas) = (&self.status.connection, selection.areas.now());
+        let connection = &self.status.connection;
+        let areas = selection.areas.now();
         let last = self.last.lock().await;
         if connection.place().is_local() || !last.can_be_regional() {
             return Ok(());
         }
-        let (state, is_regional) = (last.state.clone(), last.is_regional());
+        let state = last.state.clone();
+        let is_regional = last.is_regional();
         drop(last);
-        let looking = self.look_patiently(state, &areas);
+
+        let looking = self.look_with_retries(state, &areas);
         if is_regional {
             tokio::time::timeout(CLOSING_TIME, looking).await.map_err(|_| {
                 Fault::unavailable(format!(
@@ -180,11 +197,11 @@ impl RouteWatch {
             // The consumer of another topic need not be allowed to list the store.
             drop(tokio::time::timeout(BRIEF_CLOSING_TIME, looking).await);
         }
+
         let last = self.last.lock().await;
-        if let Some(route) = last
-            .route
-            .as_ref()
-            .filter(|_| is_at_end && last.cause.is_none())
+        if let Some(route) = &last.route
+            && is_at_end
+            && last.cause.is_none()
             && let Some(notice) = route.lag_notice(connection).await
         {
             self.status.notices.give(notice);
@@ -195,10 +212,11 @@ impl RouteWatch {
     /// Gives the failure of a job the advice for a regional topic, if that was deleted.
     pub(super) async fn explain(&self, mut fault: Fault) -> Fault {
         let last = self.last.lock().await;
-        let store = &last.state.snapshots.store;
+
         if fault.kind == FaultKind::Configuration
             && last.is_regional()
-            && let Some(deleted) = deleted_topic(&self.status.connection, store).await
+            && let Some(deleted) =
+                deleted_topic(&self.status.connection, &last.state.snapshots.store).await
         {
             fault.detail = deleted.detail;
         }
@@ -206,7 +224,7 @@ impl RouteWatch {
     }
 
     /// Looks at the store alone, until that answers.
-    async fn look_patiently(
+    async fn look_with_retries(
         &self,
         mut state: CurrentState,
         areas: &Arc<AreaSet>,
@@ -221,7 +239,7 @@ impl RouteWatch {
                     telemetry::minor_failure("read the routed area", &fault);
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                looked => return looked,
+                outcome => return outcome,
             }
         }
     }

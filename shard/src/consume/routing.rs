@@ -91,16 +91,18 @@ impl ConsumeJob {
             ),
             (!self.emits_envelopes(), "emit features"),
         ];
-        if let Some((_, action)) = needs_bodies.iter().find(|it| it.0) {
+        if let Some((_, action)) = needs_bodies.iter().find(|(is_requested, _)| *is_requested) {
             return Err(Fault::configuration(format!(
                 "cannot {action} in a router: it copies envelopes unchanged, and fetches no body; hint: leave that to the regional consumers"
             )));
         }
+
         if self.replay.is_some() || areas.selected_digests().count() < areas.digests().len() {
             return Err(Fault::configuration(
                 "cannot replay a topic in a router: the regional topics would get old changes after new ones; hint: run it without a replay, because it fills a new or changed area by itself",
             ));
         }
+
         areas.check_wgs84()?;
         topics_of(&self.connection, pattern, areas).map(drop)
     }
@@ -108,17 +110,19 @@ impl ConsumeJob {
     pub(super) async fn open_router(mut self, pattern: String) -> Result<OpenRouter, Fault> {
         let kafka = self.connection.place().kafka_to("route")?.clone();
         self.check_routes(&pattern, &self.areas)?;
+
         let default_name = format!("router.{}", pattern.replace(PLACEHOLDER, "AREA"));
         let group = self.group.get_or_insert(default_name.clone()).clone();
         let name = self.name.clone().unwrap_or_else(|| group.clone());
         let notices = NoticeList::new(self.connection.notice_handler());
-        let opened = ConsumerInput::open(&self, self.source_settings(), &notices).await?;
-        let reading = with_default(&kafka, "fetch.message.max.bytes", FETCH_BYTES);
-        let input = KafkaTopic::new(reading, self.connection.topic_name())
+
+        let source_topics = ConsumerInput::open(&self, self.source_settings(), &notices).await?;
+        let reader_settings = with_default(&kafka, "fetch.message.max.bytes", FETCH_BYTES);
+        let input = KafkaTopic::new(reader_settings, self.connection.topic_name())
             .source_settings(self.source_settings());
         let store = self.connection.readable_store().await?;
         self.guard = Some(Arc::new(FilterGuard::new(&self.connection, &store)));
-        self.register_topics(&store, opened.cluster.as_deref(), &notices)
+        self.register_topics(&store, source_topics.cluster.as_deref(), &notices)
             .await;
 
         // A router uses this id until it has partitions. That of a static member lasts, so it ends
@@ -127,19 +131,29 @@ impl ConsumeJob {
         let id_prefix = chosen_id
             .is_none()
             .then(|| format!("geoclaim.{group}.{}.", input.name()));
-        let member = kafka.properties.get("group.instance.id");
-        let member = member.map_or_else(new_run, str::to_owned);
+        let member = kafka
+            .properties
+            .get("group.instance.id")
+            .map_or_else(new_run, str::to_owned);
         let id = chosen_id.unwrap_or_else(|| format!("geoclaim.{group}.{member}"));
-        let compressing = with_compression(&kafka);
-        let of_input = input.input();
-        of_input.membership.label_offsets(offset_label(&pattern));
+
+        let writer_settings = with_compression(&kafka);
+        let transaction_input = input.input();
+        transaction_input
+            .membership
+            .label_offsets(offset_label(&pattern));
         let topics = pattern.clone();
-        let asking = kafka.clone();
+        let admin_settings = kafka.clone();
         let (facts, writer) = blocking(move || {
-            let facts = facts_of_existing(&asking, &of_input.topic)?;
-            let bytes = compressing.receive_bytes();
-            let writer =
-                TransactionalWriter::for_topics(&compressing, &topics, bytes, &id, of_input)?;
+            let facts = facts_of_existing(&admin_settings, &transaction_input.topic)?;
+            let bytes = writer_settings.receive_bytes();
+            let writer = TransactionalWriter::for_topics(
+                &writer_settings,
+                &topics,
+                bytes,
+                &id,
+                transaction_input,
+            )?;
             match id_prefix {
                 Some(prefix) => Ok((facts, writer.with_ids_of_partitions(prefix))),
                 None => Ok((facts, writer)),
@@ -160,6 +174,7 @@ impl ConsumeJob {
             notices: notices.clone(),
             membership: Some(input.input().membership),
         };
+
         let router = Arc::new(Router {
             commits: CommitReader::new(&kafka, input.name(), &group)?,
             source: RouteSource {
@@ -174,13 +189,14 @@ impl ConsumeJob {
             },
             input,
             writer: Arc::new(writer),
-            dead_letters: DeadLetters::new(opened.dead_letters).of_consumer(name),
+            dead_letters: DeadLetters::new(source_topics.dead_letters).of_consumer(name),
             counters: Arc::clone(&status.counters),
             progress: status.progress.clone(),
             pulse: RouterPulse::default(),
-            has_seen_stray: false.into(),
+            has_warned_of_partition: false.into(),
             has_end: self.until_end,
         });
+
         let first = router.set_areas(&self.areas).await?;
         Ok(OpenRouter {
             route: RouteWatch::open(&status, &first.first, &self.areas, self.until_end).await?,
@@ -201,13 +217,14 @@ impl OpenRouter {
         let selection = LiveSelection::of(&self.job);
         let shutdown = shutdown.shared();
         let is_at_end = tokio::select! {
-            ended = Box::pin(self.run_and_close(&selection, shutdown.clone())) => ended?,
+            outcome = Box::pin(self.run_and_close(&selection, shutdown.clone())) => outcome?,
             () = self.give_up_after(shutdown) => false,
             never = Box::pin(selection.follow(&self.status.notices)) => match never {},
             never = stall::watch_router(&self.status, &self.router.pulse) => match never {},
             never = self.refuse_questions() => match never {},
             never = Box::pin(self.route.follow(&selection)) => match never {},
         };
+
         Box::pin(self.route.close(&selection, is_at_end)).await?;
         Ok(Consumed {
             interrupted: !is_at_end && self.job.until_end,
@@ -220,14 +237,14 @@ impl OpenRouter {
         selection: &LiveSelection,
         shutdown: impl Future<Output = ()> + Clone,
     ) -> Result<bool, Fault> {
-        let ended = Box::pin(self.run(selection, shutdown)).await;
+        let outcome = Box::pin(self.run(selection, shutdown)).await;
         let router = Arc::clone(&self.router);
         blocking(move || {
             router.writer.close();
             Ok(())
         })
         .await?;
-        ended
+        outcome
     }
 
     /// Completes when a shutdown takes too long. The broker aborts a transaction that stays open.
@@ -257,8 +274,9 @@ impl OpenRouter {
                 () = shutdown.clone() => return Ok(false),
             };
         }
+
         let mut run = Arc::clone(&self.first);
-        let mut own = Arc::clone(&self.job.areas);
+        let mut job_areas = Arc::clone(&self.job.areas);
         loop {
             *self.status.copy.regional_topics.lock() = run.topic_names();
             let mut is_reloaded = false;
@@ -266,7 +284,7 @@ impl OpenRouter {
                 tokio::select! {
                     () = shutdown.clone() => {}
                     () = self.explain_waiting() => {}
-                    () = self.reloaded(selection, &run, &mut own) => is_reloaded = true,
+                    () = self.wait_for_reload(selection, &run, &mut job_areas) => is_reloaded = true,
                 }
             };
             if run.run_until(stop).await? {
@@ -276,29 +294,31 @@ impl OpenRouter {
                 }
                 return open_transaction.map_or(Ok(true), Err);
             }
+
             run = tokio::select! {
                 biased;
                 () = shutdown.clone() => return Ok(false),
-                prepared = self.prepare_patiently(&run, &own, is_reloaded) => prepared?,
+                next_run = self.prepare_with_retries(&run, &job_areas, is_reloaded) => next_run?,
             };
         }
     }
 
-    /// Prepares the run after the `last` one: with the `own` areas if they are reloaded, or else with the stored ones.
-    async fn prepare_patiently(
+    /// Prepares the run after the `last` one: with the areas of the job if they are reloaded, or else with the stored ones.
+    async fn prepare_with_retries(
         &self,
         last: &RouterRun,
-        own: &AreaSet,
+        job_areas: &AreaSet,
         mut is_reloaded: bool,
     ) -> Result<Arc<RouterRun>, Fault> {
         let mut failures = 0;
         loop {
-            let prepared = if is_reloaded {
-                self.router.set_areas(own).boxed().await
+            let next_run = if is_reloaded {
+                self.router.set_areas(job_areas).boxed().await
             } else {
-                self.router.adopt_areas(last, own).boxed().await
+                self.router.adopt_areas(last, job_areas).boxed().await
             };
-            match prepared {
+
+            match next_run {
                 Err(fault) if is_reloaded && fault.kind != FaultKind::Unavailable => {
                     self.refuse_reload(&fault);
                     is_reloaded = false;
@@ -309,20 +329,28 @@ impl OpenRouter {
                     telemetry::retried("start the consumer again", &fault, failures);
                     tokio::time::sleep(pause(failures, &self.job.settings.retry)).await;
                 }
-                prepared => return prepared,
+                next_run => return next_run,
             }
         }
     }
 
-    /// Keeps the `own` areas up to date, until it gets some that differ from those of a run, and that can be routed.
-    async fn reloaded(&self, selection: &LiveSelection, run: &RouterRun, own: &mut Arc<AreaSet>) {
+    /// Keeps the areas of the job up to date, until it gets some that differ from those of a run, and that can be routed.
+    async fn wait_for_reload(
+        &self,
+        selection: &LiveSelection,
+        run: &RouterRun,
+        job_areas: &mut Arc<AreaSet>,
+    ) {
         loop {
             let areas = selection.areas.now();
             // A file that is saved unchanged counts too, because the run can have adopted other areas.
-            if selection.differs_from(own) || !std::ptr::eq(areas.all(), own.all()) {
+            if selection.differs_from(job_areas) || !std::ptr::eq(areas.all(), job_areas.all()) {
                 let is_set = run.has_areas(&areas).await;
-                *own = areas;
-                match self.job.check_routes(&self.router.source.pattern, own) {
+                *job_areas = areas;
+                match self
+                    .job
+                    .check_routes(&self.router.source.pattern, job_areas)
+                {
                     Ok(()) if is_set => {}
                     Ok(()) => return,
                     Err(fault) => self.refuse_reload(&fault),

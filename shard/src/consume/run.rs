@@ -24,11 +24,11 @@ use super::{
 };
 use crate::{Notice, Shortfall, state::CurrentState};
 
-/// Number of times in a row that the bookmarks may be lost, each within [`CALM`] of the last start.
+/// Number of times in a row that the bookmarks may be lost, each within [`CONFLICT_WINDOW`] of the last start.
 const MAX_LOSSES: u32 = 5;
 
 /// Time after which a lost bookmark is not blamed on another consumer.
-const CALM: Duration = Duration::from_secs(60);
+const CONFLICT_WINDOW: Duration = Duration::from_secs(60);
 
 /// Time for which a job with an end outlives an outage between two runs.
 const OUTAGE_TIME: Duration = Duration::from_secs(75);
@@ -37,7 +37,7 @@ const OUTAGE_TIME: Duration = Duration::from_secs(75);
 pub(super) struct SinkJob {
     parts: JobParts,
     start: RunStart,
-    first: Step,
+    first_step: Step,
     _questions: QuestionsEnd,
 }
 
@@ -58,12 +58,12 @@ impl SinkJob {
         if let Some(status) = &start.status {
             parts.loads.lock().begin(status);
         }
-        let (start, first) = prepare(&parts, start).await?;
+        let (start, first_step) = prepare(&parts, start).await?;
         Ok(Self {
             _questions: QuestionsEnd(parts.status.copy.questions.clone()),
             parts,
             start,
-            first,
+            first_step,
         })
     }
 
@@ -75,33 +75,37 @@ impl SinkJob {
         self,
         shutdown: impl Future<Output = ()>,
     ) -> Result<Consumed, Fault> {
-        let (job, status) = (&self.parts.job, self.status());
-        let (sink, has_end) = (Arc::clone(&self.parts.context.sink), self.parts.has_end());
+        let job = &self.parts.job;
+        let status = self.status();
+        let sink = Arc::clone(&self.parts.context.sink);
+        let has_end = job.has_end();
         #[cfg(feature = "gpkg")]
         let url = job.url.clone();
         #[cfg(feature = "kafka")]
         let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));
         let mut gap_report = GapReport::of(&self.parts, &self.start.state);
+
         status.copy.is_paused.store(true, Ordering::Relaxed);
         let stopping = async {
             shutdown.await;
             control.stop();
             pending::<Infallible>().await
         };
-        let ended = tokio::select! {
+        let outcome = tokio::select! {
             // Without optimisation, each level above would copy the large future onto its stack.
             // With its type, the check for `Send` would come close to the recursion limit.
-            ended = self.run_to_true_end(&control).boxed() => ended,
+            outcome = self.run_after_transactions(&control).boxed() => outcome,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
             never = stall::watch(&status).boxed() => match never {},
             never = gap_report.follow().boxed() => match never {},
         };
+
         gap_report.save().boxed().await;
-        let ended = ended.and(sink.close().await);
+        let outcome = outcome.and(sink.close().await);
         #[cfg(feature = "kafka")]
-        let ended = match ended {
+        let outcome = match outcome {
             Ok(()) => {
                 let is_at_end = has_end && !control.is_stopped();
                 Box::pin(route.close(&control.selection, is_at_end)).await
@@ -109,9 +113,10 @@ impl SinkJob {
             Err(fault) => Err(route.explain(fault).boxed().await),
         };
         status.copy.gauges.withdraw();
-        ended?;
-        if let Some((feature_id, fault)) =
-            status.counters.retried().filter(|_| control.is_stopped())
+        outcome?;
+
+        if let Some((feature_id, fault)) = status.counters.retried()
+            && control.is_stopped()
         {
             let cause = fault.one_line();
             status
@@ -129,14 +134,19 @@ impl SinkJob {
             body_bytes = report.bytes_fetched,
             "closed the sink"
         );
+
         #[cfg(feature = "gpkg")]
-        let log = match url.filter(|_| has_end) {
-            Some(url) => url.remaining_log().await,
-            None => None,
+        let needs_log = if has_end
+            && let Some(url) = url
+            && let Some(notice) = url.remaining_log().await
+        {
+            status.notices.give(notice);
+            true
+        } else {
+            false
         };
         #[cfg(not(feature = "gpkg"))]
-        let log = None;
-        let needs_log = log.map(|notice| status.notices.give(notice)).is_some();
+        let needs_log = false;
         Ok(Consumed {
             needs_log,
             interrupted: has_end && control.is_stopped(),
@@ -146,38 +156,40 @@ impl SinkJob {
 
     /// Runs the job. One that ends with the topic first waits for open transactions, and fails at its
     /// end if they have stayed open.
-    async fn run_to_true_end(self, control: &RunControl) -> Result<(), Fault> {
+    async fn run_after_transactions(self, control: &RunControl) -> Result<(), Fault> {
         #[cfg(feature = "kafka")]
-        if let Some(topic) = self
-            .parts
-            .input
-            .kafka
-            .as_ref()
-            .filter(|_| self.parts.has_end())
+        if let Some(topic) = &self.parts.input.kafka
+            && self.parts.has_end()
         {
             let notices = &self.parts.status.notices;
-            let open = tokio::select! {
-                open = crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices) => open?,
+            let open_transaction = tokio::select! {
+                outcome = crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices) => outcome?,
                 () = control.stopped() => return Ok(()),
             };
-            return self.run(control).await.and(open.map_or(Ok(()), Err));
+            return self
+                .run(control)
+                .await
+                .and(open_transaction.map_or(Ok(()), Err));
         }
         self.run(control).await
     }
 
     /// Runs the job, and records its end.
     async fn run(mut self, control: &RunControl) -> Result<(), Fault> {
-        let ended = Box::pin(self.take_steps(control)).await;
+        let outcome = Box::pin(self.take_steps(control)).await;
         // A run that fails has moved its group, too.
         self.parts.save_offsets().await;
-        ended?;
+        outcome?;
         self.parts.close_run(&self.start).await;
         Ok(())
     }
 
     /// Takes steps until the job is done or stopped.
     async fn take_steps(&mut self, control: &RunControl) -> Result<(), Fault> {
-        let (mut step, mut losses, mut is_restarted) = (self.first, 0, false);
+        let mut step = self.first_step;
+        let mut losses = 0;
+        let mut is_restarted = false;
+
         while step != Step::Done {
             tracing::info!(target: "geoclaim::stream::consume::run", "{}", step.in_words());
             *self.parts.status.copy.step.lock() = Some(step);
@@ -187,23 +199,28 @@ impl SinkJob {
                     let interruption = EngineRun::new(&self.parts, &self.start, control)
                         .run(is_restarted)
                         .await?;
-                    losses *= u32::from(started.elapsed() < CALM);
-                    match interruption {
-                        _ if control.is_stopped() => Step::Done,
-                        Some(step) => step,
-                        None if self.has_lost_bookmarks() => Step::Restart,
-                        None => match self.end(control).await? {
-                            // The selection can change during the last check.
-                            Step::Done
-                                if !control.is_stopped()
-                                    && (self.start.bookmarks.is_some()
-                                        || self.parts.checkpoints.is_some())
-                                    && control.has_other_areas(&self.parts) =>
-                            {
-                                Step::Restart
-                            }
-                            step => step,
-                        },
+                    if started.elapsed() >= CONFLICT_WINDOW {
+                        losses = 0;
+                    }
+
+                    if control.is_stopped() {
+                        Step::Done
+                    } else if let Some(step) = interruption {
+                        step
+                    } else if self.has_lost_bookmarks() {
+                        Step::Restart
+                    } else {
+                        let step = self.end(control).await?;
+                        // The selection can change during the last check.
+                        if step == Step::Done
+                            && !control.is_stopped()
+                            && (self.start.bookmarks.is_some() || self.parts.checkpoints.is_some())
+                            && control.has_other_areas(&self.parts)
+                        {
+                            Step::Restart
+                        } else {
+                            step
+                        }
                     }
                 }
                 Step::Restart => {
@@ -211,12 +228,14 @@ impl SinkJob {
                     self.restart(control, &mut losses).await?
                 }
                 step => {
-                    let taken = self.parts.take(step, &self.start, control.stopped()).await;
-                    let leads_on = matches!(step, Step::PassMissed | Step::Resync);
-                    match self.parts.outlive(taken).await? {
-                        _ if control.is_stopped() => Step::Done,
-                        true if leads_on => Step::Follow,
-                        _ => Step::Restart,
+                    let outcome = self.parts.take(step, &self.start, control.stopped()).await;
+                    let has_succeeded = self.parts.has_succeeded(outcome).await?;
+                    if control.is_stopped() {
+                        Step::Done
+                    } else if has_succeeded && matches!(step, Step::PassMissed | Step::Resync) {
+                        Step::Follow
+                    } else {
+                        Step::Restart
                     }
                 }
             };
@@ -232,17 +251,21 @@ impl SinkJob {
         let (mut start, step) = tokio::select! {
             biased;
             () = control.stopped() => return Ok(Step::Done),
-            prepared = self.prepare_patiently() => prepared?,
+            next_run = self.prepare_with_retries() => next_run?,
         };
+
         // A gap that no restart closes: the group is beyond the end of the topic, and must begin anew.
         if self.start.has_gap() && start.next() == self.start.next() {
             start.gaps = None;
         }
+
         // A load of another member is no loss, unless it has other areas.
         let token = |start: &RunStart| start.status.as_ref().map(|status| status.token);
         let is_contested = (is_lost && token(&start) == token(&self.start))
             || (start.cause == Some(Shortfall::NewAreas) && !has_new_areas);
-        *losses += u32::from(is_contested);
+        if is_contested {
+            *losses += 1;
+        }
         if *losses > MAX_LOSSES {
             let detail = format!(
                 "cannot keep the position in the sink: another consumer with the name {} changes it; hint: give all members of one copy the same areas, and give each regional copy its own group and name",
@@ -250,25 +273,30 @@ impl SinkJob {
             );
             return Err(Fault::configuration(detail).about(Setting::Group));
         }
+
         self.start = start;
         Ok(step)
     }
 
     fn has_lost_bookmarks(&self) -> bool {
-        self.start.bookmarks.as_ref().is_some_and(|it| it.is_lost())
+        self.start
+            .bookmarks
+            .as_ref()
+            .is_some_and(|bookmarks| bookmarks.is_lost())
     }
 
     /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
     async fn end(&self, control: &RunControl) -> Result<Step, Fault> {
-        let (parts, start) = (&self.parts, &self.start);
+        let Self { parts, start, .. } = self;
         if parts.job.replay.is_none() && parts.has_recreated_output().await? {
             return Ok(Step::Restart);
         }
         start.end(parts).await?;
+
         // A replay of a part makes no copy.
-        let mut is_open = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;
+        let mut needs_check = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;
         let mut is_first = true;
-        while is_open {
+        while needs_check {
             let look = async {
                 let state = if std::mem::take(&mut is_first) {
                     start.state.again().await?
@@ -282,8 +310,9 @@ impl SinkJob {
             let (step, state) = tokio::select! {
                 biased;
                 () = control.stopped() => return Ok(Step::Done),
-                looked = look => looked?,
+                outcome = look => outcome?,
             };
+
             match (step, state.damage.clone()) {
                 (Step::Restart, _) => return Ok(step),
                 (Step::Done, Some(damage)) if parts.status.gap_to_topic().is_some() => {
@@ -291,12 +320,15 @@ impl SinkJob {
                 }
                 (Step::Done, _) => {
                     parts.prune_ledger(&state).await;
-                    is_open = false;
+                    needs_check = false;
                 }
                 _ => parts.take(step, start, control.stopped()).await?,
             }
         }
-        if let Some(notice) = start.notice_at_end(parts).filter(|_| parts.job.until_end) {
+
+        if let Some(notice) = start.notice_at_end(parts)
+            && parts.job.until_end
+        {
             parts.status.notices.give(notice);
         }
         Ok(Step::Done)
@@ -319,10 +351,11 @@ impl SinkJob {
     }
 
     /// Prepares the next run. A running consumer outlives an outage of the broker or the sink.
-    async fn prepare_patiently(&self) -> Result<(RunStart, Step), Fault> {
+    async fn prepare_with_retries(&self) -> Result<(RunStart, Step), Fault> {
         let parts = &self.parts;
         let mut failures = 0;
         let waiting = Stopwatch::start();
+
         loop {
             match self.prepare().await {
                 Err(fault)
@@ -336,7 +369,7 @@ impl SinkJob {
                     telemetry::retried("compare the sink with its group", &fault, failures);
                     tokio::time::sleep(pause(failures, &parts.job.settings.retry)).await;
                 }
-                prepared => return prepared,
+                next_run => return next_run,
             }
         }
     }

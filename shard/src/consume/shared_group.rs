@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_consumer::Bookmarks;
 
-use super::{parts::JobParts, start::group_positions};
+use super::parts::JobParts;
 use crate::state::CurrentState;
 
 /// Time that a member needs to notice a restore, to join its group again, and to store a bookmark.
@@ -26,16 +26,6 @@ pub(super) struct OtherBookmark {
     first_committed: Option<i64>,
 }
 
-impl OtherBookmark {
-    fn at(next: i64) -> Self {
-        Self {
-            next,
-            since: Stopwatch::start(),
-            first_committed: None,
-        }
-    }
-}
-
 /// Returns whether the group gives records to another sink. `others` has the bookmarks of the look before.
 pub(super) async fn is_group_shared(
     parts: &JobParts,
@@ -45,32 +35,45 @@ pub(super) async fn is_group_shared(
 ) -> Result<bool, Fault> {
     let before = std::mem::take(others);
     let mut has_moved = false;
-    let mut standing = Vec::new();
-    let partitions = state.span.offsets.iter();
-    for (id, range) in partitions.filter(|(id, _)| !bookmarks.is_assigned(**id)) {
+    let mut stuck_partitions = Vec::new();
+    for (id, range) in &state.span.offsets {
+        if bookmarks.is_assigned(*id) {
+            continue;
+        }
         let next = bookmarks.reached(*id);
-        let same = before.get(id).filter(|before| before.next == next);
-        has_moved |= before.contains_key(id) && same.is_none();
-        if same.is_some() && next < range.end {
-            standing.push(*id);
+        let unmoved_bookmark = before.get(id).filter(|before| before.next == next);
+        has_moved |= before.contains_key(id) && unmoved_bookmark.is_none();
+        if unmoved_bookmark.is_some() && next < range.end {
+            stuck_partitions.push(*id);
         }
         others.insert(
             *id,
-            same.copied().unwrap_or_else(|| OtherBookmark::at(next)),
+            unmoved_bookmark.copied().unwrap_or_else(|| OtherBookmark {
+                next,
+                since: Stopwatch::start(),
+                first_committed: None,
+            }),
         );
     }
+
     // A bookmark that moves shows that the other member has this sink.
     if others.is_empty() || has_moved {
         parts.loads.lock().is_group_shared = false;
     }
-    if standing.is_empty() || !parts.status.has_joined() {
+    if stuck_partitions.is_empty() || !parts.status.has_joined() {
         return Ok(parts.loads.lock().is_group_shared);
     }
-    let group = group_positions(parts).await?;
+
+    let group = parts.status.positions().await?;
     bookmarks.refresh().await?;
     let mut is_shared = false;
-    for (id, other) in others.iter_mut().filter(|(id, _)| standing.contains(id)) {
-        let committed = group.get(id).map_or(0, |at| at.next - at.missed);
+    for (id, other) in others
+        .iter_mut()
+        .filter(|(id, _)| stuck_partitions.contains(id))
+    {
+        let committed = group
+            .get(id)
+            .map_or(0, |position| position.next - position.missed);
         if bookmarks.reached(*id) != other.next || committed <= other.next {
             continue;
         }
@@ -82,6 +85,7 @@ pub(super) async fn is_group_shared(
         };
         is_shared |= other.since.elapsed() >= patience;
     }
+
     let mut loads = parts.loads.lock();
     loads.is_group_shared |= is_shared;
     Ok(loads.is_group_shared)

@@ -30,7 +30,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 struct StallDisplay<'a> {
     status: &'a ConsumeStatus,
     gauges: JobGauges,
-    warned: Option<Stopwatch>,
+    last_warning: Option<Stopwatch>,
     /// Step of the work on the state at the last look, with its count and its total.
     step: Option<(&'static str, u64, Option<u64>)>,
     bytes_read: u64,
@@ -41,7 +41,7 @@ impl<'a> StallDisplay<'a> {
         Self {
             status,
             gauges: JobGauges::default(),
-            warned: None,
+            last_warning: None,
             step: None,
             bytes_read: 0,
         }
@@ -70,11 +70,11 @@ impl<'a> StallDisplay<'a> {
 
         if stall.is_some()
             && self
-                .warned
+                .last_warning
                 .is_none_or(|last| last.elapsed() >= WARNING_INTERVAL)
         {
             tracing::warn!(group = self.status.group, "stuck for {seconds} s: {cause}");
-            self.warned = Some(Stopwatch::start());
+            self.last_warning = Some(Stopwatch::start());
         }
     }
 }
@@ -173,7 +173,7 @@ pub(super) async fn watch_router(status: &ConsumeStatus, pulse: &RouterPulse) ->
         let is_new = silent >= STALL_TIME && status.stalled_for().is_none();
         if is_new {
             // The notice is the first warning.
-            display.warned = Some(Stopwatch::start());
+            display.last_warning = Some(Stopwatch::start());
         }
         display.show(silent, "the router waits for the brokers or the store");
         // A stalled router can have records waiting that it has not even taken.

@@ -39,14 +39,14 @@ pub(super) struct RunStart {
     pub(super) bookmarks: Option<Arc<Bookmarks>>,
     /// Why the sink is behind its group, if it is.
     pub(super) cause: Option<Shortfall>,
-    /// Takes the place of bookmarks in noticing deleted records.
+    /// Notices deleted records for a sink that has no bookmarks.
     pub(super) gaps: Option<Arc<Resumption>>,
     /// Where the run starts in each partition.
     pub(super) positions: Positions,
     /// Where the group was at that time.
-    pub(super) of_group: Positions,
+    pub(super) group_positions: Positions,
     /// Where a start from the state begins the partitions without an offset.
-    pub(super) first: BTreeMap<i32, i64>,
+    pub(super) state_offsets: BTreeMap<i32, i64>,
 }
 
 impl RunStart {
@@ -60,6 +60,7 @@ impl RunStart {
                 tracker.begin_changes(&parts.context, &state).await?;
             }
         }
+
         let mut start = Self {
             kind: parts.kind_of(&state).await,
             state,
@@ -68,12 +69,17 @@ impl RunStart {
             cause: None,
             gaps: None,
             positions: Positions::new(),
-            of_group: Positions::new(),
-            first: BTreeMap::new(),
+            group_positions: Positions::new(),
+            state_offsets: BTreeMap::new(),
         };
-        if let Some(tracker) = parts.tracker.as_ref().filter(|_| start.kind.is_kept()) {
-            let mut tracker = tracker.lock().await;
-            tracker.begin_sink(&parts.context, &start.state).await?;
+        if let Some(tracker) = &parts.tracker
+            && start.kind.is_kept()
+        {
+            tracker
+                .lock()
+                .await
+                .begin_sink(&parts.context, &start.state)
+                .await?;
         }
         if let Some(copy) = &parts.copy {
             let status = start.status_of(copy, parts).await?;
@@ -82,38 +88,40 @@ impl RunStart {
                 return Ok(start);
             }
         }
-        start.positions = group_positions(parts).await?;
-        start.of_group.clone_from(&start.positions);
-        let opened = open_bookmarks(parts, &start.state, &start.positions).await?;
-        let is_checked = parts.copy.is_some() && start.kind == StateKind::Complete;
-        let shared = |bookmarks: Bookmarks| {
-            if is_checked {
-                Arc::new(bookmarks.without_redrives())
-            } else {
-                Arc::new(bookmarks)
+
+        start.positions = parts.status.positions().await?;
+        start.group_positions.clone_from(&start.positions);
+        if let Some((mut bookmarks, cause)) =
+            open_bookmarks(parts, &start.state, &start.positions).await?
+        {
+            if parts.copy.is_some() && start.kind == StateKind::Complete {
+                bookmarks = bookmarks.without_redrives();
             }
-        };
-        (start.bookmarks, start.cause) = opened.map(|(it, cause)| (shared(it), cause)).unzip();
-        if let Some(bookmarks) = start.bookmarks.as_ref().filter(|_| job.replay.is_none()) {
-            for (partition, at) in &mut start.positions {
-                let next = bookmarks.next(*partition, at.next - at.missed);
-                (at.next, at.missed) = (next.clamp(at.start, at.end), (at.start - next).max(0));
+            if job.replay.is_none() {
+                for (partition, position) in &mut start.positions {
+                    let next = bookmarks.next(*partition, position.next - position.missed);
+                    position.next = next.clamp(position.start, position.end);
+                    position.missed = (position.start - next).max(0);
+                }
             }
+            start.bookmarks = Some(Arc::new(bookmarks));
+            start.cause = Some(cause);
         }
+
         if job.url == Some(SinkUrl::StandardOutput)
             && parts.checkpoints.is_none()
             && let Some(offsets) = start.earlier_offsets(parts).await
         {
-            let held = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
-            parts.context.sink.assume_held(held);
+            let features = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
+            parts.context.sink.assume_held(features);
         }
         if let Some(checkpoints) = &parts.checkpoints
             && job.starts_from_state
             && start.kind == StateKind::Complete
         {
             let past = parts.group_past().await;
-            start.first = checkpoints
-                .first_offsets(&start.state, &start.of_group, &past)
+            start.state_offsets = checkpoints
+                .first_offsets(&start.state, &start.group_positions, &past)
                 .await?;
         }
         // Other sinks without bookmarks would forget their features in a restart.
@@ -130,7 +138,8 @@ impl RunStart {
         copy: &RegionalCopy,
         parts: &JobParts,
     ) -> Result<CopyStatus, Fault> {
-        let (state, context) = (&self.state, &parts.context);
+        let state = &self.state;
+        let context = &parts.context;
         // An empty sink that reads all records needs no comparison.
         let first = CopyStamp {
             basis: if state.is_log_enough() && !state.span.is_trimmed() {
@@ -143,39 +152,46 @@ impl RunStart {
             has_state: self.kind.is_kept(),
             ..CopyStamp::default()
         };
+
         let mut status = copy.status(&first.to_string()).await?;
         let stamp = CopyStamp::of(&status.basis);
         if stamp.origin != copy.origin || (first.has_state && !stamp.has_state) {
-            copy.restamp(|it| it.has_state |= first.has_state).await?;
+            copy.restamp(|stamp| stamp.has_state |= first.has_state)
+                .await?;
             status = copy.status("").await?;
         }
+
         // Without its snapshots, a topic looks plain to all but the copies that have seen them.
         parts.loads.lock().had_state |= stamp.has_state;
         self.kind = parts.kind_of(state).await;
-        let is_checked = self.kind != StateKind::Plain;
-        match stamp.last_record {
-            Some(record) if is_checked && !context.has_record(state, record).await? => {
-                copy.lower(CopyPhase::Doubtful).await?;
-                copy.status("").await
-            }
-            _ => Ok(status),
+        if let Some(record) = stamp.last_record
+            && self.kind != StateKind::Plain
+            && !context.has_record(state, record).await?
+        {
+            copy.lower(CopyPhase::Doubtful).await?;
+            status = copy.status("").await?;
         }
+        Ok(status)
     }
 
     /// Returns whether the group has offsets of its own.
     pub(super) fn has_offsets(&self) -> bool {
-        self.of_group.values().any(|at| at.next > at.missed)
+        self.group_positions
+            .values()
+            .any(|position| position.next > position.missed)
     }
 
     /// Returns the offsets that earlier runs have reached, also if Kafka has deleted them. Returns `None` for a
     /// new group, and for a sink without a checkpoint of its group.
     pub(super) async fn earlier_offsets(&self, parts: &JobParts) -> Option<BTreeMap<i32, i64>> {
-        let tracker = parts.tracker.as_ref().filter(|_| self.kind.is_kept())?;
-        if self.has_offsets() {
+        let tracker = parts.tracker.as_ref()?;
+        if !self.kind.is_kept() {
+            None
+        } else if self.has_offsets() {
             Some(
-                self.of_group
+                self.group_positions
                     .iter()
-                    .map(|(id, at)| (*id, at.next - at.missed))
+                    .map(|(id, position)| (*id, position.next - position.missed))
                     .collect(),
             )
         } else {
@@ -187,7 +203,7 @@ impl RunStart {
     pub(super) fn next(&self) -> BTreeMap<i32, i64> {
         self.positions
             .iter()
-            .map(|(id, at)| (*id, at.next))
+            .map(|(id, position)| (*id, position.next))
             .collect()
     }
 
@@ -204,8 +220,11 @@ impl RunStart {
     /// Returns the output topic, if it is resynced after another selection or another state.
     #[cfg(feature = "kafka")]
     pub(super) fn output<'a>(&self, parts: &'a JobParts) -> Option<&'a crate::copy::Output> {
-        let is_watched = self.kind.is_kept() && parts.job.replay.is_none();
-        parts.output.as_ref().filter(|_| is_watched)
+        if self.kind.is_kept() && parts.job.replay.is_none() {
+            parts.output.as_ref()
+        } else {
+            None
+        }
     }
 
     #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
@@ -218,45 +237,42 @@ impl RunStart {
 
     /// Returns the offsets that the run needs, and that the topic has deleted.
     pub(super) fn missed(&self, parts: &JobParts) -> BTreeMap<i32, Range<i64>> {
-        let missed = |(id, at): (&i32, &GroupPosition)| match parts.job.replay {
-            None => (*id, at.start - at.missed..at.start),
-            Some(ReplayFrom::Start) => (*id, 0..at.start),
-            Some(_) => (*id, 0..0),
-        };
-        let missed = self.positions.iter().map(missed);
-        missed.filter(|(_, range)| !range.is_empty()).collect()
+        self.positions
+            .iter()
+            .map(|(id, position)| match parts.job.replay {
+                None => (*id, position.start - position.missed..position.start),
+                Some(ReplayFrom::Start) => (*id, 0..position.start),
+                Some(_) => (*id, 0..0),
+            })
+            .filter(|(_, range)| !range.is_empty())
+            .collect()
     }
 
     /// Ends a run that has reached the end of the topic. Records what a replay has filled.
     pub(super) async fn end(&self, parts: &JobParts) -> Result<(), Fault> {
         // After a trim, only a load gives a position.
-        let has_all = !self.kind.is_kept() || self.positions.values().all(|at| at.start == 0);
-        if let Some(bookmarks) = self
-            .bookmarks
-            .as_ref()
-            .filter(|_| matches!(parts.reading(), Reading::WholeReplay { .. }) && has_all)
+        let has_all =
+            !self.kind.is_kept() || self.positions.values().all(|position| position.start == 0);
+        if let Some(bookmarks) = &self.bookmarks
+            && matches!(parts.reading(), Reading::WholeReplay { .. })
+            && has_all
         {
             bookmarks.refresh().await?;
             // Otherwise, a consumer with other areas has changed the sink during the replay.
             if !bookmarks.have_other_areas() {
                 let is_older = self.cause == Some(Shortfall::NoBookmarks);
-                let first = |at: &GroupPosition| if is_older { 0 } else { at.start };
-                let behind = self
-                    .positions
-                    .iter()
-                    .filter(|(id, at)| bookmarks.reached(**id) < at.end);
-                bookmarks
-                    .set(behind.map(|(id, at)| (*id, first(at)..at.end)).collect())
-                    .await?;
+                let mut ranges = Vec::new();
+                for (id, position) in &self.positions {
+                    if bookmarks.reached(*id) < position.end {
+                        let start = if is_older { 0 } else { position.start };
+                        ranges.push((*id, start..position.end));
+                    }
+                }
+                bookmarks.set(ranges).await?;
             }
         }
         Ok(())
     }
-}
-
-/// Reads the offsets of the group.
-pub(super) async fn group_positions(parts: &JobParts) -> Result<Positions, Fault> {
-    parts.status.positions().await
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
@@ -266,22 +282,25 @@ async fn open_bookmarks(
     state: &CurrentState,
     group: &Positions,
 ) -> Result<Option<(Bookmarks, Shortfall)>, Fault> {
-    let (job, sink) = (&parts.job, &parts.context.sink);
-    let Some(bookmarks) = parts.context.bookmarks(state).await? else {
+    let job = &parts.job;
+    let sink = &parts.context.sink;
+    let Some(mut bookmarks) = parts.context.bookmarks(state).await? else {
         return Ok(None);
     };
+
     // Earlier releases stored only the areas for which the sink has all that its group has read.
-    let filled = sink.areas().await?.map(BTreeSet::from_iter);
-    let is_filled = filled.as_ref() == Some(&parts.context.selection.area_digests());
+    let filled_areas = sink.areas().await?.map(BTreeSet::from_iter);
+    let is_filled = filled_areas.as_ref() == Some(&parts.context.selection.area_digests());
     let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
     } else if !bookmarks.all().is_empty() {
         Shortfall::OlderSink
-    } else if filled.is_some() || !sink.features(0).await?.is_empty() {
+    } else if filled_areas.is_some() || !sink.features(0).await?.is_empty() {
         Shortfall::NoBookmarks
     } else {
         Shortfall::NewSink
     };
+
     let is_replay = job.replay.is_some();
     let ranges: Vec<_> = match cause {
         // The replay changes the sink with its own areas.
@@ -293,8 +312,10 @@ async fn open_bookmarks(
         Shortfall::NewSink | Shortfall::NoBookmarks
             if (is_filled || job.trusts_group) && !is_replay =>
         {
-            let read = group.iter().map(|(id, at)| (*id, 0..at.next - at.missed));
-            read.collect()
+            group
+                .iter()
+                .map(|(id, position)| (*id, 0..position.next - position.missed))
+                .collect()
         }
         Shortfall::NoBookmarks if is_filled => Vec::new(),
         // The sink may have read records that the topic has deleted, and may wait for their redrive.
@@ -304,14 +325,16 @@ async fn open_bookmarks(
     if !ranges.is_empty() {
         bookmarks.set(ranges).await?;
     }
-    // These areas must not vouch for another topic, or for a sink with changes of other areas.
-    if filled.is_some_and(|filled| !filled.is_empty()) && !bookmarks.all().is_empty() {
+
+    // The bookmarks replace the stored areas. If those stayed, the sink would also look filled for another
+    // topic, or after changes of other areas.
+    if filled_areas.is_some_and(|filled_areas| !filled_areas.is_empty())
+        && !bookmarks.all().is_empty()
+    {
         sink.store_areas(Vec::new()).await?;
     }
-    let bookmarks = if is_replay {
-        bookmarks.of_replay()
-    } else {
-        bookmarks
-    };
+    if is_replay {
+        bookmarks = bookmarks.of_replay();
+    }
     Ok(Some((bookmarks, cause)))
 }

@@ -61,20 +61,25 @@ impl Consumed {
     /// # Errors
     /// [`FaultKind::Missing`], with the reason and what to do.
     pub fn check(&self) -> Result<(), Fault> {
-        let is_retry = |it: &&Notice| matches!(it, Notice::StoppedInRetry { .. });
-        let why = match self.gap {
-            _ if self.is_complete() => return Ok(()),
-            Some(gap) => gap.to_string(),
-            None if self.interrupted => match self.notices.iter().find(is_retry) {
-                Some(retry) => retry.to_string(),
-                None => {
-                    "the job was stopped before the end of the topic; hint: run it again".to_owned()
-                }
-            },
-            None => format!(
+        if self.is_complete() {
+            return Ok(());
+        }
+
+        let why = if let Some(gap) = self.gap {
+            gap.to_string()
+        } else if !self.interrupted {
+            format!(
                 "the job has dead-lettered {} of its events, and the sink has refused {}; hint: see the log for the reasons",
                 self.report.dead_lettered, self.report.rejected
-            ),
+            )
+        } else if let Some(retry) = self
+            .notices
+            .iter()
+            .find(|notice| matches!(notice, Notice::StoppedInRetry { .. }))
+        {
+            retry.to_string()
+        } else {
+            "the job was stopped before the end of the topic; hint: run it again".to_owned()
         };
         let detail = format!("cannot complete the copy: {why}");
         Err(Fault::new(FaultKind::Missing, detail))
@@ -88,7 +93,7 @@ pub struct ConsumeStatus {
     pub(super) connection: Connection,
     /// Group that reads the topic. A replay has its own.
     pub(super) group: String,
-    /// Takes the place of its offsets, in a job without a group.
+    /// The offsets of a job without a group.
     pub(super) uncommitted: Option<Arc<UncommittedOffsets>>,
     pub(super) name: String,
     pub(super) default_name: String,
@@ -133,12 +138,15 @@ impl ConsumeStatus {
         if is_unchecked {
             return;
         }
+
         let before = std::mem::replace(&mut *self.copy.gap.lock(), gap);
         let verdicts = &self.copy.verdicts;
         if was_unchecked || gap != before || verdicts.load(Ordering::Relaxed) == 0 {
             verdicts.fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(cause) = gap.filter(|_| gap != before) {
+        if let Some(cause) = gap
+            && gap != before
+        {
             self.notices.give(Notice::IncompleteCopy { cause });
         }
     }
@@ -151,15 +159,16 @@ impl ConsumeStatus {
         self.copy
             .gauges
             .set_in_max(COPY_INCOMPLETE, f64::from(incomplete));
+
         if was_unrouted != is_unrouted {
             self.copy.verdicts.fetch_add(1, Ordering::Relaxed);
-        }
-        match (was_unrouted, is_unrouted) {
-            (false, true) => self.notices.give(Notice::IncompleteCopy {
-                cause: CopyGap::UnroutedArea,
-            }),
-            (true, false) => self.notices.give(Notice::RoutedAgain),
-            _ => {}
+            self.notices.give(if is_unrouted {
+                Notice::IncompleteCopy {
+                    cause: CopyGap::UnroutedArea,
+                }
+            } else {
+                Notice::RoutedAgain
+            });
         }
     }
 

@@ -35,7 +35,7 @@ impl JobParts {
     /// Returns the step that follows from the facts. Stores and shows what they say about the sink.
     pub(super) async fn decide(&self, facts: &Facts) -> Result<Step, Fault> {
         let plan = plan::next(facts);
-        if let Some((copy, phase)) = self.copy.as_ref().zip(plan.lowers) {
+        if let Some((copy, phase)) = self.copy.as_ref().zip(plan.new_phase) {
             copy.lower(phase).await?;
         }
         match plan.standing {
@@ -61,7 +61,7 @@ impl JobParts {
                     let starts = start
                         .positions
                         .iter()
-                        .map(|(id, at)| (*id, at.start..at.start));
+                        .map(|(id, position)| (*id, position.start..position.start));
                     bookmarks.set(starts.collect()).await
                 }
                 (Step::PassMissed, ..) => self.pass_missed(start).await,
@@ -70,20 +70,21 @@ impl JobParts {
                 _ => Ok(()),
             }
         };
+
         match (step, &self.copy) {
-            // A load must give up its turn when it is stopped.
+            // A load is not dropped at a stop, because it must release the copy for other consumers.
             (Step::Load(kind), Some(copy)) => self.load(copy, kind, stop).await,
             _ => tokio::select! {
                 biased;
                 () = stop => Ok(()),
-                done = Box::pin(work) => done,
+                outcome = Box::pin(work) => outcome,
             },
         }
     }
 
-    /// Returns whether a step has succeeded. A running consumer outlives an outage, and any consumer
-    /// the load of another one.
-    pub(super) async fn outlive(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
+    /// Returns whether a step has succeeded. Two failures only call for a restart, and are no error: an
+    /// outage in a job without an end, and a load by another consumer.
+    pub(super) async fn has_succeeded(&self, step: Result<(), Fault>) -> Result<bool, Fault> {
         self.context.progress.note_attempt(&step);
         match step {
             Err(fault) if self.is_fenced(&fault) => Ok(false),
@@ -110,6 +111,7 @@ impl JobParts {
         self.loads
             .lock()
             .add(kind, end.clone(), &self.context.counters);
+
         let LoadEnd::Compared { gap, has_changed } = end else {
             return Ok(());
         };
@@ -118,6 +120,7 @@ impl JobParts {
             return copy.lower(CopyPhase::Doubtful).await;
         }
         self.status.show(gap, false);
+
         // The cleaning of a local directory keeps the records that a group has not read.
         if has_changed && self.input.topic_id.is_some() && self.job.replay.is_none() {
             let state = CurrentState::find(&self.job.connection, &self.context.store).await?;
@@ -133,8 +136,12 @@ impl JobParts {
     async fn resync_output(&self, start: &RunStart) -> Result<(), Fault> {
         if let Some(output) = &self.output {
             let mut next = output.resync(&self.context, start.next()).await?;
-            let committed = |id: &i32| start.positions.get(id).map(|at| at.next - at.missed);
-            next.retain(|id, next| committed(id) != Some(*next));
+            next.retain(|id, next| {
+                start
+                    .positions
+                    .get(id)
+                    .is_none_or(|position| position.next - position.missed != *next)
+            });
             self.commit(next).await;
         }
         Ok(())
@@ -143,13 +150,14 @@ impl JobParts {
     /// Gives the sink what the state has of missed records, and moves its position past them.
     async fn pass_missed(&self, start: &RunStart) -> Result<(), Fault> {
         let missed = start.missed(self);
-        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, at)| (*id, at.end)).collect();
-        for (partition, range) in missed.iter().filter(|(_, range)| range.start > 0) {
+        let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, range)| (*id, range.end)).collect();
+        for (partition, range) in &missed {
             // Without bookmarks, the Kafka client reports it.
-            if start.bookmarks.is_some() {
+            if range.start > 0 && start.bookmarks.is_some() {
                 telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
             }
         }
+
         let is_complete = start.kind == StateKind::Complete;
         let has_past = start.earlier_offsets(self).await.is_some() && start.bookmarks.is_none();
         #[cfg(feature = "kafka")]
@@ -165,6 +173,7 @@ impl JobParts {
         };
         #[cfg(not(feature = "kafka"))]
         let written = None;
+
         if let Some(checkpoints) = &self.checkpoints {
             // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
             if start.gaps.is_some() {
@@ -182,15 +191,16 @@ impl JobParts {
                 .apply_missed(state, missed, written, has_past)
                 .await?;
         }
-        match &start.bookmarks {
-            _ if self.job.replay.is_some() => {}
-            Some(bookmarks) => {
-                let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
-                // An older sink has read from a lower offset, and keeps that as its first.
-                bookmarks.set(ranges.collect()).await?;
-            }
-            None if is_complete => self.commit(ends).await,
-            None => {}
+
+        if self.job.replay.is_some() {
+            return Ok(());
+        }
+        if let Some(bookmarks) = &start.bookmarks {
+            let ranges = ends.iter().map(|(id, next)| (*id, *next..*next));
+            // An older sink has read from a lower offset, and keeps that as its first.
+            bookmarks.set(ranges.collect()).await?;
+        } else if is_complete {
+            self.commit(ends).await;
         }
         Ok(())
     }
@@ -203,13 +213,16 @@ impl JobParts {
         if offsets.is_empty() {
             return;
         }
-        let (connection, group) = (self.job.connection.clone(), self.status.group.clone());
-        let commit = move || {
+
+        let connection = self.job.connection.clone();
+        let group = self.status.group.clone();
+        if let Err(fault) = blocking(move || {
             connection
                 .place()
                 .commit(connection.topic_name(), &group, &offsets)
-        };
-        if let Err(fault) = blocking(commit).await {
+        })
+        .await
+        {
             telemetry::minor_failure("set the offsets of the group", &fault);
         }
     }
@@ -219,10 +232,10 @@ impl JobParts {
         let Some(copy) = &self.copy else {
             return Ok(());
         };
-        let open = copy.restamp(|stamp| {
+        copy.restamp(|stamp| {
             stamp.open_run.get_or_insert_with(|| self.run.clone());
-        });
-        open.await
+        })
+        .await
     }
 
     /// Keeps in the checkpoint of the group what later runs must know of this one, and shows what earlier runs have
@@ -232,13 +245,13 @@ impl JobParts {
             return step;
         };
         let mut tracker = tracker.lock().await;
-        let lost = Some(CopyGap::ForgottenDeletions);
-        if self.status.gap_to_topic() == lost && !tracker.save_loss().await {
+        let deletion_gap = Some(CopyGap::ForgottenDeletions);
+        if self.status.gap_to_topic() == deletion_gap && !tracker.save_loss().await {
             // The group stays where it is, so that each run says so.
             return Step::Done;
         }
         if tracker.has_loss() {
-            self.status.show(lost, false);
+            self.status.show(deletion_gap, false);
         }
         tracker.save_first_batch().await;
         step
@@ -257,24 +270,34 @@ impl JobParts {
 
     /// Records in the copy that this job has ended cleanly, and after which record.
     pub(super) async fn close_run(&self, start: &RunStart) {
-        let Some(copy) = self.copy.as_ref().filter(|_| start.is_stamped(self)) else {
+        let Some(copy) = &self.copy else {
             return;
         };
+        if !start.is_stamped(self) {
+            return;
+        }
+
         let close = async {
             let is_unsure = self.loads.lock().is_unsure(&self.context.counters);
             let last_record = self.context.last_record().await?;
-            let close = copy.restamp(|stamp| {
-                stamp.open_run.take_if(|run| *run == self.run);
+            copy.restamp(|stamp| {
+                if stamp.open_run.as_ref() == Some(&self.run) {
+                    stamp.open_run = None;
+                }
                 // The next run must compare the copy, whichever other job ends meanwhile.
                 if is_unsure {
                     stamp.compared.snapshot = CopyStamp::UNSURE.to_owned();
                     stamp.compared.unsure_run = Some(self.run.clone());
                 }
-                let counters = &self.context.counters;
-                stamp.may_lack_versions |= counters.may_lack_versions.load(Ordering::Relaxed);
+
+                stamp.may_lack_versions |= self
+                    .context
+                    .counters
+                    .may_lack_versions
+                    .load(Ordering::Relaxed);
                 stamp.last_record = last_record.or(stamp.last_record);
-            });
-            close.await
+            })
+            .await
         };
         if let Ok(Err(fault)) = tokio::time::timeout(LAST_WRITE, close).await {
             telemetry::minor_failure("record the end of the run", &fault);
@@ -283,21 +306,25 @@ impl JobParts {
 
     /// Deletes the events from the ledger whose records the topic no longer has.
     pub(super) async fn prune_ledger(&self, state: &CurrentState) {
-        let is_trimmed = state.span.is_trimmed();
         let retention = self.job.settings.ledger_retention;
-        if !(state.is_kept() && is_trimmed && (self.copy.is_some() || retention.is_some())) {
+        if !(state.is_kept()
+            && state.span.is_trimmed()
+            && (self.copy.is_some() || retention.is_some()))
+        {
             return;
         }
-        let pruned = async {
+
+        let pruning = async {
             let connection = self.job.connection.clone();
-            let earliest = blocking(move || connection.place().earliest(connection.topic_name()));
-            let age = earliest.await?.map(|time| SystemClock.now().since(time));
-            let least = age.unwrap_or_default().max(LEDGER_AGE) + Duration::from_secs(DAY);
-            let age = least.max(retention.unwrap_or_default());
+            let age = blocking(move || connection.place().earliest(connection.topic_name()))
+                .await?
+                .map(|time| SystemClock.now().since(time));
+            let min_age = age.unwrap_or_default().max(LEDGER_AGE) + Duration::from_secs(DAY);
+            let age = min_age.max(retention.unwrap_or_default());
             while self.context.sink.forget(age, PRUNED_AT_ONCE).await? >= PRUNED_AT_ONCE.into() {}
             Ok::<_, Fault>(())
         };
-        if let Err(fault) = pruned.await {
+        if let Err(fault) = pruning.await {
             telemetry::minor_failure("delete old events from the ledger", &fault);
         }
     }

@@ -63,10 +63,7 @@ impl VerifyJob {
         let started = Stopwatch::start();
         self.job.check()?;
         self.job.read_selection();
-        let no_replica = || {
-            let detail = "cannot verify the sink: it does not keep features; hint: use gpkg:FILE or postgres://…";
-            Fault::configuration(detail).about(Setting::Sink)
-        };
+
         match &self.job.url {
             Some(url) if !url.keeps_state() => return Err(no_replica()),
             Some(SinkUrl::GeoPackage(file))
@@ -80,6 +77,7 @@ impl VerifyJob {
             Some(url) if self.repairs => url.check_layer(&self.job.options).await?,
             _ => {}
         }
+
         self.job.options.is_read_only = !self.repairs;
         let connection = self.job.connection.clone();
         let span = crate::state::span(&connection).await?;
@@ -90,17 +88,21 @@ impl VerifyJob {
         let notices = NoticeList::new(connection.notice_handler());
         let mut context = self.job.open_sink(store, &name, None, notices).await?;
         context.progress = self.progress.in_spool(context.progress.spool());
+
         let verified = async {
-            let open = context.open_copy(&name, &span.id, self.job.layer_address(), self.repairs);
-            let open = open.await?.ok_or_else(no_replica)?;
+            let open = context
+                .open_copy(&name, &span.id, self.job.layer_address(), self.repairs)
+                .await?
+                .ok_or_else(no_replica)?;
             Ok::<_, Fault>(Verified {
                 other_owners: open.others,
                 ..verify(&context, &open.copy, self.repairs).await?
             })
-        };
-        let verified = verified.await;
-        let closed = context.sink.close().await;
+        }
+        .await;
+        let close_outcome = context.sink.close().await;
         let verified = verified?;
+
         // A copy that was chosen only by its name can have any group.
         let knows_group = self.job.group.is_some() || self.job.name.is_none();
         if self.repairs && knows_group && verified.is_equal() {
@@ -110,6 +112,7 @@ impl VerifyJob {
                 telemetry::minor_failure("save that the copy is complete", &fault);
             }
         }
+
         tracing::info!(
             target: "geoclaim::stream::consume::verify",
             equal = verified.equal,
@@ -118,7 +121,7 @@ impl VerifyJob {
             extra = verified.extra,
             "compared the copy with the state of the topic"
         );
-        closed.map(|()| Verified {
+        close_outcome.map(|()| Verified {
             snapshot_bytes: context.progress.bytes_read(),
             seconds: started.elapsed().as_secs_f64(),
             ..verified
@@ -133,35 +136,42 @@ async fn verify(
 ) -> Result<Verified, Fault> {
     let mut state = CurrentState::find(&context.connection, &context.store).await?;
     if !state.is_complete() {
-        return Err(unknown(state));
+        return Err(incomplete_state(state));
     }
     #[cfg(feature = "kafka")]
     let route = checked_route(context, &state).await?;
-    let check = context.sink.replica().and_then(|it| it.layer_check());
-    // A damaged index would make the writes of the load fail.
-    if let Some(check) = check.filter(|_| repairs)
-        && check.index_flaw().await?.is_some()
-    {
-        check.rebuild_index().await?;
-    }
-    if repairs && let Some(check) = check {
-        check.restore_system().await?;
-    }
-    let mut is_repaired = !repairs;
-    while !is_repaired {
-        copy.wait_for_load(&context.notices).await?;
-        let ended = context
-            .load(copy, LoadKind::Repair, std::future::pending())
-            .await?;
-        is_repaired = ended != LoadEnd::Left;
-        state = state.again().await?;
+
+    let check = context
+        .sink
+        .replica()
+        .and_then(|replica| replica.layer_check());
+    if repairs {
+        if let Some(check) = check {
+            // A damaged index would make the writes of the load fail.
+            if check.index_flaw().await?.is_some() {
+                check.rebuild_index().await?;
+            }
+            check.restore_system().await?;
+        }
+        loop {
+            copy.wait_for_load(&context.notices).await?;
+            let end = context
+                .load(copy, LoadKind::Repair, std::future::pending())
+                .await?;
+            state = state.again().await?;
+            if end != LoadEnd::Left {
+                break;
+            }
+        }
     }
     let repair = context.counters.report(0.0);
+
     let region = context.region(context.with_release(state).await?).await?;
     let state = region.reader.state.clone();
     if !region.reader.is_complete() {
-        return Err(unknown(state));
+        return Err(incomplete_state(state));
     }
+
     // The router can have changed the area during the repair.
     #[cfg(feature = "kafka")]
     let route = if repairs {
@@ -175,11 +185,12 @@ async fn verify(
     {
         context.notices.give(notice);
     }
+
     let behind = match context.bookmarks(&state).await? {
         Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
         None => None,
     };
-    let (findings, strangers) = context
+    let (findings, other_rows) = context
         .reconcile(copy, region, Depth::Bodies, false)
         .await?;
     let Findings {
@@ -195,14 +206,19 @@ async fn verify(
         ),
         None => Default::default(),
     };
-    let mut shown = [0; 3];
-    let named = named.into_iter().map(|(id, (kind, _))| (id, kind));
-    let examples = BTreeMap::from_iter(named).into_iter().filter(|(_, kind)| {
-        let at = Findings::place(*kind);
-        (unnamed[at], shown[at]) = (unnamed[at] + 1, shown[at] + 1);
-        shown[at] <= EXAMPLES
-    });
-    let examples = examples.collect();
+
+    let differences_by_id: BTreeMap<_, _> = named.into_iter().collect();
+    let mut example_counts = [0; 3];
+    let mut examples = BTreeMap::new();
+    for (id, (kind, _)) in differences_by_id {
+        let index = Findings::index_of(kind);
+        unnamed[index] += 1;
+        example_counts[index] += 1;
+        if example_counts[index] <= EXAMPLES {
+            examples.insert(id, kind);
+        }
+    }
+
     let [missing, extra, different] = unnamed;
     Ok(Verified {
         behind,
@@ -210,7 +226,7 @@ async fn verify(
         missing,
         extra,
         different,
-        foreign: strangers.foreign,
+        foreign: other_rows.foreign,
         unreadable: context.counters.report(0.0).dead_lettered - repair.dead_lettered,
         index_flaw,
         column_flaws,
@@ -240,16 +256,26 @@ async fn checked_route(
     Ok(Some(route))
 }
 
+fn no_replica() -> Fault {
+    Fault::configuration(
+        "cannot verify the sink: it does not keep features; hint: use gpkg:FILE or postgres://…",
+    )
+    .about(Setting::Sink)
+}
+
 /// Returns the fault for a state that a copy cannot be compared with.
-fn unknown(state: CurrentState) -> Fault {
-    let why = match state.is_kept() {
-        true => CopyGap::IncompleteState.to_string(),
-        false => format!(
+fn incomplete_state(state: CurrentState) -> Fault {
+    let why = if state.is_kept() {
+        CopyGap::IncompleteState.to_string()
+    } else {
+        format!(
             "the topic has deleted events, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}"
-        ),
+        )
     };
-    let fault = || Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}"));
-    state.damage.unwrap_or_else(fault)
+
+    state
+        .damage
+        .unwrap_or_else(|| Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}")))
 }
 
 impl IntoFuture for VerifyJob {

@@ -22,11 +22,13 @@ pub(super) async fn explain(status: &ConsumeStatus) {
     let Some(kafka) = status.connection.place().kafka() else {
         return;
     };
+
     let waiting = Stopwatch::start();
     let mut next = BEFORE_FIRST;
     while !status.has_joined() {
         if waiting.elapsed() >= next {
-            let (broker, group) = (kafka.clone(), status.group.clone());
+            let broker = kafka.clone();
+            let group = status.group.clone();
             let state = blocking(move || group_state(&broker, &group)).await;
             let left = kafka.session_timeout().saturating_sub(waiting.elapsed());
             status.notices.give(Notice::WaitingForGroup {
@@ -37,6 +39,7 @@ pub(super) async fn explain(status: &ConsumeStatus) {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     if next > BEFORE_FIRST {
         status.notices.give(Notice::JoinedGroup {
             group: status.group.clone(),

@@ -98,15 +98,20 @@ impl RegionFeature {
                 .about(crate::Setting::SpoolDirectory)
         })?;
         let (wkb, bounds) = encoded.unzip();
-        let own = state.members.id.clone().map(|at| &state.body.bytes()[at]);
+
+        let id_member = state
+            .members
+            .id
+            .clone()
+            .map(|range| &state.body.bytes()[range]);
         Ok(Self {
             id: id.to_owned(),
             change: FeatureChange::Upsert,
             properties: state.properties().map(str::to_owned),
             wkb,
             bounds: bounds.flatten(),
-            place: system.and(state.extent.bbox).map(|it| it.to_array()),
-            has_number_id: is_number(id, own),
+            place: system.and(state.extent.bbox).map(|bbox| bbox.to_array()),
+            has_number_id: is_number(id, id_member),
         })
     }
 
@@ -145,11 +150,15 @@ impl RegionFeature {
         else {
             return;
         };
-        let kept = columns.iter().filter_map(|name| {
-            let value = members.iter().rfind(|it| it.0 == *name)?.1;
-            Some(format!("{}:{value}", serde_json::Value::from(&**name)))
-        });
-        self.properties = Some(format!("{{{}}}", Vec::from_iter(kept).join(",")));
+
+        let selected_members: Vec<_> = columns
+            .iter()
+            .filter_map(|name| {
+                let value = members.iter().rfind(|(key, _)| key == name)?.1;
+                Some(format!("{}:{value}", serde_json::Value::from(&**name)))
+            })
+            .collect();
+        self.properties = Some(format!("{{{}}}", selected_members.join(",")));
     }
 
     /// Returns the feature with an id that GeoJSON has as text, as it has that of each removal.
@@ -167,18 +176,25 @@ impl RegionFeature {
     /// # Errors
     /// Returns the errors of `out`.
     pub fn write_geojson(&self, out: &mut impl io::Write) -> io::Result<()> {
-        let id: Cow<'_, str> = match self.has_number_id {
-            true => (&self.id).into(),
-            false => serde_json::to_string(&self.id)?.into(),
+        let id: Cow<'_, str> = if self.has_number_id {
+            (&self.id).into()
+        } else {
+            serde_json::to_string(&self.id)?.into()
         };
-        let geometry = self.wkb.as_deref().map(geoclaim_geometry::wkb::to_geojson);
-        let geometry = geometry
+        let geometry = self
+            .wkb
+            .as_deref()
+            .map(geoclaim_geometry::wkb::to_geojson)
             .transpose()
             .map_err(|error| io::Error::other(String::from(error)))?;
         let geometry = geometry.as_ref().map_or("null", |text| &text.geojson);
         // A string in JSON has no line break of its own.
-        let properties = self.properties.as_deref().unwrap_or("null");
-        let properties = properties.replace(['\n', '\r'], " ");
+        let properties = self
+            .properties
+            .as_deref()
+            .unwrap_or("null")
+            .replace(['\n', '\r'], " ");
+
         write!(
             out,
             r#"{{"type":"Feature","id":{id},"properties":{properties},"geometry":{geometry}"#

@@ -63,16 +63,17 @@ impl NewFeature {
         geometry: Option<&GeometryValue>,
         properties: serde_json::Result<Box<RawValue>>,
     ) -> Result<Self, Fault> {
-        let wrong = |cause: &dyn fmt::Display| {
+        let not_an_object = |cause: &dyn fmt::Display| {
             cannot(
                 &name,
                 format!("its properties are no JSON object: {cause}; hint: pass a struct or a map"),
             )
         };
-        let properties = &*properties.map_err(|error| wrong(&error))?;
+        let properties = &*properties.map_err(|error| not_an_object(&error))?;
         if !properties.get().starts_with(['{', 'n']) {
-            return Err(wrong(&"they are a list or a single value"));
+            return Err(not_an_object(&"they are a list or a single value"));
         }
+
         Self::encode(
             &name,
             geometry,
@@ -99,10 +100,12 @@ impl NewFeature {
                 ),
             ));
         }
+
         let mut text = serde_json::to_vec(body).map_err(|error| cannot(name, error))?;
         // A source has one feature in each line. Raw JSON can have line breaks, but not within its strings.
-        for at in Vec::from_iter(memchr::memchr2_iter(b'\n', b'\r', &text)) {
-            text[at] = b' ';
+        let line_breaks: Vec<_> = memchr::memchr2_iter(b'\n', b'\r', &text).collect();
+        for index in line_breaks {
+            text[index] = b' ';
         }
         Ok(Self(text.into_boxed_slice().into()))
     }
@@ -119,7 +122,7 @@ impl TryFrom<&geojson::Feature> for NewFeature {
 
     fn try_from(feature: &geojson::Feature) -> Result<Self, Fault> {
         let name = feature.id.as_ref().and_then(|id| id_of(id).ok());
-        let geometry = feature.geometry.as_ref().map(|it| &it.value);
+        let geometry = feature.geometry.as_ref().map(|geometry| &geometry.value);
         Self::encode(&name.unwrap_or_default().0, geometry, feature)
     }
 }
@@ -159,10 +162,12 @@ fn cannot(id: &str, cause: impl fmt::Display) -> Fault {
     Fault::malformed(format!("cannot make the feature {id:?}: {cause}"))
 }
 
-/// Returns the first position whose place is not finite. The publisher leaves out such a height.
+fn is_invalid(position: &&Position) -> bool {
+    matches!(position.as_slice(), [x, y, ..] if !(x.is_finite() && y.is_finite()))
+}
+
+/// Returns the first position whose x or y is not finite. The publisher leaves out such a height.
 fn first_invalid(geometry: &GeometryValue) -> Option<&Position> {
-    let is_invalid =
-        |at: &&Position| matches!(at.as_slice(), [x, y, ..] if !(x.is_finite() && y.is_finite()));
     match geometry {
         GeometryValue::Point { coordinates } => Some(coordinates).filter(is_invalid),
         GeometryValue::MultiPoint { coordinates } | GeometryValue::LineString { coordinates } => {
@@ -174,8 +179,8 @@ fn first_invalid(geometry: &GeometryValue) -> Option<&Position> {
         GeometryValue::MultiPolygon { coordinates } => {
             coordinates.iter().flatten().flatten().find(is_invalid)
         }
-        GeometryValue::GeometryCollection { geometries } => {
-            geometries.iter().find_map(|it| first_invalid(&it.value))
-        }
+        GeometryValue::GeometryCollection { geometries } => geometries
+            .iter()
+            .find_map(|member| first_invalid(&member.value)),
     }
 }

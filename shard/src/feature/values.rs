@@ -18,9 +18,10 @@ impl RegionFeature {
     /// # Errors
     /// Returns an error if [`wkb`](Self::wkb) was replaced by invalid bytes.
     pub fn geometry(&self) -> Result<Option<Geometry>, Fault> {
-        let convert =
-            |wkb| geometry_of(wkb).ok_or_else(|| self.cannot("geometry", "it is no ISO WKB"));
-        self.wkb.as_deref().map(convert).transpose()
+        self.wkb
+            .as_deref()
+            .map(|wkb| geometry_of(wkb).ok_or_else(|| self.cannot("geometry", "it is no ISO WKB")))
+            .transpose()
     }
 
     /// Returns the properties as a type of yours. A feature that has left or was deleted has none: look at
@@ -30,16 +31,16 @@ impl RegionFeature {
     /// [`FaultKind::Malformed`](crate::FaultKind::Malformed) if the properties do not fit the type.
     pub fn properties_as<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Fault> {
         let text = self.properties.as_deref().unwrap_or("null");
-        let read = match serde_json::from_str(text) {
+        let properties = match serde_json::from_str(text) {
             Err(_) if self.change != FeatureChange::Upsert => {
                 let cause = "it has left or was deleted; hint: look at its `change` first";
                 return Err(self.cannot("properties", cause));
             }
             // A map, or a struct with only optional fields, also fits a feature without properties.
             Err(_) if text == "null" => serde_json::from_str("{}"),
-            read => read,
+            properties => properties,
         };
-        read.map_err(|error| self.cannot("properties", error))
+        properties.map_err(|error| self.cannot("properties", error))
     }
 
     /// Returns what [`write_geojson`](Self::write_geojson) writes, with its heights.

@@ -9,10 +9,10 @@ use geoclaim_geometry::wkb::{GeometryTree, WkbType};
 /// Returns the geometry without its heights; `None` if the bytes are invalid, or have a curve or a
 /// surface.
 pub(super) fn geometry_of(wkb: &[u8]) -> Option<Geometry> {
-    converted(&GeometryTree::read(wkb).ok()?)
+    convert(&GeometryTree::read(wkb).ok()?)
 }
 
-fn converted(tree: &GeometryTree) -> Option<Geometry> {
+fn convert(tree: &GeometryTree) -> Option<Geometry> {
     let parts = tree.parts.iter();
     Some(match tree.kind.base {
         WkbType::Point => point(tree).map_or(MultiPoint(Vec::new()).into(), Geometry::from),
@@ -22,7 +22,7 @@ fn converted(tree: &GeometryTree) -> Option<Geometry> {
         WkbType::MultiLineString => MultiLineString(parts.flat_map(lines).collect()).into(),
         WkbType::MultiPolygon => MultiPolygon(parts.map(polygon).collect()).into(),
         WkbType::GeometryCollection => {
-            let members = parts.map(converted).collect::<Option<_>>()?;
+            let members = parts.map(convert).collect::<Option<_>>()?;
             Geometry::GeometryCollection(GeometryCollection(members))
         }
         _ => return None,
@@ -35,8 +35,9 @@ fn point(tree: &GeometryTree) -> Option<Point> {
 }
 
 fn lines(tree: &GeometryTree) -> impl Iterator<Item = LineString> {
-    let lines = tree.lines.iter();
-    lines.map(|line| line.iter().map(|&[x, y, ..]| Coord { x, y }).collect())
+    tree.lines
+        .iter()
+        .map(|line| line.iter().map(|&[x, y, ..]| Coord { x, y }).collect())
 }
 
 fn polygon(tree: &GeometryTree) -> Polygon {

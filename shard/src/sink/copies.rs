@@ -31,9 +31,15 @@ impl CopyOptions {
         context: SinkContext<'_>,
     ) -> Result<ObjectSink, Fault> {
         let store = store::open(url)?;
-        let (source, parameters) = (place(context.store), self.parameters.clone());
-        let sink = ObjectSink::open(Arc::clone(&store), source, parameters, self.existing).await?;
-        let sink = sink.clipping_up_to(context.clip_bytes);
+        let source = canonical_name(context.store);
+        let sink = ObjectSink::open(
+            Arc::clone(&store),
+            source,
+            self.parameters.clone(),
+            self.existing,
+        )
+        .await?
+        .clipping_up_to(context.clip_bytes);
         Ok(match self.lease {
             Some(duration) => sink.with_leases(Arc::new(StoreLeases::new(store, duration))),
             None => sink,
@@ -43,7 +49,7 @@ impl CopyOptions {
 
 /// Returns the same text for a local store, however its path is written. It is part of the name of
 /// each copy.
-fn place(store: &str) -> String {
-    let path = std::fs::canonicalize(store);
-    path.map_or_else(|_| store.to_owned(), |path| path.display().to_string())
+fn canonical_name(store: &str) -> String {
+    std::fs::canonicalize(store)
+        .map_or_else(|_| store.to_owned(), |path| path.display().to_string())
 }

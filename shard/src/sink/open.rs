@@ -104,26 +104,29 @@ impl SinkUrl {
         context: SinkContext<'_>,
     ) -> Result<Arc<dyn Sink>, Fault> {
         let layer = options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+
         Ok(match self {
             #[cfg(feature = "gpkg")]
             Self::GeoPackage(file) => {
                 check_file(file.as_ref())?;
-                let sink = match options.is_read_only {
-                    true => GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?,
-                    false => GeoPackageSink::open_in_spool(
+                let sink = if options.is_read_only {
+                    GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?
+                } else {
+                    GeoPackageSink::open_in_spool(
                         file.as_ref(),
                         layer,
                         context.consumer.into(),
                         &context.spool,
-                    )?,
+                    )?
                 };
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => {
-                let sink = match options.is_read_only {
-                    true => PostgisSink::open_to_read(url, layer, context.consumer).await?,
-                    false => PostgisSink::open_layer(url, layer, context.consumer).await?,
+                let sink = if options.is_read_only {
+                    PostgisSink::open_to_read(url, layer, context.consumer).await?
+                } else {
+                    PostgisSink::open_layer(url, layer, context.consumer).await?
                 };
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
@@ -144,7 +147,7 @@ impl SinkUrl {
 /// Checks that a GeoPackage can be opened or created.
 #[cfg(feature = "gpkg")]
 fn check_file(path: &std::path::Path) -> Result<(), Fault> {
-    use std::{fs::File, io::Read as _};
+    use std::io::Read as _;
 
     const SQLITE: &[u8] = b"SQLite format 3\0";
 
@@ -154,6 +157,7 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
             path.display()
         )))
     };
+
     let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
@@ -166,8 +170,12 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
     }
 
     let mut start = Vec::new();
-    let read = |file: &File| file.take(SQLITE.len() as u64).read_to_end(&mut start);
-    let is_read = path.is_file() && geoclaim_common::platform::peek(path, read).is_ok();
+
+    let is_read = path.is_file()
+        && geoclaim_common::platform::peek(path, |file| {
+            file.take(SQLITE.len() as u64).read_to_end(&mut start)
+        })
+        .is_ok();
     // A new database is empty at first.
     if is_read && !start.is_empty() && start != SQLITE {
         return cannot("it is not a GeoPackage; hint: choose another name");

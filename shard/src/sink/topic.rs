@@ -55,27 +55,36 @@ impl OutputOptions {
             ))
             .about(Setting::Brokers)
         })?;
-        let (kafka, input) = (input.kafka().clone(), input.input());
-        let id = self.transactional_id.clone();
-        let id = id.unwrap_or_else(|| format!("geoclaim.{group}.{name}"));
-        let (emit, creates) = (self.emit, self.create_topic);
-        let output = context.connection.map(|it| it.clone().topic(name));
+
+        let kafka = input.kafka().clone();
+        let input = input.input();
+        let id = self
+            .transactional_id
+            .clone()
+            .unwrap_or_else(|| format!("geoclaim.{group}.{name}"));
+        let Self {
+            emit, create_topic, ..
+        } = *self;
+        let output = context
+            .connection
+            .map(|connection| connection.clone().topic(name));
         let name = name.to_owned();
         let consumer = context.consumer.to_owned();
         let notices = context.notices.clone();
+
         let sink = blocking(move || {
-            let of_input = facts_of_existing(&kafka, &input.topic)?;
-            // A very high limit can be the highest that the brokers allow.
-            let with_header =
-                |bytes: usize| bytes.max(bytes.min(kafka.receive_bytes()) + LEDGER_HEADER_BYTES);
-            let wanted = WantedTopic {
+            let input_facts = facts_of_existing(&kafka, &input.topic)?;
+            let wanted_topic = WantedTopic {
                 name: &name,
-                source: Some((&input.topic, &of_input)),
-                record_bytes: of_input.max_message_bytes.map(with_header),
+                source: Some((&input.topic, &input_facts)),
+                // A very high limit can be the highest that the brokers allow.
+                record_bytes: input_facts.max_message_bytes.map(|bytes| {
+                    bytes.max(bytes.min(kafka.receive_bytes()) + LEDGER_HEADER_BYTES)
+                }),
                 retention: TopicRetention::Like(&input.topic),
             };
-            let facts = wanted.ensure(&kafka, || {
-                if !creates {
+            let facts = wanted_topic.ensure(&kafka, || {
+                if !create_topic {
                     let detail = format!(
                         "cannot write to topic {name}: it does not exist at {}; hint: check its name, or let the consumer create it",
                         kafka.brokers
@@ -84,10 +93,11 @@ impl OutputOptions {
                 }
                 notices.give(Notice::CreatingTopic {
                     topic: name.clone(),
-                    partitions: of_input.partitions,
+                    partitions: input_facts.partitions,
                 });
-                Ok(of_input.partitions)
+                Ok(input_facts.partitions)
             })?;
+
             let output = OutputTopic {
                 topic: name,
                 partitions: facts.partitions,
@@ -101,20 +111,22 @@ impl OutputOptions {
             })
         })
         .await?;
+
         let Some(output) = output else {
             return Ok(sink);
         };
         let store = output.readable_store().await?;
         let mut state = CurrentState::find(&output, &store).await?;
-        if creates && emit == Emit::Envelope && !CurrentState::has_lifecycle(&output).await {
+        if create_topic && emit == Emit::Envelope && !CurrentState::has_lifecycle(&output).await {
             // The consumer may lack the permission to write to the store.
             match state.clone().begin().await {
-                Ok(begun) => state = begun,
+                Ok(new_state) => state = new_state,
                 Err(fault) => context.notices.give(Notice::NoSnapshot {
                     cause: fault.one_line(),
                 }),
             }
         }
+
         if !state.span.is_trimmed() {
             return Ok(sink);
         }

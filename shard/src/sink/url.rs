@@ -67,6 +67,7 @@ impl From<&str> for SinkUrl {
                 _ => Self::Unknown,
             };
         };
+
         let scheme = scheme.to_ascii_lowercase();
         let is_url = rest.starts_with("//");
         let name = rest.trim_start_matches('/');
@@ -112,7 +113,7 @@ impl SinkUrl {
     /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) with the kinds of sinks, or
     /// with the missing Cargo feature.
     pub fn check(&self) -> Result<(), Fault> {
-        let (feature, is_there) = match self {
+        let (feature, is_compiled_in) = match self {
             Self::GeoPackage(_) => ("gpkg", cfg!(feature = "gpkg")),
             Self::Postgis(_) => ("postgis", cfg!(feature = "postgis")),
             Self::Objects(_) => ("objects", cfg!(feature = "objects")),
@@ -124,7 +125,8 @@ impl SinkUrl {
             Self::StandardOutput => return Ok(()),
             Self::Unknown => return Err(wrong(format!("cannot use the sink: {EXPECTED}"))),
         };
-        if is_there {
+
+        if is_compiled_in {
             return Ok(());
         }
         let detail = format!(
@@ -147,9 +149,10 @@ impl SinkUrl {
             return None;
         };
         let path = std::path::PathBuf::from(file);
-        let merge = move || Ok(geoclaim_common::sqlite::make_whole(&path).err());
-        let cause = crate::topics::blocking(merge).await;
-        let cause = cause.unwrap_or_else(|fault| Some(fault.detail))?;
+        let cause =
+            crate::topics::blocking(move || Ok(geoclaim_common::sqlite::make_whole(&path).err()))
+                .await
+                .unwrap_or_else(|fault| Some(fault.detail))?;
         let file = file.clone();
         Some(crate::Notice::LogRemains { file, cause })
     }

@@ -54,9 +54,9 @@ impl CopiedFeature {
         if let Some(name) = &question.consumer {
             owners.retain(|owner| owner.key().consumer == *name);
         }
-        let asked = connection.topic_name();
+        let asked_topic = connection.topic_name();
         if owners.len() > 1 {
-            owners.retain(|owner| owner.topic() == Some(asked));
+            owners.retain(|owner| owner.topic() == Some(asked_topic));
         }
         let [owner] = &owners[..] else {
             return Err(Fault::configuration(format!(
@@ -64,7 +64,7 @@ impl CopiedFeature {
             )));
         };
 
-        let topic = owner.topic().unwrap_or(asked);
+        let topic = owner.topic().unwrap_or(asked_topic);
         let connection = connection.clone().topic(topic);
         let identity = format!("{topic}@{}", span(&connection).await?.id);
         let consumer = owner.key().consumer.clone();
@@ -136,16 +136,16 @@ impl SinkUrl {
     pub async fn ledger_entries(
         &self,
         layer: &str,
-        sought: &LedgerKey,
+        ledger_key: &LedgerKey,
     ) -> Result<Vec<LedgerEntry>, Fault> {
-        let found = async { self.ledger_of(layer).await?.find(sought).await }.await;
-        if let Err(fault) = &found
+        let entries = async { self.ledger_of(layer).await?.find(ledger_key).await }.await;
+        if let Err(fault) = &entries
             && self.keeps_state()
-            && let Err(of_layer) = read(self, layer, "").await
+            && let Err(layer_fault) = read(self, layer, "").await
         {
             // The kind decides the exit status, on which scripts rely.
-            return Err(Fault::new(fault.kind, of_layer.detail));
+            return Err(Fault::new(fault.kind, layer_fault.detail));
         }
-        found
+        entries
     }
 }

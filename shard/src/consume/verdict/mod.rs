@@ -73,8 +73,10 @@ impl FeatureQuestion {
                 return Ok(FeatureVerdict::unknown(why));
             };
             let copy = copy?;
-            let judged = self.judge(sink, &copy, connection).await;
-            let mut verdict = judged.unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
+            let mut verdict = self
+                .judge(sink, &copy, connection)
+                .await
+                .unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
             if let Some(event) = &copy.row_event
                 && verdict.kind != "in_copy"
             {
@@ -97,22 +99,23 @@ impl FeatureQuestion {
     /// Judges for a handler, whose table only its service can read.
     async fn judge_without_copy(&self, connection: &Connection) -> Result<FeatureVerdict, Fault> {
         let areas = self.given_areas(connection).await?;
-        let (own, routed) = TopicFeature::with_source(connection, &self.feature_id, areas).await?;
-        let source = routed.as_ref().map_or(&own, |routed| &routed.source);
+        let (feature, routed) =
+            TopicFeature::with_source(connection, &self.feature_id, areas).await?;
+        let source = routed.as_ref().map_or(&feature, |routed| &routed.source);
 
-        // The fault of a body waits, because a dead letter explains more.
+        // A failure to read the body is reported last, because a dead letter explains more.
         let exclusion = source.exclusion().await;
         if let Ok(Some(verdict)) = exclusion {
             return Ok(verdict);
         }
-        if own.content() != source.content()
+        if feature.content() != source.content()
             && let Some(routed) = &routed
             && let Some(verdict) = routed.obstacle().await?
         {
             return Ok(verdict);
         }
         if let Some(group) = &self.consumer
-            && let Some(verdict) = own.obstacle_of_group("group", group).await?
+            && let Some(verdict) = feature.obstacle_of_group("group", group).await?
         {
             return Ok(verdict);
         }
@@ -127,32 +130,35 @@ impl FeatureQuestion {
         &self,
         sink: &SinkUrl,
         copy: &CopiedFeature,
-        asked: Connection,
+        asked_connection: Connection,
     ) -> Result<FeatureVerdict, Fault> {
         let id = &self.feature_id;
         let topic = copy.connection.topic_name();
-        let given = self.given_areas(&copy.connection).await?;
-        let areas = given.filter(|areas| copy.has_areas(areas));
+        let areas = self
+            .given_areas(&copy.connection)
+            .await?
+            .filter(|areas| copy.has_areas(areas));
 
-        let (own, routed) = TopicFeature::with_source(&copy.connection, id, areas.clone()).await?;
-        let source = routed.as_ref().map_or(&own, |routed| &routed.source);
-        if ![topic, source.connection.topic_name()].contains(&asked.topic_name()) {
+        let (feature, routed) =
+            TopicFeature::with_source(&copy.connection, id, areas.clone()).await?;
+        let source = routed.as_ref().map_or(&feature, |routed| &routed.source);
+        if ![topic, source.connection.topic_name()].contains(&asked_connection.topic_name()) {
             let why = format!("the layer is a copy of topic {topic}; hint: inspect that topic");
             return Ok(FeatureVerdict::unknown(&why));
         }
-        if copy.stamp.has_state && !own.state.is_kept() {
+        if copy.stamp.has_state && !feature.state.is_kept() {
             let why = "cannot find the snapshots of the topic; hint: check the store, and the right to list it";
             return Ok(FeatureVerdict::unknown(why));
         }
 
-        let is_routed = own.content() == source.content();
-        let last_event = own.last.as_ref().map(|last| &last.event_id);
+        let is_routed = feature.content() == source.content();
+        let last_event = feature.last.as_ref().map(|last| &last.event_id);
         if is_routed && copy.row_event.is_some() && copy.row_event.as_ref() == last_event {
             let message = "in the copy, with its last change";
             return Ok(FeatureVerdict::new("in_copy", message));
         }
 
-        // The fault of a body waits, because a dead letter explains more.
+        // A failure to read the body is reported last, because a dead letter explains more.
         let exclusion = match source.exclusion().await {
             Ok(Some(verdict)) if copy.row_event.is_none() => return Ok(verdict),
             exclusion => exclusion,
@@ -163,12 +169,15 @@ impl FeatureQuestion {
         {
             return Ok(verdict);
         }
-        if let Some(verdict) = own.obstacle("copy", &copy.consumer, &copy.offsets).await? {
+        if let Some(verdict) = feature
+            .obstacle("copy", &copy.consumer, &copy.offsets)
+            .await?
+        {
             return Ok(verdict);
         }
 
-        let sought = LedgerKey::Feature(id.clone());
-        for entry in sink.ledger_entries(&self.layer, &sought).await? {
+        let ledger_key = LedgerKey::Feature(id.clone());
+        for entry in sink.ledger_entries(&self.layer, &ledger_key).await? {
             let is_last = entry.consumer == copy.consumer && Some(&entry.event_id) == last_event;
             if is_last && entry.outcome == "rejected" {
                 let message = "refused by the sink; hint: the log of the consumer has the reason";
@@ -192,7 +201,7 @@ impl FeatureQuestion {
             "hint: for the cause, give the --aoi and --where of its consumer"
         };
         let facts = format!("the copy has read its last change, and has no row; {hint}");
-        if copy.is_current && own.state.has_basis(&copy.stamp.basis) {
+        if copy.is_current && feature.state.has_basis(&copy.stamp.basis) {
             let message = format!("not selected: {facts}");
             return Ok(FeatureVerdict::new("not_selected", message));
         }

@@ -56,10 +56,10 @@ impl TopicFeature {
     ) -> Result<Self, Fault> {
         let state = CurrentState::find(&connection, &connection.readable_store().await?).await?;
         let progress = StateProgress::default();
-        let near = areas
+        let search_areas = areas
             .clone()
             .unwrap_or_else(|| Arc::new(AreaSet::new(Vec::new())));
-        let region = Region::read(state, near, &progress).await?;
+        let region = Region::read(state, search_areas, &progress).await?;
 
         let id = id.to_owned();
         Worker::run(&progress, move |worker| {
@@ -105,12 +105,13 @@ impl TopicFeature {
             }
 
             // The areas of a copy lie within the routed one.
-            let routed = || Arc::new(restored_areas(&[(route.area, route.polygons)], None));
-            let areas = Some(areas.unwrap_or_else(routed));
-            let own = Self::read(connection.clone(), id, areas.clone()).await?;
+            let areas = Some(areas.unwrap_or_else(|| {
+                Arc::new(restored_areas(&[(route.area, route.polygons)], None))
+            }));
+            let feature = Self::read(connection.clone(), id, areas.clone()).await?;
             let source = Self::read(connection.clone().topic(route.source), id, areas).await?;
             let group = route.group;
-            return Ok((own, Some(RoutedFeature { source, group })));
+            return Ok((feature, Some(RoutedFeature { source, group })));
         }
         Ok((Self::read(connection.clone(), id, areas).await?, None))
     }
@@ -154,12 +155,12 @@ impl TopicFeature {
         };
         let epsg = reproject::of_published(&envelope.crs).map_err(Fault::malformed)?;
         let crs = epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
-        let declared = if envelope.suspect {
+        let declared_bbox = if envelope.suspect {
             None
         } else {
             envelope.bbox
         };
-        let Some(feature) = StateRow::examine_body(body, crs, declared, areas)? else {
+        let Some(feature) = StateRow::examine_body(body, crs, declared_bbox, areas)? else {
             return Ok(outside);
         };
 
@@ -195,7 +196,7 @@ impl TopicFeature {
             return Ok(None);
         };
         let topic = self.connection.topic_name();
-        let at = last.position;
+        let position = last.position;
         let change = if last.content.is_some() {
             "last change"
         } else {
@@ -203,16 +204,16 @@ impl TopicFeature {
         };
         let record = format!(
             "its {change} is record {}/{} of {topic}",
-            at.partition, at.offset
+            position.partition, position.offset
         );
 
         // A change in the snapshot can have its position from an earlier log.
-        let next = offsets.get(&at.partition).copied().unwrap_or(0);
-        let log = self.state.span.offsets.get(&at.partition);
-        if log.is_some_and(|log| (next..log.end).contains(&at.offset)) {
+        let next = offsets.get(&position.partition).copied().unwrap_or(0);
+        let log = self.state.span.offsets.get(&position.partition);
+        if log.is_some_and(|log| (next..log.end).contains(&position.offset)) {
             let message = format!(
                 "not there yet: {record}, and the {role} has read only the records before {}/{next}",
-                at.partition
+                position.partition
             );
             return Ok(Some(FeatureVerdict::new("behind", message)));
         }
@@ -225,7 +226,8 @@ impl TopicFeature {
         let mut verdict = None;
         while let Some(stored) = records.recv().await {
             if let Some(letter) = Letter::read(stored?)
-                && (&*letter.topic, &*letter.consumer, letter.original) == (topic, consumer, at)
+                && (&*letter.topic, &*letter.consumer, letter.original)
+                    == (topic, consumer, position)
             {
                 let message = format!(
                     "a dead letter of the {role}: {}: {}; {record}",
