@@ -30,7 +30,7 @@ use crate::{sizes::Sizes, sweep::ignored_values};
 const CONCURRENCY: usize = 4;
 
 /// Maximum number of bodies in the size statistics.
-const MEASURED: u64 = 1_000_000;
+const MAX_MEASURED: u64 = 1_000_000;
 
 /// Maximum number of failed bodies that the report lists.
 const MAX_EXAMPLES: usize = 5;
@@ -63,7 +63,7 @@ pub struct BodyCounters {
 /// An envelope whose body is selected for the check.
 #[derive(Clone, Debug)]
 pub(super) struct SelectedBody {
-    pub(super) place: String,
+    pub(super) position: String,
     pub(super) timestamp: Option<Timestamp>,
     pub(super) claim: ClaimCheck,
 }
@@ -97,26 +97,27 @@ pub(super) struct VerifiedBodies {
 /// Reads each topic and verifies the selected bodies at the same time.
 pub(super) async fn findings(audit: &Audit, clock: &StoreClock) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // If the store does not list them, another check has a finding for that.
+    // If the listing fails, the check of the permissions reports that.
     let ignored = ignored_values(&audit.store).await.unwrap_or_default();
     for topic in &audit.settings.topics {
         let ignored = ignored.clone();
         let kafka = audit.settings.kafka.clone();
         let name = topic.clone();
         let choice = audit.settings.choice;
-        let (chosen, receiver) = mpsc::channel(64);
+        let (sender, receiver) = mpsc::channel(64);
         let selecting =
-            task::spawn_blocking(move || select_bodies(&kafka, &name, choice, &ignored, &chosen));
-        let verified = verified(audit, receiver).await;
+            task::spawn_blocking(move || select_bodies(&kafka, &name, choice, &ignored, &sender));
+
+        let verified = verify_all(audit, receiver).await;
         match selecting
             .await
             .map_err(|error| Fault::unavailable(error.to_string()))
-            .and_then(|found| found)
+            .flatten()
         {
             // New records can have arrived while the topic was read.
-            Ok(found) => {
+            Ok(contents) => {
                 let now = clock.now().await.ok();
-                findings.extend(found.findings(audit, topic, now));
+                findings.extend(contents.findings(audit, topic, now));
             }
             Err(fault) => findings.push(Finding::of("envelopes", &fault)),
         }
@@ -126,33 +127,32 @@ pub(super) async fn findings(audit: &Audit, clock: &StoreClock) -> Vec<Finding> 
 }
 
 /// Verifies selected bodies as they arrive from the channel.
-pub(super) async fn verified(
+pub(super) async fn verify_all(
     audit: &Audit,
-    chosen: mpsc::Receiver<SelectedBody>,
+    mut receiver: mpsc::Receiver<SelectedBody>,
 ) -> VerifiedBodies {
-    let chosen = stream::unfold(chosen, |mut chosen| async move {
-        chosen.recv().await.map(|next| (next, chosen))
-    });
-    let outcomes = chosen
-        .map(async |chosen: SelectedBody| (verify(&audit.store, chosen.claim).await, chosen))
+    let outcomes = stream::poll_fn(move |context| receiver.poll_recv(context))
+        .map(async |body: SelectedBody| (verify(&audit.store, body.claim).await, body))
         .buffered(CONCURRENCY);
     let mut outcomes = std::pin::pin!(outcomes);
+
     let mut verified = VerifiedBodies::default();
-    while let Some((outcome, chosen)) = outcomes.next().await {
+    while let Some((outcome, body)) = outcomes.next().await {
         audit.counters.verified.fetch_add(1, Relaxed);
         verified.count += 1;
         let Err(fault) = outcome else { continue };
+
         verified.bad += 1;
         verified.is_wrong |= fault.kind != FaultKind::Unavailable;
         let is_repairable =
-            fault.kind == FaultKind::Corrupt && !verified.marked.contains(&chosen.claim.digest);
+            fault.kind == FaultKind::Corrupt && !verified.marked.contains(&body.claim.digest);
         if audit.settings.repair && is_repairable {
-            match mark_damaged(&audit.store, chosen.claim).await {
-                Ok(()) => drop(verified.marked.insert(chosen.claim.digest)),
+            match mark_damaged(&audit.store, body.claim).await {
+                Ok(()) => drop(verified.marked.insert(body.claim.digest)),
                 Err(fault) if verified.examples.len() < MAX_EXAMPLES => {
                     verified.examples.push(format!(
                         "cannot mark {}: {}",
-                        chosen.claim.key(),
+                        body.claim.key(),
                         fault.detail
                     ));
                 }
@@ -160,7 +160,7 @@ pub(super) async fn verified(
             }
         }
         if verified.examples.len() < MAX_EXAMPLES {
-            verified.examples.push(describe(&chosen, &fault));
+            verified.examples.push(describe(&body, &fault));
         }
     }
     verified
@@ -177,44 +177,53 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
             .await
             .map(drop);
     };
+
     let spool = Spool::default();
-    let keeping = match spool.takes(claim.length) {
-        true => BodyDestination::File(&spool),
-        false => BodyDestination::Memory,
+    let destination = if spool.takes(claim.length) {
+        BodyDestination::File(&spool)
+    } else {
+        BodyDestination::Memory
     };
-    let body = fetch(store, claim, keeping).await?;
-    let make = move || {
-        let body = body?;
-        let options = ScanOptions::for_crs(BodyCrs::IgnoredMember);
-        let measuring = MeasureOptions {
-            scan: options,
-            ..MeasureOptions::default()
-        };
-        let (extent, _) = measure(body.bytes(), &measuring).ok()?;
-        let table = ChunkTable::of_body(body.bytes(), &extent, &options)?;
-        Some(Digest::of(&table.encode()))
-    };
-    let made = task::blocking(move || Ok(make())).await?;
-    if made == Some(check.digest) {
-        // The table and the frame lengths in the object, which the digest of the body does not
-        // cover.
-        let table = ChunkReader::open(store, claim).await.map(drop);
-        return table.map_err(|fault| match fault.kind {
+    let body = fetch(store, claim, destination).await?;
+
+    let digest =
+        task::blocking(move || Ok(body.and_then(|body| chunk_table_digest(body.bytes())))).await?;
+    if digest != Some(check.digest) {
+        let detail = "the chunk table does not describe the body; publish the feature again";
+        return Err(Fault::new(FaultKind::Mismatch, detail));
+    }
+
+    // Opening checks the stored table and the frame lengths, which the body's digest does not cover.
+    ChunkReader::open(store, claim)
+        .await
+        .map(drop)
+        .map_err(|fault| match fault.kind {
             // The envelope is right, so the object is damaged.
             FaultKind::Mismatch => Fault::new(FaultKind::Corrupt, fault.detail),
             _ => fault,
-        });
-    }
-    let detail = "the chunk table does not describe the body; publish the feature again";
-    Err(Fault::new(FaultKind::Mismatch, detail))
+        })
+}
+
+/// Returns the digest of the chunk table that a publisher makes for this body.
+fn chunk_table_digest(body: &[u8]) -> Option<Digest> {
+    let options = ScanOptions::for_crs(BodyCrs::IgnoredMember);
+    let measuring = MeasureOptions {
+        scan: options,
+        ..MeasureOptions::default()
+    };
+    let (extent, _) = measure(body, &measuring).ok()?;
+    let table = ChunkTable::of_body(body, &extent, &options)?;
+    Some(Digest::of(&table.encode()))
 }
 
 impl VerifiedBodies {
     pub(super) fn finding(&self, topic: &str) -> Finding {
-        let (Self { count, bad, .. }, check) = (self, "bodies");
+        let Self { count, bad, .. } = self;
+        let check = "bodies";
         if *bad == 0 {
             return Finding::ok(check, format!("{topic}: {count} fetched and verified"));
         }
+
         let mut detail = format!(
             "{topic}: cannot verify {bad} of {count} bodies: {}",
             self.examples.join("; ")
@@ -233,40 +242,36 @@ impl VerifiedBodies {
 }
 
 /// Describes a failed body: its record, time, reason and key.
-fn describe(
-    SelectedBody {
-        place,
-        timestamp,
-        claim,
-    }: &SelectedBody,
-    fault: &Fault,
-) -> String {
-    let time = timestamp.map_or(String::new(), |time| format!(" of {}", time.to_rfc3339()));
+fn describe(body: &SelectedBody, fault: &Fault) -> String {
+    let time = body
+        .timestamp
+        .map_or(String::new(), |time| format!(" of {}", time.to_rfc3339()));
     let reason = match fault.kind {
         FaultKind::Mismatch => &*fault.detail,
         kind => kind.reason(),
     };
-    format!("{place}{time}: {reason} ({})", claim.key())
+    format!("{}{time}: {reason} ({})", body.position, body.claim.key())
 }
 
-/// Reads a topic as far as the selection requires, and sends the selected bodies to `chosen`.
+/// Reads a topic as far as the selection requires, and sends the selected bodies to `sender`.
 /// Blocks.
 fn select_bodies(
     kafka: &KafkaSettings,
     topic: &str,
     choice: BodySelection,
     ignored: &BTreeSet<Digest>,
-    chosen: &mpsc::Sender<SelectedBody>,
+    sender: &mpsc::Sender<SelectedBody>,
 ) -> Result<TopicContents, Fault> {
     let partitions = topic_facts(kafka, topic)?.map_or(0, |facts| facts.partitions);
-    let mut found = TopicContents::default();
+    let mut contents = TopicContents::default();
     let mut oldest = BTreeMap::<i32, usize>::new();
-    let mut chance = ReservoirSample::default();
+    let mut sample = ReservoirSample::default();
     // Sending fails only if the audit was dropped.
-    let give = |next: SelectedBody| match chosen.blocking_send(next) {
+    let send = |body: SelectedBody| match sender.blocking_send(body) {
         Ok(()) => ControlFlow::Continue(()),
         Err(_) => ControlFlow::Break(()),
     };
+
     read_everything(kafka, topic, |record| {
         let record = match record {
             Ok(record) => record,
@@ -276,31 +281,32 @@ fn select_bodies(
                 last,
                 ..
             }) => {
-                found.count_undecodable((last - first + 1).unsigned_abs(), || {
+                contents.count_undecodable((last - first + 1).unsigned_abs(), || {
                     format!("{topic}/{partition}/{first}")
                 });
                 return ControlFlow::Continue(());
             }
         };
-        let Some(claim) = found.add(topic, &record, ignored) else {
+        let Some(claim) = contents.add(topic, &record, ignored) else {
             return ControlFlow::Continue(());
         };
-        let next = SelectedBody {
-            place: place(topic, &record),
+        let body = SelectedBody {
+            position: position(topic, &record),
             timestamp: record.timestamp,
             claim,
         };
+
         let seen = oldest.entry(record.partition).or_default();
         *seen += 1;
         match choice {
-            BodySelection::All => give(next),
+            BodySelection::All => send(body),
             BodySelection::Oldest(most) | BodySelection::Sample { oldest: most, .. }
                 if *seen <= most =>
             {
-                give(next)
+                send(body)
             }
             BodySelection::Sample { random: most, .. } => {
-                chance.offer(next, most);
+                sample.offer(body, most);
                 ControlFlow::Continue(())
             }
             BodySelection::Oldest(most)
@@ -311,11 +317,12 @@ fn select_bodies(
             BodySelection::Oldest(_) => ControlFlow::Continue(()),
         }
     })?;
-    let _ = chance.kept.into_iter().try_for_each(give);
-    Ok(found)
+
+    let _ = sample.bodies.into_iter().try_for_each(send);
+    Ok(contents)
 }
 
-fn place(topic: &str, record: &StoredRecord) -> String {
+fn position(topic: &str, record: &StoredRecord) -> String {
     format!("{topic}/{}/{}", record.partition, record.offset)
 }
 
@@ -329,6 +336,7 @@ impl TopicContents {
     ) -> Option<ClaimCheck> {
         self.records += 1;
         self.newest = self.newest.max(record.timestamp);
+
         let value = record.value.as_deref()?;
         match Envelope::decode(value).map(|envelope| envelope.content) {
             Ok(Content::Claim(claim)) => {
@@ -348,19 +356,19 @@ impl TopicContents {
                 None
             }
             Err(_) => {
-                self.count_undecodable(1, || place(topic, record));
+                self.count_undecodable(1, || position(topic, record));
                 None
             }
         }
     }
 
-    fn count_undecodable(&mut self, records: u64, place: impl FnOnce() -> String) {
+    fn count_undecodable(&mut self, records: u64, position: impl FnOnce() -> String) {
         self.undecodable += records;
-        self.first_undecodable.get_or_insert_with(place);
+        self.first_undecodable.get_or_insert_with(position);
     }
 
     fn measure(&mut self, body_bytes: u64, record_bytes: u64) {
-        if self.sizes.count() < MEASURED {
+        if self.sizes.count() < MAX_MEASURED {
             self.sizes.add(body_bytes, record_bytes);
         }
     }
@@ -387,6 +395,7 @@ impl TopicContents {
                 ),
             ),
         }];
+
         if let (Some(newest), Some(now)) = (self.newest, now) {
             let ahead = newest.since(now);
             let check = "clock of the records";
@@ -401,6 +410,7 @@ impl TopicContents {
                 Finding::wrong(check, detail)
             });
         }
+
         if self.sizes.count() > 0 {
             let sizes = self.sizes.report();
             let detail = format!(
@@ -416,21 +426,22 @@ impl TopicContents {
 /// Random sample in which each body has the same chance (reservoir sampling, Vitter's algorithm R).
 #[derive(Debug, Default)]
 pub(super) struct ReservoirSample {
-    pub(super) kept: Vec<SelectedBody>,
+    pub(super) bodies: Vec<SelectedBody>,
     offered: u64,
 }
 
 impl ReservoirSample {
-    pub(super) fn offer(&mut self, chosen: SelectedBody, most: usize) {
+    pub(super) fn offer(&mut self, body: SelectedBody, size: usize) {
         self.offered += 1;
-        if self.kept.len() < most {
-            self.kept.push(chosen);
+        if self.bodies.len() < size {
+            self.bodies.push(body);
             return;
         }
-        let place = usize::try_from(uuid::Uuid::new_v4().as_u128() % u128::from(self.offered))
+
+        let index = usize::try_from(uuid::Uuid::new_v4().as_u128() % u128::from(self.offered))
             .unwrap_or(usize::MAX);
-        if let Some(kept) = self.kept.get_mut(place) {
-            *kept = chosen;
+        if let Some(slot) = self.bodies.get_mut(index) {
+            *slot = body;
         }
     }
 }

@@ -18,18 +18,6 @@ pub(super) async fn permissions(store: &Store) -> Vec<Finding> {
         "{SELF_TESTS}/{}",
         geoclaim_sources::identity::new_run()
     ));
-    let is_listed = async || {
-        let mut listing = store.list(Some(&Path::from(SELF_TESTS)));
-        while let Some(object) = listing.next().await {
-            if object?.location == key {
-                return Ok(());
-            }
-        }
-        Err(object_store::Error::NotFound {
-            path: key.to_string(),
-            source: "it was just put".into(),
-        })
-    };
     vec![
         finding(
             "permission to put",
@@ -37,13 +25,26 @@ pub(super) async fn permissions(store: &Store) -> Vec<Finding> {
         ),
         finding("permission to head", store.head(&key).await.map(drop)),
         finding("permission to get", store.get(&key).await.map(drop)),
-        finding("permission to list", is_listed().await),
+        finding("permission to list", find_in_listing(store, &key).await),
         finding("permission to delete", store.delete(&key).await),
     ]
 }
 
-fn finding(check: &'static str, done: object_store::Result<()>) -> Finding {
-    match done.map_err(Fault::from) {
+async fn find_in_listing(store: &Store, key: &Path) -> object_store::Result<()> {
+    let mut listing = store.list(Some(&Path::from(SELF_TESTS)));
+    while let Some(object) = listing.next().await {
+        if object?.location == *key {
+            return Ok(());
+        }
+    }
+    Err(object_store::Error::NotFound {
+        path: key.to_string(),
+        source: "it was just put".into(),
+    })
+}
+
+fn finding(check: &'static str, result: object_store::Result<()>) -> Finding {
+    match result.map_err(Fault::from) {
         Ok(()) => Finding::ok(check, "allowed"),
         Err(fault) => {
             let detail = format!("the request failed: {}", fault.one_line());
@@ -71,16 +72,18 @@ pub(super) async fn clock(clock: &StoreClock, tolerance: Duration) -> Finding {
         Ok(reported) => reported,
         Err(fault) => return Finding::of(check, &Fault::new(FaultKind::Unavailable, fault.detail)),
     };
-    let off = before.since(reported).max(reported.since(after));
+
+    let skew = before.since(reported).max(reported.since(after));
     // Many stores report the time in whole seconds, rounded down.
-    let off = off.saturating_sub(Duration::from_secs(1));
+    let skew = skew.saturating_sub(Duration::from_secs(1));
     let detail = format!(
         "the clocks of the store and this machine differ by {:.1} s",
-        off.as_secs_f64()
+        skew.as_secs_f64()
     );
-    if off <= tolerance {
+    if skew <= tolerance {
         return Finding::ok(check, detail);
     }
+
     let detail = format!(
         "{detail}, more than {} s; synchronize both with a time server",
         tolerance.as_secs()

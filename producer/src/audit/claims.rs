@@ -5,12 +5,12 @@ use tokio::sync::mpsc;
 
 use super::{
     Audit, BodySelection, Finding,
-    bodies::{ReservoirSample, SelectedBody, verified},
+    bodies::{ReservoirSample, SelectedBody, verify_all},
 };
 
 impl Audit {
     /// Verifies those of the `claims` that the settings select; the first ones count as the oldest.
-    /// Each claim comes with its place, for messages. `name` says where they are from.
+    /// Each claim comes with its position, for messages. `name` says where they are from.
     pub async fn verify_claims(
         &self,
         name: &str,
@@ -21,28 +21,30 @@ impl Audit {
             BodySelection::Sample { oldest, random } => (oldest, random),
             BodySelection::All => (usize::MAX, 0),
         };
-        let (chosen, receiver) = mpsc::channel(64);
+
+        let (sender, receiver) = mpsc::channel(64);
         // Sending cannot fail: the receiver reads to the end.
         let select = async move {
-            let mut chance = ReservoirSample::default();
-            while let Some((place, claim)) = claims.recv().await {
-                let next = SelectedBody {
-                    place,
+            let mut sample = ReservoirSample::default();
+            while let Some((position, claim)) = claims.recv().await {
+                let body = SelectedBody {
+                    position,
                     timestamp: None,
                     claim,
                 };
                 if first > 0 {
                     first -= 1;
-                    let _ = chosen.send(next).await;
+                    let _ = sender.send(body).await;
                 } else {
-                    chance.offer(next, random);
+                    sample.offer(body, random);
                 }
             }
-            for next in chance.kept {
-                let _ = chosen.send(next).await;
+            for body in sample.bodies {
+                let _ = sender.send(body).await;
             }
         };
-        let (verified, ()) = tokio::join!(verified(self, receiver), select);
+
+        let (verified, ()) = tokio::join!(verify_all(self, receiver), select);
         verified.finding(name)
     }
 }

@@ -152,27 +152,40 @@ impl Audit {
         let mut findings = bucket::permissions(&self.store).await;
         findings.push(bucket::creates(&self.store).await);
         findings.push(bucket::clock(&clock, self.settings.clock_tolerance).await);
+
         let states = states(&self.store).await;
-        findings.extend(states.as_ref().err().map(|of| Finding::of("state", of)));
+        findings.extend(
+            states
+                .as_ref()
+                .err()
+                .map(|fault| Finding::of("state", fault)),
+        );
         let states = states.unwrap_or_default();
         let has_state = !states.is_empty();
+
         let settings = self.settings.clone();
-        let ask = move || {
-            let topics = topics::ask(&settings.kafka, &settings.topics, &states);
-            let archives = settings.archives.into_iter().map(ArchiveLog::new);
-            (
-                topics,
-                archives.map(|archive| archive.retention()).collect(),
-            )
-        };
-        let asked = task::spawn_blocking(ask).await;
-        let (topics, archives): (Vec<_>, Vec<_>) = asked.unwrap_or_default();
+        let (topics, archives) = task::spawn_blocking(move || {
+            let topics = settings
+                .topics
+                .iter()
+                .map(|name| topics::describe(&settings.kafka, name, states.contains(name)))
+                .collect::<Vec<_>>();
+            let archives: Vec<_> = settings
+                .archives
+                .into_iter()
+                .map(|path| ArchiveLog::new(path).retention())
+                .collect();
+            (topics, archives)
+        })
+        .await
+        .unwrap_or_default();
         for topic in &topics {
             findings.extend(topics::findings(topic, &self.settings));
         }
         if let Some(letters) = &self.settings.dead_letters {
             findings.extend(topics::dead_letters(&topics, letters));
         }
+
         let now = clock.now().await.ok();
         findings.extend(topics::boundary(
             &topics,

@@ -1,6 +1,6 @@
 //! Checks the settings of topics, and whether bucket and ledger keep data long enough.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use geoclaim_common::{
     Fault, Setting, Timestamp,
@@ -24,34 +24,42 @@ pub(super) struct Topic {
 impl Topic {
     /// Returns whether the sweep deletes the records, and not the broker.
     fn is_trimmed(&self) -> bool {
-        let is_unlimited = |facts: &TopicFacts| facts.retention_ms.is_some_and(i64::is_negative);
-        self.has_state && self.facts.as_ref().is_ok_and(is_unlimited)
+        self.has_state
+            && self
+                .facts
+                .as_ref()
+                .is_ok_and(|facts| facts.retention_ms.is_some_and(i64::is_negative))
     }
 }
 
-/// Asks the brokers about each topic. `states` are the topics with a state. Blocks.
-pub(super) fn ask(
-    kafka: &KafkaSettings,
-    topics: &[String],
-    states: &BTreeSet<String>,
-) -> Vec<Topic> {
-    let ask = |name: &String| {
-        let missing =
-            || Fault::configuration(format!("topic {name} does not exist at {}", kafka.brokers));
-        let facts = topic_facts(kafka, name).and_then(|facts| facts.ok_or_else(missing));
-        let has_state = states.contains(name);
-        let retention = facts.clone().and_then(|_| match has_state {
-            true => LogRetention::of_topic_with_state(kafka, name, LogRetention::KEPT_EVENTS),
-            false => LogRetention::of_topic(kafka, name),
-        });
-        Topic {
-            has_state,
-            name: name.clone(),
-            facts,
-            retention,
+/// Asks the brokers about a topic. Blocks.
+pub(super) fn describe(kafka: &KafkaSettings, name: &str, has_state: bool) -> Topic {
+    let facts = topic_facts(kafka, name).and_then(|facts| {
+        facts.ok_or_else(|| {
+            Fault::configuration(format!("topic {name} does not exist at {}", kafka.brokers))
+        })
+    });
+    let retention = facts.clone().and_then(|_| {
+        if has_state {
+            LogRetention::of_topic_with_state(kafka, name, LogRetention::KEPT_EVENTS)
+        } else {
+            LogRetention::of_topic(kafka, name)
         }
-    };
-    topics.iter().map(ask).collect()
+    });
+
+    Topic {
+        has_state,
+        name: name.to_owned(),
+        facts,
+        retention,
+    }
+}
+
+fn unreported(setting: &'static str, topic: &str) -> Finding {
+    Finding::unknown(
+        setting,
+        format!("the broker does not report {setting} of {topic}"),
+    )
 }
 
 /// Checks the settings of one topic.
@@ -61,10 +69,7 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         Ok(facts) => facts,
         Err(fault) => return vec![Finding::of("topic", fault)],
     };
-    let silent = |check, what: &str| {
-        let detail = format!("the broker does not report {what} of {name}");
-        Finding::unknown(check, detail)
-    };
+
     let cleanup = match facts.cleanup {
         Some(Cleanup::Delete) => {
             Finding::ok("cleanup.policy", format!("{name}: old records are deleted"))
@@ -75,22 +80,25 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
             let detail = format!("{name} is compacted: {harm}; set cleanup.policy=delete");
             Finding::wrong("cleanup.policy", detail)
         }
-        None => silent("cleanup.policy", "cleanup.policy"),
+        None => unreported("cleanup.policy", name),
     };
+
     let retention = match &topic.retention {
         Ok(LogRetention { kept, earliest, .. }) => {
             let earliest = earliest.map_or("no records".to_owned(), |earliest| {
                 format!("first record from {}", earliest.to_rfc3339())
             });
-            let kept = match topic.is_trimmed() {
-                true => "until a snapshot has them and the sweep deletes them".to_owned(),
-                false => format!("for {}", days(*kept)),
+            let period = if topic.is_trimmed() {
+                "until a snapshot has them and the sweep deletes them".to_owned()
+            } else {
+                format!("for {}", days(*kept))
             };
-            let detail = format!("{name} keeps records {kept}; {earliest}");
+            let detail = format!("{name} keeps records {period}; {earliest}");
             Finding::ok("retention", detail)
         }
         Err(fault) => Finding::of("retention", fault),
     };
+
     let timestamps = match facts.timestamps {
         Some(TimestampType::LogAppend) => Finding::ok(
             "message.timestamp.type",
@@ -101,26 +109,28 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
             let detail = format!("{name}: producers set the time of records; {better}");
             Finding::ok("message.timestamp.type", detail)
         }
-        None => silent("message.timestamp.type", "message.timestamp.type"),
+        None => unreported("message.timestamp.type", name),
     };
+
+    let needed_bytes = settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES;
     let sizes = match facts.max_message_bytes {
-        Some(most) if settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES > most => {
+        Some(max_bytes) if needed_bytes > max_bytes => {
             let detail = format!(
-                "{name} accepts records of {most} bytes, but the inline limit of {} needs {}; raise max.message.bytes or lower the inline limit",
-                settings.inline_limit_bytes,
-                settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES
+                "{name} accepts records of {max_bytes} bytes, but the inline limit of {} needs {needed_bytes}; raise max.message.bytes or lower the inline limit",
+                settings.inline_limit_bytes
             );
             Finding::wrong("max.message.bytes", detail)
         }
-        Some(most) => Finding::ok(
+        Some(max_bytes) => Finding::ok(
             "max.message.bytes",
             format!(
-                "{name} accepts records of {most} bytes; the inline limit is {}",
+                "{name} accepts records of {max_bytes} bytes; the inline limit is {}",
                 settings.inline_limit_bytes
             ),
         ),
-        None => silent("max.message.bytes", "max.message.bytes"),
+        None => unreported("max.message.bytes", name),
     };
+
     vec![
         cleanup,
         retention,
@@ -142,6 +152,7 @@ fn replicas(
         let detail = format!("{name}: replicas {replicas}, brokers {brokers}");
         return Finding::ok("replication", detail);
     }
+
     let what = format!("{name} has {replicas} replicas on {brokers} brokers");
     let detail = format!("{what}; use {wanted} or more, or a broken disk can lose envelopes");
     Finding::wrong("replication", detail)
@@ -150,36 +161,37 @@ fn replicas(
 fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
     let check = "min.insync.replicas";
     let wanted = if facts.replicas >= 3 { 2 } else { 1 };
-    let is_redpanda = |cluster: &String| cluster.starts_with("redpanda.");
+    let is_redpanda = facts
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| cluster.starts_with("redpanda."));
+
     match facts.min_insync_replicas {
-        None if facts.cluster.as_ref().is_some_and(is_redpanda) => Finding::ok(
+        None if is_redpanda => Finding::ok(
             check,
             format!(
                 "{name}: Redpanda has no such setting, and waits for a majority of the replicas"
             ),
         ),
-        None => Finding::unknown(
-            check,
-            format!("the broker does not report {check} of {name}"),
-        ),
-        Some(least) if least > facts.replicas => Finding::wrong(
+        None => unreported(check, name),
+        Some(min_replicas) if min_replicas > facts.replicas => Finding::wrong(
             check,
             format!(
-                "{name} requires {least} replicas in sync but has {}, so it rejects all writes; lower {check}",
+                "{name} requires {min_replicas} replicas in sync but has {}, so it rejects all writes; lower {check}",
                 facts.replicas
             ),
         ),
-        Some(least) if least < wanted => {
+        Some(min_replicas) if min_replicas < wanted => {
             let harm = "an acknowledged envelope may be on only one disk";
             let detail = format!(
-                "{name}: {least} of {} replicas: {harm}; set it to {wanted}",
+                "{name}: {min_replicas} of {} replicas: {harm}; set it to {wanted}",
                 facts.replicas
             );
             Finding::wrong(check, detail)
         }
-        Some(least) => Finding::ok(
+        Some(min_replicas) => Finding::ok(
             check,
-            format!("{name}: {least} of {} replicas", facts.replicas),
+            format!("{name}: {min_replicas} of {} replicas", facts.replicas),
         ),
     }
 }
@@ -188,39 +200,33 @@ fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
 /// envelopes. A topic that the sweep trims has no retention to compare.
 pub(super) fn dead_letters(topics: &[Topic], letters: &str) -> Option<Finding> {
     let Topic { name, facts, .. } = topics.first().filter(|topic| !topic.is_trimmed())?;
-    let of_letters = topics.iter().find(|topic| topic.name == letters)?;
-    let (Ok(facts), Ok(of_letters)) = (facts, &of_letters.facts) else {
-        return None;
-    };
+    let letter_topic = topics.iter().find(|topic| topic.name == letters)?;
+    let envelopes_ms = retention_ms(facts.as_ref().ok()?);
+    let letters_ms = retention_ms(letter_topic.facts.as_ref().ok()?);
+
     let check = "retention of dead letters";
-    let kept = |retention_ms: i64| {
-        if retention_ms < 0 {
-            i64::MAX
-        } else {
-            retention_ms
+    Some(match (envelopes_ms, letters_ms) {
+        (Some(envelopes_ms), Some(letters_ms)) if letters_ms < envelopes_ms => {
+            let harm = "a dead letter can expire before its envelope; lengthen retention.ms";
+            let detail = format!("{letters} keeps records for a shorter time than {name}: {harm}");
+            Finding::wrong(check, detail)
         }
-    };
-    Some(
-        match (
-            facts.retention_ms.map(kept),
-            of_letters.retention_ms.map(kept),
-        ) {
-            (Some(topic), Some(kept)) if kept < topic => {
-                let harm = "a dead letter can expire before its envelope; lengthen retention.ms";
-                let detail =
-                    format!("{letters} keeps records for a shorter time than {name}: {harm}");
-                Finding::wrong(check, detail)
-            }
-            (Some(_), Some(_)) => Finding::ok(
-                check,
-                format!("{letters} keeps records at least as long as {name}"),
-            ),
-            _ => Finding::unknown(
-                check,
-                format!("the broker does not report retention.ms of {letters}"),
-            ),
-        },
-    )
+        (Some(_), Some(_)) => Finding::ok(
+            check,
+            format!("{letters} keeps records at least as long as {name}"),
+        ),
+        _ => Finding::unknown(
+            check,
+            format!("the broker does not report retention.ms of {letters}"),
+        ),
+    })
+}
+
+/// Returns the retention of a topic, with `i64::MAX` for an unlimited one.
+fn retention_ms(facts: &TopicFacts) -> Option<i64> {
+    facts
+        .retention_ms
+        .map(|millis| if millis < 0 { i64::MAX } else { millis })
 }
 
 /// Checks the bucket's lifecycle and the ledger against the retention boundary.
@@ -232,14 +238,14 @@ pub(super) fn boundary(
     lifecycle: &Lifecycle,
     has_state: bool,
 ) -> Vec<Finding> {
-    let timing = &settings.timing;
     let retention = topics
         .iter()
         .map(|topic| topic.retention.clone())
         .chain(archives)
         .collect::<Result<Vec<_>, Fault>>();
     let now = now.ok_or_else(|| Fault::unavailable("the store does not report its time"));
-    let boundary = retention.and_then(|retention| retention::boundary(&retention, now?, timing));
+    let boundary =
+        retention.and_then(|retention| retention::boundary(&retention, now?, &settings.timing));
     let boundary = match boundary {
         Ok(boundary) => boundary,
         Err(fault) => {
@@ -253,19 +259,22 @@ pub(super) fn boundary(
             .into();
         }
     };
-    let mut findings = vec![Finding::ok(
-        "retention boundary",
-        format!("envelopes can refer to a body for {}", days(boundary)),
-    )];
-    findings.push(expires(lifecycle, boundary, has_state));
-    findings.push(ledger(topics, boundary, settings));
-    findings
+
+    vec![
+        Finding::ok(
+            "retention boundary",
+            format!("envelopes can refer to a body for {}", days(boundary)),
+        ),
+        expires(lifecycle, boundary, has_state),
+        ledger(topics, boundary, settings),
+    ]
 }
 
 /// Checks that the bucket keeps bodies long enough.
 fn expires(lifecycle: &Lifecycle, boundary: Duration, has_state: bool) -> Finding {
     let check = "lifecycle of the bucket";
     let needed = body_lifetime(boundary);
+
     match lifecycle {
         Lifecycle::Never => Finding::ok(check, "it deletes no bodies"),
         Lifecycle::After(after) if has_state => Finding::wrong(
@@ -305,21 +314,22 @@ fn expires(lifecycle: &Lifecycle, boundary: Duration, has_state: bool) -> Findin
 /// existing records and the topics' settings.
 fn ledger(topics: &[Topic], boundary: Duration, settings: &AuditSettings) -> Finding {
     let check = "retention of the ledger";
-    let Some(kept) = settings.ledger_retention else {
+    let Some(retention) = settings.ledger_retention else {
         return Finding::ok(check, "no limit is set for the ledgers");
     };
-    let facts = topics
+
+    let readable = topics
         .iter()
-        .map(|topic| Ok((&*topic.name, topic.facts.as_ref().map_err(Fault::clone)?)));
-    let readable = facts
+        .map(|topic| Ok((&*topic.name, topic.facts.as_ref().map_err(Fault::clone)?)))
         .collect::<Result<Vec<_>, Fault>>()
         .and_then(|facts| readable_for(&facts, &settings.timing));
+
     match readable.map(|readable| readable.max(boundary)) {
-        Ok(needed) if kept >= needed => Finding::ok(
+        Ok(needed) if retention >= needed => Finding::ok(
             check,
             format!(
                 "it keeps events for {}; they are needed for {}",
-                days(kept),
+                days(retention),
                 days(needed)
             ),
         ),
@@ -327,7 +337,7 @@ fn ledger(topics: &[Topic], boundary: Duration, settings: &AuditSettings) -> Fin
             check,
             format!(
                 "it deletes events after {}, but they can be delivered again for {} and would be applied twice; keep them longer",
-                days(kept),
+                days(retention),
                 days(needed)
             ),
         ),

@@ -10,7 +10,6 @@ use serde_json::Value;
 use super::{ForeignChange, ForeignEvent, Members, pointer::Pointer, scalar, unquoted};
 
 /// Attributes of a CloudEvent that the conversion uses.
-#[derive(Default)]
 struct Attributes {
     source: String,
     id: Option<String>,
@@ -20,26 +19,31 @@ struct Attributes {
     dataref: Option<String>,
 }
 
+impl Attributes {
+    /// Looks each attribute up by its name in the specification.
+    fn read(attribute: impl Fn(&str) -> Option<String>) -> Self {
+        Self {
+            source: attribute("source").unwrap_or_default(),
+            id: attribute("id"),
+            kind: attribute("type").unwrap_or_default(),
+            subject: attribute("subject"),
+            time: attribute("time"),
+            dataref: attribute("dataref"),
+        }
+    }
+}
+
 /// Converts an event whose attributes are members beside the data.
 pub(super) fn structured(members: &Members<'_>) -> Result<ForeignEvent, String> {
-    let attributes = Attributes {
-        source: members.text("source").unwrap_or_default(),
-        id: members.text("id"),
-        kind: members.text("type").unwrap_or_default(),
-        subject: members.text("subject"),
-        time: members.text("time"),
-        dataref: members.text("dataref"),
-    };
+    let attributes = Attributes::read(|name| members.text(name));
     let data = match (members.raw("data"), members.text("data_base64")) {
         (Some(data), _) => Some(Bytes::copy_from_slice(data.as_bytes())),
-        (None, Some(encoded)) => {
-            let decoded = BASE64_STANDARD.decode(encoded);
-            Some(
-                decoded
-                    .map_err(|error| format!("cannot decode data_base64: {error}"))?
-                    .into(),
-            )
-        }
+        (None, Some(encoded)) => Some(
+            BASE64_STANDARD
+                .decode(encoded)
+                .map_err(|error| format!("cannot decode data_base64: {error}"))?
+                .into(),
+        ),
         (None, None) => None,
     };
     convert(attributes, data)
@@ -48,42 +52,40 @@ pub(super) fn structured(members: &Members<'_>) -> Result<ForeignEvent, String> 
 /// Converts an event whose attributes are headers. Returns `None` for another record.
 pub(super) fn binary(value: &Bytes, headers: &[Header]) -> Result<Option<ForeignEvent>, String> {
     let header = |name: &str| {
-        let (_, value) = headers.iter().find(|(header, _)| header == name)?;
+        let (_, value) = headers
+            .iter()
+            .find(|(header, _)| header.strip_prefix("ce_") == Some(name))?;
         Some(String::from_utf8_lossy(value.as_deref()?).into_owned())
     };
-    if header("ce_specversion").is_none() {
+    if header("specversion").is_none() {
         return Ok(None);
     }
-    let attributes = Attributes {
-        source: header("ce_source").unwrap_or_default(),
-        id: header("ce_id"),
-        kind: header("ce_type").unwrap_or_default(),
-        subject: header("ce_subject"),
-        time: header("ce_time"),
-        dataref: header("ce_dataref"),
-    };
-    convert(attributes, Some(value.clone())).map(Some)
+    convert(Attributes::read(header), Some(value.clone())).map(Some)
+}
+
+fn is_version(part: &str) -> bool {
+    part.strip_prefix('v')
+        .is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 fn convert(attributes: Attributes, data: Option<Bytes>) -> Result<ForeignEvent, String> {
     // A type can end with a version, such as `item.deleted.v1`.
-    let is_version = |part: &&str| {
-        part.strip_prefix('v')
-            .is_some_and(|n| n.parse::<u32>().is_ok())
-    };
     let action = attributes.kind.rsplit('.').find(|part| !is_version(part));
     let is_deletion = matches!(action, Some("delete" | "deleted" | "remove" | "removed"));
-    let data = data.filter(|data| !data.is_empty());
-    let data = data.map(|data| unquoted(&data));
-    let is_feature = |data: &Bytes| Members::of(data).is_some_and(|data| data.has("properties"));
-    let change = if let Some(feature) = data.clone().filter(|data| is_deletion && is_feature(data))
-    {
-        let id = deleted_id(&feature).or(attributes.subject);
-        ForeignChange::DeletedFeature(feature, id)
-    } else if is_deletion {
+    let data = data
+        .filter(|data| !data.is_empty())
+        .map(|data| unquoted(&data));
+
+    let change = if is_deletion {
         let id = data.as_deref().and_then(deleted_id).or(attributes.subject);
-        let id = id.ok_or("the event deletes a feature, but has no id in data or subject")?;
-        ForeignChange::Deleted(id)
+        if let Some(feature) = data
+            && Members::of(&feature).is_some_and(|members| members.has("properties"))
+        {
+            ForeignChange::DeletedFeature(feature, id)
+        } else {
+            let id = id.ok_or("the event deletes a feature, but has no id in data or subject")?;
+            ForeignChange::Deleted(id)
+        }
     } else if let Some(url) = attributes.dataref {
         ForeignChange::Elsewhere(Pointer::to(url))
     } else {
@@ -93,6 +95,7 @@ fn convert(attributes: Attributes, data: Option<Bytes>) -> Result<ForeignEvent, 
             None => ForeignChange::Feature(data.into()),
         }
     };
+
     Ok(ForeignEvent {
         change,
         id: attributes
@@ -118,6 +121,8 @@ fn deleted_id(data: &[u8]) -> Option<String> {
 /// Returns the address if the data is a link instead of a feature.
 fn link(data: &[u8]) -> Option<String> {
     let members = Members::of(data)?;
-    let is_link = members.has("href") && !members.has("geometry") && !members.has("coordinates");
-    is_link.then(|| members.text("href")).flatten()
+    if members.has("geometry") || members.has("coordinates") {
+        return None;
+    }
+    members.text("href")
 }

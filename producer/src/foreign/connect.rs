@@ -22,15 +22,17 @@ pub(super) fn decoded(value: &Value, schema: &Value) -> String {
         let items = items.iter().map(|item| decoded(item, &schema["items"]));
         return format!("[{}]", items.collect::<Vec<_>>().join(","));
     }
+
     let name = schema["name"].as_str().unwrap_or_default();
-    let converted = match name {
-        "org.apache.kafka.connect.data.Decimal" => {
-            let scale = schema["parameters"]["scale"].as_str();
-            let scale = scale.and_then(|scale| scale.parse().ok());
-            value.as_str().and_then(|bytes| decimal(bytes, scale?))
-        }
-        _ if value.is_i64() => temporal(value.as_i64(), name).map(|text| format!("\"{text}\"")),
-        _ => scaled_decimal(value),
+    let converted = if name == "org.apache.kafka.connect.data.Decimal" {
+        let scale = schema["parameters"]["scale"]
+            .as_str()
+            .and_then(|scale| scale.parse().ok());
+        value.as_str().and_then(|bytes| decimal(bytes, scale?))
+    } else if let Some(number) = value.as_i64() {
+        temporal(number, name).map(|text| format!("\"{text}\""))
+    } else {
+        scaled_decimal(value)
     };
     converted.unwrap_or_else(|| value.to_string())
 }
@@ -44,11 +46,12 @@ pub(super) fn scaled_decimal(value: &Value) -> Option<String> {
 
 /// Converts a big-endian number in two's complement and Base64, with `scale` decimals.
 pub(super) fn decimal(encoded: &str, scale: i64) -> Option<String> {
-    let places = usize::try_from(scale.unsigned_abs()).ok()?;
+    let decimals = usize::try_from(scale.unsigned_abs()).ok()?;
     let mut bytes = BASE64_STANDARD.decode(encoded).ok()?;
-    if places.max(bytes.len()) > MAX_DIGITS {
+    if decimals.max(bytes.len()) > MAX_DIGITS {
         return None;
     }
+
     let is_negative = bytes.first()? & 0x80 != 0;
     if is_negative {
         let mut carry = true;
@@ -56,56 +59,67 @@ pub(super) fn decimal(encoded: &str, scale: i64) -> Option<String> {
             (*byte, carry) = (!*byte).overflowing_add(carry.into());
         }
     }
+
     // Long division by ten gives the digits, the last one first.
     let mut digits = Vec::new();
     while bytes.iter().any(|byte| *byte != 0) {
-        let rest = bytes.iter_mut().fold(0, |rest: u32, byte| {
-            let number = rest << 8 | u32::from(*byte);
+        let remainder = bytes.iter_mut().fold(0, |remainder: u32, byte| {
+            let number = remainder << 8 | u32::from(*byte);
             *byte = (number / 10) as u8;
             number % 10
         });
-        digits.push(char::from_digit(rest, 10)?);
+        digits.push(char::from_digit(remainder, 10)?);
     }
     let digits: String = digits.into_iter().rev().collect();
+
     let sign = if is_negative { "-" } else { "" };
     if scale <= 0 {
-        return Some(match digits.is_empty() {
-            true => "0".to_owned(),
-            false => format!("{sign}{digits}{}", "0".repeat(places)),
+        return Some(if digits.is_empty() {
+            "0".to_owned()
+        } else {
+            format!("{sign}{digits}{}", "0".repeat(decimals))
         });
     }
-    let digits = format!("{digits:0>0$}", places + 1);
-    let (whole, part) = digits.split_at(digits.len() - places);
+    let digits = format!("{digits:0>0$}", decimals + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - decimals);
     // One decimal stays, so that all values of a column have one type.
-    Some(format!("{sign}{whole}.{:0<1}", part.trim_end_matches('0')))
+    Some(format!(
+        "{sign}{whole}.{:0<1}",
+        fraction.trim_end_matches('0')
+    ))
 }
 
 /// Converts a date, a time or a timestamp without a zone. Returns `None` for another type, and
 /// outside the years -9999 to 9999.
-fn temporal(number: Option<i64>, name: &str) -> Option<String> {
-    let number = number?;
-    let kind = name.strip_prefix("io.debezium.time.");
-    let kind = kind.or_else(|| name.strip_prefix("org.apache.kafka.connect.data."))?;
-    let since = match kind {
+fn temporal(number: i64, name: &str) -> Option<String> {
+    let kind = name
+        .strip_prefix("io.debezium.time.")
+        .or_else(|| name.strip_prefix("org.apache.kafka.connect.data."))?;
+    let since_epoch = match kind {
         "Date" => SignedDuration::from_secs(number.checked_mul(86_400)?),
         "Time" | "Timestamp" => SignedDuration::from_millis(number),
         "MicroTime" | "MicroTimestamp" => SignedDuration::from_micros(number),
         "NanoTime" | "NanoTimestamp" => SignedDuration::from_nanos(number),
         _ => return None,
     };
-    let moment = EPOCH.checked_add(since).ok();
-    Some(match kind {
-        _ if number >= INFINITE => "infinity".to_owned(),
-        _ if number <= -INFINITE => "-infinity".to_owned(),
-        "Date" => moment?.date().to_string(),
-        _ if kind.ends_with("Timestamp") => moment?.to_string(),
+    if number >= INFINITE {
+        return Some("infinity".to_owned());
+    }
+    if number <= -INFINITE {
+        return Some("-infinity".to_owned());
+    }
+
+    let moment = EPOCH.checked_add(since_epoch).ok()?;
+    if kind == "Date" {
+        Some(moment.date().to_string())
+    } else if kind.ends_with("Timestamp") {
+        Some(moment.to_string())
+    } else if since_epoch == SignedDuration::from_hours(24) {
         // PostgreSQL has this time for the end of a day.
-        _ if since == SignedDuration::from_hours(24) => "24:00:00".to_owned(),
-        _ => moment
-            .filter(|at| at.date() == EPOCH.date())?
-            .time()
-            .to_string(),
-    })
+        Some("24:00:00".to_owned())
+    } else {
+        (moment.date() == EPOCH.date()).then(|| moment.time().to_string())
+    }
 }
 
 #[cfg(test)]

@@ -61,7 +61,11 @@ pub(crate) struct RowOutline {
 #[cfg(feature = "kafka")]
 pub(super) fn outline(members: &Members<'_>) -> Option<RowOutline> {
     let inner = payload(members);
-    let event = Some(inner.as_ref().unwrap_or(members)).filter(|event| is_event(event))?;
+    let event = inner.as_ref().unwrap_or(members);
+    if !is_event(event) {
+        return None;
+    }
+
     let source = event.object("source").unwrap_or_default();
     let mut outline = RowOutline {
         operation: event.text("op")?,
@@ -129,10 +133,12 @@ pub(super) fn convert(
         }
         return Ok(None);
     }
+
     let before = event.object("before");
     let after = event.object("after");
     let id = || id_of(record.key, after.as_ref().or(before.as_ref()));
-    let change = match (event.text("op").as_deref(), &after) {
+    let operation = event.text("op");
+    let change = match (operation.as_deref(), &after) {
         (Some("d"), _) => ForeignChange::Deleted(id()?),
         (Some(operation @ ("c" | "u" | "r")), Some(after)) => {
             let row = event.raw("after").unwrap_or_default();
@@ -143,6 +149,7 @@ pub(super) fn convert(
                     .is_none_or(|before| before.len() < after.len()),
                 _ => record.headers.iter().any(|(name, _)| name == OLD_KEY),
             };
+
             // A snapshot reads the table, and not the log.
             if operation != "r" {
                 check_columns(after, schema, may_be_partial)?;
@@ -156,6 +163,7 @@ pub(super) fn convert(
             {
                 return Err(toast::lacking_column(name));
             }
+
             ForeignChange::Feature(feature(&id()?, row, schema, column, notes)?)
         }
         (Some("m"), _) => ForeignChange::Nothing,
@@ -165,21 +173,29 @@ pub(super) fn convert(
         }
         (op, _) => return Err(format!("unknown operation {op:?} of Debezium")),
     };
+
     let source = event.object("source").unwrap_or_default();
-    let number = |name: &str| source.get(name).and_then(Value::as_i64);
-    let time = number("ts_ms").or_else(|| event.text("ts_ms")?.parse().ok());
-    let time = time.filter(|time| YEARS_TO_9999_MS.contains(time));
-    let place = qualified_table(&source);
+    let lsn = source.get("lsn").and_then(Value::as_i64);
+    let time = source
+        .get("ts_ms")
+        .and_then(Value::as_i64)
+        .or_else(|| event.text("ts_ms")?.parse().ok())
+        .filter(|time| YEARS_TO_9999_MS.contains(time));
+    let table = qualified_table(&source);
     let transaction = source.get("txId").and_then(scalar).unwrap_or_default();
     Ok(Some(ForeignEvent {
         change,
-        id: number("lsn").map(|lsn| format!("{place} {transaction} {lsn}")),
+        id: lsn.map(|lsn| format!("{table} {transaction} {lsn}")),
         // The position in the log increases with each change. The time does not, because all
         // changes of a transaction can have the same time.
         //
         // The rows of a snapshot have the position of the snapshot. A change that commits after it
         // can have a lower one, so only their order in the partition counts.
-        version: number("lsn").filter(|_| event.text("op").as_deref() != Some("r")),
+        version: if operation.as_deref() == Some("r") {
+            None
+        } else {
+            lsn
+        },
         occurred_at: time.map(Timestamp::from_millis),
     }))
 }
@@ -219,6 +235,7 @@ fn check_columns(
             return Err(toast::lacking_column(name));
         }
     }
+
     // Without a schema, any null can be the geometry.
     if may_be_partial && fields.is_empty() && !has_geometry(row) && row.values().any(Value::is_null)
     {
@@ -233,13 +250,15 @@ fn id_of(key: Option<&[u8]>, row: Option<&Map<String, Value>>) -> Result<String,
     let columns = match key {
         Some(Value::Object(mut key)) => match key.remove("payload") {
             Some(Value::Object(columns)) if key.contains_key("schema") => Some(columns),
-            Some(other) => scalar(&other).map(|id| Map::from_iter([("id".into(), id.into())])),
+            Some(other) => {
+                scalar(&other).map(|id| [("id".into(), id.into())].into_iter().collect())
+            }
             None => Some(key),
         },
         _ => None,
     };
-    let columns = columns.filter(|columns| !columns.is_empty());
-    match columns {
+
+    match columns.filter(|columns| !columns.is_empty()) {
         Some(columns) => {
             let parts = columns.iter().map(|(name, value)| {
                 key_part(value).ok_or_else(|| {
@@ -256,18 +275,19 @@ fn id_of(key: Option<&[u8]>, row: Option<&Map<String, Value>>) -> Result<String,
 
 /// Returns the value of a key column as text.
 fn key_part(value: &Value) -> Option<String> {
-    match value {
-        Value::Bool(value) => Some(value.to_string()),
-        _ => scalar(value).or_else(|| {
-            let text = connect::scaled_decimal(value)?;
-            let number = serde_json::from_str::<Value>(&text).ok();
-            let is_exact = |number: &Value| !number.is_f64() || text.len() <= EXACT_DIGITS + 1;
-            number
-                .filter(is_exact)
-                .as_ref()
-                .and_then(scalar)
-                .or(Some(text))
-        }),
+    if let Value::Bool(value) = value {
+        return Some(value.to_string());
+    }
+    let Some(text) = connect::scaled_decimal(value) else {
+        return scalar(value);
+    };
+
+    // A decimal is spelled as any other number, unless a float would lose some of its digits.
+    match serde_json::from_str::<Value>(&text) {
+        Ok(number) if !number.is_f64() || text.len() <= EXACT_DIGITS + 1 => {
+            scalar(&number).or(Some(text))
+        }
+        _ => Some(text),
     }
 }
 
@@ -298,9 +318,11 @@ impl<'de> Deserialize<'de> for Columns {
 
 /// Returns the schemas of the members of a struct, by name.
 fn fields(schema: &Value) -> BTreeMap<&str, &Value> {
-    let fields = schema["fields"].as_array().into_iter().flatten();
-    fields
-        .filter_map(|it| Some((it["field"].as_str()?, it)))
+    schema["fields"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|field| Some((field["field"].as_str()?, field)))
         .collect()
 }
 
@@ -320,8 +342,8 @@ fn feature(
         let kind = spatial_type(&fields, &name);
         let is_spatial = is_geometry(&value) || value.is_null() && kind.or(column).is_some();
         if is_spatial && column.map_or(geometry.is_none(), |column| column == name) {
-            let found = shape(&value, kind, notes);
-            geometry = Some(found.map_err(|why| format!("column {name}: {why}"))?);
+            geometry =
+                Some(shape(&value, kind, notes).map_err(|why| format!("column {name}: {why}"))?);
         } else {
             let text = connect::decoded(&value, fields.get(&*name).unwrap_or(&&Value::Null));
             properties.insert(name, text);
@@ -335,8 +357,11 @@ fn feature(
 
     let (geometry, crs) = geometry.flatten().unwrap_or_else(|| ("null".into(), None));
     let json_id = json!(id);
-    let member = |(name, value): (&String, &String)| format!("{}:{value}", json!(name));
-    let properties = properties.iter().map(member).collect::<Vec<_>>().join(",");
+    let properties = properties
+        .iter()
+        .map(|(name, value)| format!("{}:{value}", json!(name)))
+        .collect::<Vec<_>>()
+        .join(",");
     let body = format!(
         r#"{{"type":"Feature","id":{json_id},"geometry":{geometry},"properties":{{{properties}}}}}"#
     );
@@ -376,6 +401,6 @@ fn shape(
     }
 
     let srid = value["srid"].as_u64().unwrap_or(0);
-    let named = wkb::epsg_of_srid(u32::try_from(srid).unwrap_or(u32::MAX))?;
-    Ok(Some((converted.geojson, converted.crs.or(named))))
+    let srid_crs = wkb::epsg_of_srid(u32::try_from(srid).unwrap_or(u32::MAX))?;
+    Ok(Some((converted.geojson, converted.crs.or(srid_crs))))
 }

@@ -21,25 +21,30 @@ fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {
         [1, ..] => return Err("is neither text nor JSON"),
         _ => key,
     };
-    let text = str::from_utf8(key).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or("is neither text nor JSON")?;
+
+    let text = str::from_utf8(key)
+        .ok()
+        .filter(|text| !text.contains('\0'))
+        .ok_or("is neither text nor JSON")?;
     // Plain text can begin as JSON does, such as a GUID in braces.
     if !is_json(key, b"{[\"") {
         return Ok(text.to_owned());
     }
+
     let json = Members::of(key)
         .and_then(|key| key.payload())
         .unwrap_or(text);
     let Some(members) = Members::of(json.as_bytes()) else {
         return simple_id(json.trim_ascii());
     };
-    // Another member than the named one can be the id of another feature.
+
+    // No other member stands in for a missing one: its value could be the id of another feature.
     let member = match property {
         Some(name) => members.0.get(name).ok_or("lacks the property with the id"),
-        None => {
-            let only = members.0.values().next().filter(|_| members.0.len() == 1);
-            only.ok_or("does not have exactly one member")
-        }
+        None => match members.0.values().next() {
+            Some(only) if members.0.len() == 1 => Ok(only),
+            _ => Err("does not have exactly one member"),
+        },
     };
     simple_id(member?.get())
 }

@@ -57,7 +57,7 @@ pub struct ForeignEvent {
 pub enum ForeignChange {
     /// The feature is new or has changed.
     Feature(ForeignFeature),
-    /// The GeoJSON of the feature is at another place, and must be fetched.
+    /// The GeoJSON of the feature is stored elsewhere, and must be fetched.
     Elsewhere(Pointer),
     /// The feature with this id was deleted.
     Deleted(String),
@@ -124,19 +124,17 @@ pub(crate) fn convert_with(
     let Some(value) = record.value else {
         return Ok(tombstone(record.key).into());
     };
-    let body;
+
     let value = match pointer::flagged(value, record.headers)? {
         Some(Flagged::Elsewhere(pointer)) => return Ok(ForeignChange::Elsewhere(pointer).into()),
-        Some(Flagged::Inline(inline)) => {
-            body = inline;
-            &body
-        }
-        None => value,
+        Some(Flagged::Inline(inline)) => inline,
+        None => value.clone(),
     };
-    if let Some(pointer) = Pointer::of(value)? {
+    if let Some(pointer) = Pointer::of(&value)? {
         return Ok(ForeignChange::Elsewhere(pointer).into());
     }
-    let value = &unquoted(value);
+
+    let value = &unquoted(&value);
     let Some(members) = Members::of(value) else {
         return Ok(ForeignChange::Feature(value.clone().into()).into());
     };
@@ -179,12 +177,13 @@ fn tombstone(key: Option<&[u8]>) -> ForeignChange {
 
 /// Returns the object in a JSON string. Some publishers encode their JSON twice.
 fn unquoted(value: &Bytes) -> Bytes {
-    let is_quoted = value.trim_ascii_start().first() == Some(&b'"');
-    let text = is_quoted.then(|| serde_json::from_slice::<String>(value));
-    match text {
-        Some(Ok(text)) if text.trim_start().starts_with('{') => text.into(),
-        _ => value.clone(),
+    if value.trim_ascii_start().first() == Some(&b'"')
+        && let Ok(text) = serde_json::from_slice::<String>(value)
+        && text.trim_start().starts_with('{')
+    {
+        return text.into();
     }
+    value.clone()
 }
 
 /// Members of a JSON object, with their values as written.
@@ -202,8 +201,10 @@ impl<'a> Members<'a> {
 
     /// Returns a member as it is written; `None` if it is missing or null.
     fn raw(&self, name: &str) -> Option<&'a str> {
-        let found = self.0.get(name).map(|raw| raw.get());
-        found.filter(|text| *text != "null")
+        self.0
+            .get(name)
+            .map(|raw| raw.get())
+            .filter(|text| *text != "null")
     }
 
     /// Returns the value that Kafka Connect has written beside its schema.
@@ -217,15 +218,12 @@ impl<'a> Members<'a> {
 
     /// Returns a member that is a string or a number, as text.
     fn text(&self, name: &str) -> Option<String> {
-        self.raw(name)
-            .and_then(|raw| serde_json::from_str(raw).ok())
-            .and_then(|value| scalar(&value))
+        scalar(&serde_json::from_str(self.raw(name)?).ok()?)
     }
 
     /// Returns the members of a member that is an object.
     fn object(&self, name: &str) -> Option<Map<String, Value>> {
-        self.raw(name)
-            .and_then(|raw| serde_json::from_str(raw).ok())
+        serde_json::from_str(self.raw(name)?).ok()
     }
 }
 

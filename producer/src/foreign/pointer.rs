@@ -7,7 +7,7 @@
 //! | Extended clients of AWS | JSON array with `…PayloadS3Pointer`, and its bucket and key |
 //! | `large-message-serde` of bakdata | a byte 1 and a URI, or a URI and the header `__large.message.backed.value` |
 
-use std::io::{self, Read as _};
+use std::io::Read as _;
 
 use bytes::Bytes;
 use geoclaim_common::{Digest, Fault, FaultKind, store::download, stream::Header, task::blocking};
@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use serde_json::Value;
 use url::Url;
 
-/// Place of a body in another store.
+/// Location of a body in another store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pointer {
     /// URL of the stored object.
@@ -67,8 +67,7 @@ pub(super) enum Flagged {
 /// Reads a value of `large-message-serde`. Returns `None` for another record.
 pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagged>, String> {
     let header = |names: &[&str]| {
-        let mut headers = headers.iter();
-        let (_, value) = headers.find(|(name, _)| names.contains(&&**name))?;
+        let (_, value) = headers.iter().find(|(name, _)| names.contains(&&**name))?;
         value.as_deref()?.first().copied()
     };
     let (flag, rest) = match (header(&[IS_BACKED]), value.first()) {
@@ -85,6 +84,7 @@ pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagge
     if flag == 0 {
         return Ok(Some(Flagged::Inline(rest)));
     }
+
     let url = String::from_utf8(rest.to_vec()).map_err(|_| "the URI of the body is no text")?;
     let packing = match header(&COMPRESSION) {
         None | Some(0) => Packing::Plain,
@@ -119,40 +119,38 @@ impl Pointer {
         let (Ok(url), Ok(allowed)) = (Url::parse(&self.url), Url::parse(allowed)) else {
             return false;
         };
-        let server = |url: &Url| {
-            let host = url.host_str().map(str::to_owned);
-            (url.scheme().to_owned(), host, url.port_or_known_default())
-        };
+
+        let is_same_server = url.scheme() == allowed.scheme()
+            && url.host_str() == allowed.host_str()
+            && url.port_or_known_default() == allowed.port_or_known_default();
         // Some servers decode a path before they resolve `..` in it.
         let path = percent_decode_str(url.path()).decode_utf8_lossy();
-        let is_climbing = path.split(['/', '\\']).any(|part| part == "..");
+        let has_parent_segment = path.split(['/', '\\']).any(|part| part == "..");
         let rest = url
             .path()
             .strip_prefix(allowed.path().trim_end_matches('/'));
         let has_user = !url.username().is_empty() || url.password().is_some();
-        server(&url) == server(&allowed)
+        is_same_server
             && !has_user
-            && !is_climbing
+            && !has_parent_segment
             && rest.is_some_and(|rest| rest.starts_with('/'))
     }
 
     /// Reads a claim check in JSON. Returns `None` for another record.
     pub(super) fn of(value: &Bytes) -> Result<Option<Self>, String> {
         let start = &value[..value.len().min(100)];
-        let says = |word: &str| memchr::memmem::find(start, word.as_bytes()).is_some();
-        let is_object = says("\"kfs_lfs\"") || says("\"s3_bucket\"");
-        let is_array = says("S3Pointer");
+        let mentions = |word: &str| memchr::memmem::find(start, word.as_bytes()).is_some();
+        let is_object = mentions("\"kfs_lfs\"") || mentions("\"s3_bucket\"");
+        let is_array = mentions("S3Pointer");
         if !is_object && !is_array {
             return Ok(None);
         }
         let Ok(claim) = serde_json::from_slice::<Value>(value) else {
             return Ok(None);
         };
-        let place = match is_array {
-            true => claim.get(1).unwrap_or(&Value::Null),
-            false => &claim,
-        };
-        let text = |names: &[&str]| names.iter().find_map(|name| place.get(name)?.as_str());
+
+        let location = if is_array { &claim[1] } else { &claim };
+        let text = |names: &[&str]| names.iter().find_map(|name| location.get(name)?.as_str());
         let (Some(bucket), Some(key)) = (
             text(&["bucket", "s3_bucket", "s3BucketName"]),
             text(&["key", "s3_key", "s3Key"]),
@@ -160,6 +158,7 @@ impl Pointer {
             // A feature can have these words in its properties.
             return Ok(None);
         };
+
         let packing = match text(&["compression"]) {
             None => Packing::Plain,
             Some("gzip") => Packing::Gzip,
@@ -169,7 +168,7 @@ impl Pointer {
         Ok(Some(Self {
             url: format!("s3://{bucket}/{key}"),
             packing,
-            length: place.get("size").and_then(Value::as_u64),
+            length: location.get("size").and_then(Value::as_u64),
             sha256: text(&["sha256"]).and_then(|digest| digest.parse().ok()),
         }))
     }
@@ -195,6 +194,7 @@ impl Pointer {
     /// Unpacks a stored object, and verifies the body.
     fn check(&self, stored: Bytes, max_bytes: u64) -> Result<Bytes, Fault> {
         let bytes = self.unpack(stored, max_bytes)?;
+
         let fault = |kind, why: &str| Fault::new(kind, format!("{} {why}", self.place()));
         if self
             .length
@@ -219,19 +219,18 @@ impl Pointer {
 
     fn unpack(&self, stored: Bytes, max_bytes: u64) -> Result<Bytes, Fault> {
         let mut unpacked = Vec::new();
-        let read = |reader: &mut dyn io::Read, unpacked: &mut Vec<u8>| {
-            reader.take(max_bytes + 1).read_to_end(unpacked)
-        };
-        let done = match self.packing {
+        let result = match self.packing {
             Packing::Plain => return Ok(stored),
-            Packing::Gzip => read(&mut flate2::read::GzDecoder::new(&*stored), &mut unpacked),
-            Packing::Zstd => {
-                zstd::Decoder::new(&*stored).and_then(|mut reader| read(&mut reader, &mut unpacked))
-            }
+            Packing::Gzip => flate2::read::GzDecoder::new(&*stored)
+                .take(max_bytes + 1)
+                .read_to_end(&mut unpacked),
+            Packing::Zstd => zstd::Decoder::new(&*stored)
+                .and_then(|reader| reader.take(max_bytes + 1).read_to_end(&mut unpacked)),
         };
+
         let cannot =
             |kind, why: String| Fault::new(kind, format!("cannot unpack {}: {why}", self.place()));
-        done.map_err(|error| cannot(FaultKind::Corrupt, error.to_string()))?;
+        result.map_err(|error| cannot(FaultKind::Corrupt, error.to_string()))?;
         if unpacked.len() as u64 > max_bytes {
             let why = format!("it has more than {max_bytes} bytes");
             return Err(cannot(FaultKind::TooLarge, why));

@@ -45,17 +45,23 @@ pub(super) fn is_placeholder(value: &Value, schema: &Value) -> bool {
 
 /// Returns whether an array of numbers has one item for each byte of the placeholder.
 fn spells_placeholder(items: &[Value], schema: &Value) -> bool {
-    let is_byte = |(item, byte): (&Value, u8)| match item {
-        Value::Number(number) => number.as_f64() == Some(byte.into()),
-        // Without a schema, the scale of a decimal is unknown, so only its digits count.
-        Value::String(encoded) if schema.is_null() => {
-            connect::decimal(encoded, 0).is_some_and(|digits| {
-                digits.trim_end_matches('0') == byte.to_string().trim_end_matches('0')
-            })
-        }
-        _ => connect::decoded(item, schema).parse() == Ok(f64::from(byte)),
-    };
-    items.len() == PLACEHOLDER.len() && items.iter().zip(PLACEHOLDER.bytes()).all(is_byte)
+    if items.len() != PLACEHOLDER.len() {
+        return false;
+    }
+
+    items
+        .iter()
+        .zip(PLACEHOLDER.bytes())
+        .all(|(item, byte)| match item {
+            Value::Number(number) => number.as_f64() == Some(byte.into()),
+            // Without a schema, the scale of a decimal is unknown, so only its digits count.
+            Value::String(encoded) if schema.is_null() => {
+                connect::decimal(encoded, 0).is_some_and(|digits| {
+                    digits.trim_end_matches('0') == byte.to_string().trim_end_matches('0')
+                })
+            }
+            _ => connect::decoded(item, schema).parse() == Ok(f64::from(byte)),
+        })
 }
 
 /// Returns whether Debezium can write null for an unchanged large value with this schema.

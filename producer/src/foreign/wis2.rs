@@ -22,37 +22,41 @@ pub(super) fn convert(
     value: &Bytes,
     members: &Members<'_>,
 ) -> Result<Option<ForeignEvent>, String> {
-    let name = "wis2-notification-message";
     let is_message = members
         .raw("conformsTo")
-        .is_some_and(|uris| uris.contains(name));
-    let Some(properties) = members.object("properties").filter(|_| is_message) else {
+        .is_some_and(|uris| uris.contains("wis2-notification-message"));
+    if !is_message {
+        return Ok(None);
+    }
+    let Some(properties) = members.object("properties") else {
         return Ok(None);
     };
+
     let text = |name: &str| properties.get(name).and_then(scalar);
-    let links = members
+    let links: Vec<Map<String, Value>> = members
         .raw("links")
-        .and_then(|links| serde_json::from_str(links).ok());
-    let links: Vec<Map<String, Value>> = links.unwrap_or_default();
+        .and_then(|links| serde_json::from_str(links).ok())
+        .unwrap_or_default();
     let is_deletion = links
         .iter()
         .any(|link| link.get("rel").and_then(Value::as_str) == Some("deletion"));
     let data_id = text("data_id").ok_or("the message has no data_id")?;
+
     let change = if is_deletion {
         ForeignChange::Deleted(data_id)
     } else {
-        let content = content(&properties)?;
-        let is_geojson = |content: &Bytes| {
-            let members = Members::of(content);
-            members.is_some_and(|members| members.has("geometry") || members.has("features"))
-        };
-        let body = content.filter(is_geojson).unwrap_or_else(|| value.clone());
-        let feature = ForeignFeature {
+        let body = content(&properties)?
+            .filter(|content| {
+                Members::of(content)
+                    .is_some_and(|members| members.has("geometry") || members.has("features"))
+            })
+            .unwrap_or_else(|| value.clone());
+        ForeignChange::Feature(ForeignFeature {
             id: Some(data_id),
             ..body.into()
-        };
-        ForeignChange::Feature(feature)
+        })
     };
+
     Ok(Some(ForeignEvent {
         change,
         id: members.text("id"),
@@ -70,9 +74,11 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
     };
     let text = |name: &str| content.get(name).and_then(Value::as_str);
     let value = text("value").ok_or("the content has no value")?;
+
     let decode = || {
-        let decoded = BASE64_STANDARD.decode(value);
-        decoded.map_err(|error| format!("cannot decode the content: {error}"))
+        BASE64_STANDARD
+            .decode(value)
+            .map_err(|error| format!("cannot decode the content: {error}"))
     };
     let bytes = match text("encoding") {
         None | Some("utf-8") => value.as_bytes().to_vec(),
@@ -80,13 +86,15 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
         Some("gzip") => {
             let mut unpacked = Vec::new();
             let packed = decode()?;
-            let mut reader = flate2::read::MultiGzDecoder::new(&*packed).take(CONTENT_BYTES);
-            let read = reader.read_to_end(&mut unpacked);
-            read.map_err(|error| format!("cannot unpack the content: {error}"))?;
+            flate2::read::MultiGzDecoder::new(&*packed)
+                .take(CONTENT_BYTES)
+                .read_to_end(&mut unpacked)
+                .map_err(|error| format!("cannot unpack the content: {error}"))?;
             unpacked
         }
         Some(other) => return Err(format!("unknown encoding {other:?} of the content")),
     };
+
     if let Some(integrity) = properties.get("integrity") {
         verify(&bytes, integrity)?;
     }
@@ -95,20 +103,14 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
 
 /// Compares data with its digest. Other methods than SHA-2 are not checked.
 fn verify(bytes: &[u8], integrity: &Value) -> Result<(), String> {
-    let text = |name: &str| {
-        integrity
-            .get(name)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    };
-    let found = match text("method") {
+    let digest = match integrity["method"].as_str().unwrap_or_default() {
         "sha256" => BASE64_STANDARD.encode(Sha256::digest(bytes)),
         "sha384" => BASE64_STANDARD.encode(Sha384::digest(bytes)),
         "sha512" => BASE64_STANDARD.encode(Sha512::digest(bytes)),
         _ => return Ok(()),
     };
-    match found == text("value") {
-        true => Ok(()),
-        false => Err("the content does not match its digest in integrity".into()),
+    if integrity["value"] != digest {
+        return Err("the content does not match its digest in integrity".into());
     }
+    Ok(())
 }

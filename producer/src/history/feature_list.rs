@@ -3,7 +3,10 @@
 //! The topic itself may no longer have their envelopes. With the list, a publisher still finds the
 //! features that its files no longer have.
 
-use std::{collections::HashSet, io::Read as _};
+use std::{
+    collections::HashSet,
+    io::{self, Read as _},
+};
 
 use geoclaim_common::{
     Digest, Fault,
@@ -30,11 +33,7 @@ pub async fn read_feature_list(store: &Store, topic: &str) -> Result<HashSet<Str
     let Some(packed) = store::read(store, &path, MAX_STORED_BYTES).await? else {
         return Ok(HashSet::new());
     };
-    let unpack = || -> std::io::Result<HashSet<String>> {
-        let reader = zstd::Decoder::new(&packed[..])?.take(MAX_BYTES);
-        Ok(serde_json::from_reader(std::io::BufReader::new(reader))?)
-    };
-    unpack().map_err(|error| {
+    unpack(&packed).map_err(|error| {
         Fault::configuration(format!(
             "cannot read the list of published features: {path} in the store is damaged: {error}; hint: delete it"
         ))
@@ -50,14 +49,20 @@ pub async fn write_feature_list(
     topic: &str,
     features: &HashSet<String>,
 ) -> Result<(), Fault> {
-    let pack = || -> std::io::Result<Vec<u8>> {
-        let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
-        serde_json::to_writer(&mut encoder, features)?;
-        encoder.finish()
-    };
-    let packed = pack().map_err(|error| Fault::unavailable(error.to_string()))?;
-    let written = store.put(&path(topic), packed.into()).await;
-    written.map(drop).map_err(Fault::from)
+    let packed = pack(features).map_err(|error| Fault::unavailable(error.to_string()))?;
+    store.put(&path(topic), packed.into()).await?;
+    Ok(())
+}
+
+fn pack(features: &HashSet<String>) -> io::Result<Vec<u8>> {
+    let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
+    serde_json::to_writer(&mut encoder, features)?;
+    encoder.finish()
+}
+
+fn unpack(packed: &[u8]) -> io::Result<HashSet<String>> {
+    let reader = zstd::Decoder::new(packed)?.take(MAX_BYTES);
+    Ok(serde_json::from_reader(io::BufReader::new(reader))?)
 }
 
 fn path(topic: &str) -> Path {

@@ -35,9 +35,9 @@ fn text_of(events: &HashMap<u64, FirstEvent>) -> Vec<u8> {
     let mut text = Vec::with_capacity(HEADER.len() + 24 * events.len());
     text.extend_from_slice(HEADER);
     for (feature, FirstEvent { body, cause }) in events {
-        [feature, body, cause]
-            .iter()
-            .for_each(|hash| text.extend_from_slice(&hash.to_le_bytes()));
+        for hash in [feature, body, cause] {
+            text.extend_from_slice(&hash.to_le_bytes());
+        }
     }
     text
 }
@@ -50,32 +50,20 @@ pub(super) fn events_of(
     let Some(text) = text else {
         return Ok(HashMap::new());
     };
-    let entries = text
+    let Some(entries) = text
         .strip_prefix(HEADER)
-        .filter(|entries| entries.len().is_multiple_of(24));
-    let unknown = || {
-        Fault::configuration(format!(
+        .filter(|entries| entries.len().is_multiple_of(24))
+    else {
+        return Err(Fault::configuration(format!(
             "cannot read the history of a run: {path} in the store is not a run history; hint: delete it, or use another run name"
-        ))
+        )));
     };
-    let number = |entry: &[u8], at: usize| {
-        entry[at..at + 8]
-            .iter()
-            .rev()
-            .fold(0, |hash, byte| hash << 8 | u64::from(*byte))
-    };
-    let event = |entry: &[u8]| {
-        (
-            number(entry, 0),
-            FirstEvent {
-                body: number(entry, 8),
-                cause: number(entry, 16),
-            },
-        )
-    };
-    Ok(entries
-        .ok_or_else(unknown)?
-        .chunks_exact(24)
-        .map(event)
-        .collect())
+
+    let (hashes, _) = entries.as_chunks();
+    let (entries, _) = hashes.as_chunks::<3>();
+    let events = entries.iter().map(|entry| {
+        let [feature, body, cause] = entry.map(u64::from_le_bytes);
+        (feature, FirstEvent { body, cause })
+    });
+    Ok(events.collect())
 }

@@ -70,7 +70,7 @@ impl FirstEvent {
 
     /// Returns the history entry to store after a later event of the feature, such as a deletion.
     /// Its body hash is inverted, so that no body matches it. The next event then gets a new id.
-    fn overtaken(self) -> Self {
+    fn superseded(self) -> Self {
         Self {
             body: !self.body,
             cause: self.next_cause(),
@@ -91,9 +91,9 @@ pub struct RunHistory {
     /// Cause of the next event, for each feature that has occurred this time.
     causes: HashMap<u64, u64>,
     /// Features that have occurred more than once this time.
-    several: HashSet<u64>,
+    repeated_features: HashSet<u64>,
     /// Features whose first event [`RunHistory::learn`] has found in the topic.
-    learnt: HashSet<u64>,
+    recovered_features: HashSet<u64>,
 }
 
 /// List of the publishers that have started a run and not ended it. The store keeps the list, so
@@ -120,15 +120,14 @@ const KILLED_AFTER_MS: i64 = 86_400_000;
 impl RunHistory {
     /// Creates the history of a run that the store does not keep.
     pub fn new(run: impl Into<String>) -> Self {
-        let (past, causes, several, learnt) = Default::default();
         Self {
             run: run.into(),
             publisher: new_run(),
-            past,
+            past: HashMap::new(),
             present: None,
-            causes,
-            several,
-            learnt,
+            causes: HashMap::new(),
+            repeated_features: HashSet::new(),
+            recovered_features: HashSet::new(),
         }
     }
 
@@ -153,21 +152,25 @@ impl RunHistory {
             present: Some(HashMap::new()),
             ..Self::new(run)
         };
+
         let mut since = None;
         let now = now.as_millis();
-        let begin = |marker: Option<RunMarker>| {
-            // If the marker is unreadable, the start is unknown, and the whole topic must be read.
-            since = marker.is_none().then_some(i64::MIN);
-            let mut publishers = marker.unwrap_or_default().publishers;
-            since = since.or(publishers.iter().map(|other| other.since_ms).min());
-            publishers.push(OpenPublisher {
-                name: history.publisher.clone(),
-                started_ms: now,
-                since_ms: now,
-            });
-            publishers
-        };
-        history.mark(store, begin).await?;
+        history
+            .update_marker(store, |marker| {
+                // If the marker is unreadable, the start is unknown, and the whole topic must be read.
+                since = match &marker {
+                    Some(marker) => marker.publishers.iter().map(|other| other.since_ms).min(),
+                    None => Some(i64::MIN),
+                };
+                let mut publishers = marker.unwrap_or_default().publishers;
+                publishers.push(OpenPublisher {
+                    name: history.publisher.clone(),
+                    started_ms: now,
+                    since_ms: now,
+                });
+                publishers
+            })
+            .await?;
         Ok((history, since.map(Timestamp::from_millis)))
     }
 
@@ -177,14 +180,15 @@ impl RunHistory {
         let Some(body) = content_digest(envelope) else {
             let feature = hash(&[envelope.feature_id.as_bytes()]);
             if let Some(event) = self.past.get_mut(&feature) {
-                *event = event.overtaken();
-                self.learnt.insert(feature);
+                *event = event.superseded();
+                self.recovered_features.insert(feature);
             }
             return;
         };
+
         let (feature, event) = self.first_event(&envelope.feature_id, &body);
         if self.id(&envelope.feature_id, &body, event.cause) == envelope.event_id
-            && self.learnt.insert(feature)
+            && self.recovered_features.insert(feature)
         {
             self.past.insert(feature, event);
         }
@@ -196,10 +200,11 @@ impl RunHistory {
         let Some(body) = content_digest(envelope) else {
             return false;
         };
+
         let (feature, first) = self.first_event(&envelope.feature_id, &body);
         let event = match self.causes.get(&feature) {
             Some(cause) => {
-                self.several.insert(feature);
+                self.repeated_features.insert(feature);
                 FirstEvent {
                     cause: *cause,
                     ..first
@@ -212,6 +217,7 @@ impl RunHistory {
                 first
             }
         };
+
         let is_repeated = self.causes.insert(feature, event.next_cause()).is_some();
         envelope.event_id = self.id(&envelope.feature_id, &body, event.cause);
         is_repeated
@@ -219,33 +225,38 @@ impl RunHistory {
 
     /// Ends the run: writes its history to the store, and removes this publisher from the marker.
     ///
-    /// `is_whole` is false if the run is incomplete. When such a run is repeated, it has the same
+    /// `is_complete` is false if the run is incomplete. When such a run is repeated, it has the same
     /// events.
     ///
     /// # Errors
     /// The errors of the store. The run then remains marked as in progress.
-    pub(crate) async fn end(mut self, store: &Store, is_whole: bool) -> Result<(), Fault> {
+    pub(crate) async fn end(mut self, store: &Store, is_complete: bool) -> Result<(), Fault> {
         let Some(mut present) = self.present.take() else {
             return Ok(());
         };
-        for feature in self.several.iter().filter(|_| is_whole) {
-            if let (Some(event), Some(cause)) = (present.get_mut(feature), self.causes.get(feature))
-            {
-                // Invert the hash, so that no body matches it. The first event of the next run then
-                // always gets a new cause, which is derived from the last event of this run.
-                *event = FirstEvent {
-                    body: !event.body,
-                    cause: *cause,
-                };
+
+        if is_complete {
+            for feature in &self.repeated_features {
+                if let Some(event) = present.get_mut(feature)
+                    && let Some(cause) = self.causes.get(feature)
+                {
+                    // Invert the hash, so that no body matches it. The first event of the next run then
+                    // always gets a new cause, which is derived from the last event of this run.
+                    *event = FirstEvent {
+                        body: !event.body,
+                        cause: *cause,
+                    };
+                }
             }
         }
         self.write(store, present).await?;
-        let end = |marker: Option<RunMarker>| {
+
+        self.update_marker(store, |marker| {
             let mut publishers = marker.unwrap_or_default().publishers;
             publishers.retain(|other| other.name != self.publisher);
             publishers
-        };
-        self.mark(store, end).await
+        })
+        .await
     }
 
     /// Writes the events from [`RunHistory::learn`] to the store. Call this after all records have
@@ -257,19 +268,19 @@ impl RunHistory {
     pub async fn keep(&self, store: &Store, now: Timestamp) -> Result<(), Fault> {
         self.write(store, HashMap::new()).await?;
         let now = now.as_millis();
-        let learnt = |marker: Option<RunMarker>| {
+        self.update_marker(store, |marker| {
             let mut publishers = marker.unwrap_or_default().publishers;
             publishers.retain(|other| now - other.started_ms < KILLED_AFTER_MS);
             for publisher in &mut publishers {
                 publisher.since_ms = publisher.since_ms.max(now);
             }
             publishers
-        };
-        self.mark(store, learnt).await
+        })
+        .await
     }
 
     /// Changes the list of open publishers. `change` receives `None` if the marker is unreadable.
-    async fn mark(
+    async fn update_marker(
         &self,
         store: &Store,
         mut change: impl FnMut(Option<RunMarker>) -> Vec<OpenPublisher>,
@@ -283,8 +294,8 @@ impl RunHistory {
                 run: self.run.clone(),
                 publishers: change(marker),
             };
-            let text = serde_json::to_vec(&marker);
-            text.map(Some)
+            serde_json::to_vec(&marker)
+                .map(Some)
                 .map_err(|error| Fault::configuration(error.to_string()))
         })
         .await
@@ -294,20 +305,24 @@ impl RunHistory {
     /// entries, because another publisher of the run may have written them. If it has published the
     /// same feature, the order of both events is unknown, and the next event of the feature is new.
     async fn write(&self, store: &Store, present: HashMap<u64, FirstEvent>) -> Result<(), Fault> {
-        let add = |events: &mut HashMap<u64, FirstEvent>| {
-            let past = self.past.iter();
-            events.extend(past.filter(|(feature, _)| self.learnt.contains(feature)));
+        change(store, &path(&self.run), |events| {
+            events.extend(
+                self.past
+                    .iter()
+                    .filter(|(feature, _)| self.recovered_features.contains(feature)),
+            );
             for (feature, event) in &present {
-                let stored = events.get(feature).copied();
-                let is_known = stored == self.past.get(feature).copied() || stored == Some(*event);
-                let event = stored
-                    .filter(|_| !is_known)
-                    .map_or(*event, FirstEvent::overtaken);
+                let event = match events.get(feature) {
+                    Some(stored) if stored != event && Some(stored) != self.past.get(feature) => {
+                        stored.superseded()
+                    }
+                    _ => *event,
+                };
                 events.insert(*feature, event);
             }
             true
-        };
-        change(store, &path(&self.run), add).await
+        })
+        .await
     }
 
     /// Returns the hash of a feature, and its first event in this run if that event has this body.
@@ -346,25 +361,26 @@ pub async fn forget_deleted(store: &Store, feature_ids: &[String]) -> Result<(),
         .collect();
     let files: Vec<_> = store.list(Some(&Path::from(RUNS))).try_collect().await?;
     let histories = files.into_iter().map(|file| file.location);
+
     for path in histories.filter(|path| !path.as_ref().ends_with(MARKER)) {
-        let forget = |events: &mut HashMap<u64, FirstEvent>| {
+        change(store, &path, |events| {
             let mut is_changed = false;
             for feature in &features {
                 if let Some(event) = events.get_mut(feature) {
-                    *event = event.overtaken();
+                    *event = event.superseded();
                     is_changed = true;
                 }
             }
             is_changed
-        };
-        change(store, &path, forget).await?;
+        })
+        .await?;
     }
     Ok(())
 }
 
 /// Returns the digest of the body, which is inline or in the store. The digest of a body in another
 /// reference system than WGS 84 also depends on that system: the same numbers are then another
-/// place.
+/// location.
 fn content_digest(envelope: &Envelope) -> Option<Digest> {
     let body = match &envelope.content {
         Content::Inline(inline) => Digest::of(&inline.bytes),

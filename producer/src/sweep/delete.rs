@@ -41,32 +41,36 @@ pub(super) async fn delete(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), Fault> {
     let failures = AtomicU64::new(0);
-    let goes_on = |_: &_| std::future::ready(failures.load(Relaxed) < MAX_FAILURES);
-    let deletes = stream::iter(deletable.bodies()?).take_until(shutdown);
-    let mut ended = pin!(
-        deletes
-            .take_while(goes_on)
-            .map(|body| async move { one(sweep, &body?.0, patches, clock, boundary, pace).await })
+    let mut results = pin!(
+        stream::iter(deletable.bodies()?)
+            .take_until(shutdown)
+            .take_while(|_| std::future::ready(failures.load(Relaxed) < MAX_FAILURES))
+            .map(|body| async move {
+                delete_if_unchanged(sweep, &body?.0, patches, clock, boundary, pace).await
+            })
             .buffer_unordered(sweep.settings.concurrency)
     );
-    let mut first = None;
-    while let Some(ended) = ended.next().await {
-        if let Err(fault) = ended {
+
+    let mut first_fault = None;
+    while let Some(result) = results.next().await {
+        if let Err(fault) = result {
             failures.fetch_add(1, Relaxed);
-            first.get_or_insert(fault);
+            first_fault.get_or_insert(fault);
         }
     }
+
+    let Some(fault) = first_fault else {
+        return Ok(());
+    };
     let count = failures.load(Relaxed);
-    first.map_or(Ok(()), |fault: Fault| {
-        let detail = format!(
-            "cannot delete {count} of the bodies: {}; the next run tries again",
-            fault.detail
-        );
-        Err(Fault::new(fault.kind, detail))
-    })
+    let detail = format!(
+        "cannot delete {count} of the bodies: {}; the next run tries again",
+        fault.detail
+    );
+    Err(Fault::new(fault.kind, detail))
 }
 
-async fn one(
+async fn delete_if_unchanged(
     sweep: &Sweep,
     body: &ListedBody,
     patches: &ListedPatches,
@@ -78,8 +82,9 @@ async fn one(
     // Wait for both requests now, so that no delay separates the check from the delete.
     pace.wait().await;
     pace.wait().await;
+
     let now = clock.now().await?;
-    let seen = Moment::now();
+    let checked_at = Moment::now();
     let Some(meta) = found(sweep.store.head(&path).await)? else {
         return Ok(());
     };
@@ -91,8 +96,9 @@ async fn one(
         sweep.counters.spared();
         return Ok(());
     }
+
     let deadline = sweep.settings.timing.delete_deadline;
-    match within(deadline, seen, sweep.deleter.delete(&path)).await {
+    match within(deadline, checked_at, sweep.deleter.delete(&path)).await {
         Some(Ok(()) | Err(Error::NotFound { .. })) => {
             sweep.counters.deleted(body.size);
             patches.add_deleted_body(&body.digest)?;
@@ -108,16 +114,22 @@ async fn one(
 /// the request when it resumes.
 async fn within<T>(
     deadline: Duration,
-    seen: Moment,
+    checked_at: Moment,
     request: impl Future<Output = T>,
 ) -> Option<T> {
     let mut request = pin!(request);
-    let checked = poll_fn(|context| match seen.elapsed() < deadline {
-        true => request.as_mut().poll(context).map(Some),
-        false => Poll::Ready(None),
+    let guarded_request = poll_fn(|context| {
+        if checked_at.elapsed() < deadline {
+            request.as_mut().poll(context).map(Some)
+        } else {
+            Poll::Ready(None)
+        }
     });
-    tokio::time::timeout(deadline.saturating_sub(seen.elapsed()), checked)
-        .await
-        .ok()
-        .flatten()
+    tokio::time::timeout(
+        deadline.saturating_sub(checked_at.elapsed()),
+        guarded_request,
+    )
+    .await
+    .ok()
+    .flatten()
 }

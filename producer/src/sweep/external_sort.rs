@@ -29,12 +29,13 @@ impl BodySorter {
     }
 
     pub(super) fn body(&mut self, body: &ListedBody) -> Result<(), Fault> {
-        let value = |to: &mut Vec<u8>| {
-            to.extend(body.modified.as_millis().to_le_bytes());
-            to.extend(body.size.to_le_bytes());
-            to.push(u8::from(body.encoding == Encoding::Zstd));
-        };
-        self.0.push(body.digest.as_bytes(), value).map_err(failed)
+        self.0
+            .push(body.digest.as_bytes(), |value| {
+                value.extend(body.modified.as_millis().to_le_bytes());
+                value.extend(body.size.to_le_bytes());
+                value.push(u8::from(body.encoding == Encoding::Zstd));
+            })
+            .map_err(failed)
     }
 
     pub(super) fn reference(&mut self, digest: &Digest) -> Result<(), Fault> {
@@ -49,8 +50,9 @@ impl BodySorter {
         let mut records = self
             .0
             .finish()
-            .and_then(|all| all.from(b""))
+            .and_then(|sorted| sorted.from(b""))
             .map_err(failed)?;
+
         let mut reference = Vec::new();
         Ok(std::iter::from_fn(move || {
             loop {
@@ -76,7 +78,11 @@ fn body_of(key: &[u8], value: &[u8]) -> Option<ListedBody> {
     };
     Some(ListedBody {
         digest: Digest::from_bytes(key.try_into().ok()?),
-        encoding: [Encoding::Identity, Encoding::Zstd][usize::from(*is_zstd == 1)],
+        encoding: if *is_zstd == 1 {
+            Encoding::Zstd
+        } else {
+            Encoding::Identity
+        },
         modified: Timestamp::from_millis(i64::from_le_bytes(*modified)),
         size: u64::from_le_bytes(*size),
     })
@@ -106,7 +112,7 @@ mod tests {
         for n in 0..6_000 {
             (0..n / 2 % 3).for_each(|_| sorter.reference(&digest(n)).unwrap());
         }
-        let mut seen = Vec::from_iter(sorter.bodies().unwrap().map(Result::unwrap));
+        let mut seen: Vec<_> = sorter.bodies().unwrap().map(Result::unwrap).collect();
         assert!(seen.is_sorted_by_key(|(body, _)| *body.digest.as_bytes()));
         seen.sort_by_key(|(body, _)| body.size);
         let wanted: Vec<_> = (0..5_000).map(|n| (body(n), n / 2 % 3 > 0)).collect();

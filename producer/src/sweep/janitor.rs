@@ -82,8 +82,9 @@ impl Janitor {
             Err(fault) if fault.kind == FaultKind::Configuration => {
                 Timestamp::from_millis(SystemClock.now().as_millis() - MAX_SKEW_MILLIS)
             }
-            asked => asked?,
+            answer => answer?,
         };
+
         let mut report = JanitorReport::default();
         for leftover in self.leftovers(now).await? {
             on_leftover(&leftover);
@@ -98,23 +99,26 @@ impl Janitor {
 
     async fn leftovers(&self, now: Timestamp) -> Result<Vec<Leftover>, Fault> {
         let is_old = |modified: Timestamp| now.since(modified) > self.older_than;
-        let mut found = Vec::new();
+        let mut leftovers = Vec::new();
+
         // The directory can have files of other programs, too.
-        let directory = self.bucket.directory().into_iter();
-        for (root, folder) in directory.flat_map(|root| folders().map(move |it| (root, it))) {
-            let files = own_staging_files(root, folder, &is_old).map_err(|error| {
-                let folder = root.join(folder);
-                let folder = folder.display();
-                Fault::configuration(format!(
-                    "cannot read {folder}: {error}; hint: make it readable"
-                ))
-            })?;
-            found.extend(
-                files
-                    .into_iter()
-                    .map(|(path, bytes)| Leftover::Staging(path, bytes)),
-            );
+        if let Some(root) = self.bucket.directory() {
+            for folder in folders() {
+                let files = own_staging_files(root, folder, &is_old).map_err(|error| {
+                    let folder = root.join(folder);
+                    let folder = folder.display();
+                    Fault::configuration(format!(
+                        "cannot read {folder}: {error}; hint: make it readable"
+                    ))
+                })?;
+                leftovers.extend(
+                    files
+                        .into_iter()
+                        .map(|(path, bytes)| Leftover::Staging(path, bytes)),
+                );
+            }
         }
+
         // Skip uploads without a start time: they may be new.
         let uploads = self
             .bucket
@@ -122,30 +126,30 @@ impl Janitor {
             .await?
             .into_iter()
             .filter(|upload| upload.begun.is_some_and(is_old));
-        found.extend(uploads.map(Leftover::Upload));
+        leftovers.extend(uploads.map(Leftover::Upload));
+
         for folder in [SELF_TESTS, CLOCKS] {
-            let objects = self
-                .objects(folder)
-                .await?
-                .into_iter()
-                .filter(|object| is_old(modified(object)));
-            found.extend(objects.map(|object| Leftover::Check(object.location, object.size)));
+            for object in self.objects(folder).await? {
+                if is_old(modified(&object)) {
+                    leftovers.push(Leftover::Check(object.location, object.size));
+                }
+            }
         }
+
         if let Some(older_than) = self.leases_older_than {
-            let objects = self
-                .objects(LEASES)
-                .await?
-                .into_iter()
-                .filter(|object| now.since(modified(object)) > older_than);
-            found.extend(objects.map(|object| Leftover::Lease(object.location, object.size)));
+            for object in self.objects(LEASES).await? {
+                if now.since(modified(&object)) > older_than {
+                    leftovers.push(Leftover::Lease(object.location, object.size));
+                }
+            }
         }
-        Ok(found)
+        Ok(leftovers)
     }
 
     async fn objects(&self, folder: &str) -> Result<Vec<ObjectMeta>, Fault> {
         self.store
             .list(Some(&Path::from(folder)))
-            .try_filter(|it| std::future::ready(is_own_key(it.location.as_ref())))
+            .try_filter(|object| std::future::ready(is_own_key(object.location.as_ref())))
             .try_collect()
             .await
             .map_err(Fault::from)

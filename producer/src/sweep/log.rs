@@ -16,7 +16,6 @@ use geoclaim_common::{
     envelope::Content,
     kafka::{KafkaSettings, facts_of_existing, read_everything},
     retention::{LogRetention, listed_name},
-    stream::StoredRecord,
 };
 
 /// A record that may refer to a body.
@@ -32,7 +31,7 @@ pub struct BodyReference<'a> {
 
 /// A log whose records refer to bodies. Its methods block.
 pub trait ReferenceLog: Send + Sync + fmt::Debug {
-    /// Returns the name of the log, which is part of the place of a record.
+    /// Returns the name of the log, which is part of the position of a record.
     fn name(&self) -> &str;
 
     /// Returns the names under which publishers can have registered this topic in the store:
@@ -118,18 +117,13 @@ impl TopicLog {
         trimmed: &BTreeMap<i32, i64>,
         visit: &mut dyn FnMut(BodyReference<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let mut failed = None;
+        let mut failure = None;
         read_everything(&self.kafka, &self.topic, |record| {
-            let visited = match &record {
-                Ok(StoredRecord {
-                    partition,
-                    offset,
-                    value,
-                    ..
-                }) => visit(BodyReference {
-                    partition: *partition,
-                    offset: *offset,
-                    value: value.as_deref(),
+            let result = match &record {
+                Ok(record) => visit(BodyReference {
+                    partition: record.partition,
+                    offset: record.offset,
+                    value: record.value.as_deref(),
                 }),
                 Err(batch) if trimmed.get(&batch.partition) > Some(&batch.last) => Ok(()),
                 // The sweep cannot know to which bodies the batch refers.
@@ -139,15 +133,16 @@ impl TopicLog {
                     unreadable.fault(&self.topic).detail
                 ))),
             };
-            match visited {
+
+            match result {
                 Ok(()) => ControlFlow::Continue(()),
                 Err(fault) => {
-                    failed = Some(fault);
+                    failure = Some(fault);
                     ControlFlow::Break(())
                 }
             }
         })?;
-        failed.map_or(Ok(()), Err)
+        failure.map_or(Ok(()), Err)
     }
 }
 
@@ -168,18 +163,15 @@ impl ArchiveLog {
     }
 
     fn lines(&self) -> Result<impl Iterator<Item = Result<(i64, Vec<u8>), Fault>>, Fault> {
-        let failed = |error: &std::io::Error| {
+        let failed = |error: std::io::Error| {
             Fault::configuration(format!(
                 "cannot read archive {}: {error}",
                 self.path.display()
             ))
         };
-        let file = File::open(&self.path).map_err(|error| failed(&error))?;
+        let file = File::open(&self.path).map_err(failed)?;
         let lines = (1..).zip(BufReader::new(file).split(b'\n'));
-        Ok(lines.map(move |(number, line)| {
-            line.map(|line| (number, line))
-                .map_err(|error| failed(&error))
-        }))
+        Ok(lines.map(move |(number, line)| Ok((number, line.map_err(failed)?))))
     }
 }
 
@@ -195,20 +187,21 @@ impl ReferenceLog for ArchiveLog {
             if line.trim_ascii().is_empty() {
                 continue;
             }
+
             let occurred_at = Envelope::decode(&line)
                 .ok()
                 .and_then(|envelope| envelope.occurred_at);
-            let missing = || {
-                Fault::configuration(format!(
+            if occurred_at.is_none() {
+                return Err(Fault::configuration(format!(
                     "cannot read archive {}: line {number} is not an envelope with a time; hint: correct the line, or add occurred_at",
                     self.name
-                ))
-            };
-            earliest = earliest
-                .into_iter()
-                .chain(Some(occurred_at.ok_or_else(missing)?))
-                .min();
+                )));
+            }
+            if earliest.is_none() || occurred_at < earliest {
+                earliest = occurred_at;
+            }
         }
+
         Ok(LogRetention {
             name: format!("archive {}", self.name),
             kept: Duration::ZERO,
@@ -226,9 +219,11 @@ impl ReferenceLog for ArchiveLog {
             visit(BodyReference {
                 partition: 0,
                 offset,
-                value: Some(&line)
-                    .filter(|line| !line.trim_ascii().is_empty())
-                    .map(Vec::as_slice),
+                value: if line.trim_ascii().is_empty() {
+                    None
+                } else {
+                    Some(&line)
+                },
             })?;
         }
         Ok(())
@@ -239,7 +234,7 @@ impl ReferenceLog for ArchiveLog {
 ///
 /// # Errors
 /// Returns an error if the envelope cannot be decoded. It may then refer to any body.
-pub(crate) fn referred(value: &[u8]) -> Result<Option<Digest>, Fault> {
+pub(crate) fn referenced_body(value: &[u8]) -> Result<Option<Digest>, Fault> {
     match Envelope::decode(value)?.content {
         Content::Claim(claim) => Ok(Some(claim.digest)),
         Content::Inline(_) | Content::Deleted => Ok(None),
@@ -258,7 +253,7 @@ mod tests {
             "{{\"body_sha256\":\"{a}\",\"body_key\":\"geom/{}/{b}.json\",\"cut",
             b.shard()
         );
-        assert!(referred(damaged.as_bytes()).is_err());
+        assert!(referenced_body(damaged.as_bytes()).is_err());
         let found: Vec<_> = Digest::lookalikes(damaged.as_bytes()).collect();
         assert!(found.contains(&a) && found.contains(&b), "{found:?}");
     }

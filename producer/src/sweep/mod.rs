@@ -25,9 +25,8 @@
 //! be decoded, or unlimited retention without a state. Each entry of the plan is valid on its own, so a killed run
 //! can simply be repeated.
 //!
-//! **Memory** does not grow with the number of bodies or references. Both are written to 256
-//! temporary files by the first byte of the digest, and processed one file at a time. 100 million
-//! references take 800 MB of disk, and 3 to 4 MB of memory for the largest file.
+//! **Memory** does not grow with the number of bodies or references. Both are sorted by their
+//! digests on disk, and then read in one pass.
 
 mod delete;
 mod external_sort;
@@ -38,7 +37,7 @@ mod plan;
 mod references;
 mod report;
 mod settings;
-mod strays;
+mod undecodable;
 
 use geoclaim_common::{
     Digest, Fault, FaultKind, Setting, Spool, Timestamp,
@@ -66,7 +65,7 @@ use patches::ListedPatches;
 use plan::Plan;
 pub use report::{SweepCounters, SweepReport, SweptPatches};
 pub use settings::SweepSettings;
-pub(crate) use strays::ignored_values;
+pub(crate) use undecodable::ignored_values;
 
 /// A sweep of one store.
 #[derive(Clone, Debug)]
@@ -115,10 +114,11 @@ impl Sweep {
                 return Err(Fault::new(FaultKind::Fenced, detail));
             }
         };
-        let done = while_renewed(&leases, &lease, self.sweep(shutdown)).await;
+
+        let result = while_renewed(&leases, &lease, self.sweep(shutdown)).await;
         // A lease that is not released expires.
-        let released = leases.release(lease).await;
-        done.and(released.or(Ok(())))
+        let _ = leases.release(lease).await;
+        result
     }
 
     async fn sweep(&self, shutdown: Shared<impl Future<Output = ()>>) -> Result<(), Fault> {
@@ -131,10 +131,12 @@ impl Sweep {
             planned = self.plan(&clock, &pace, &patches) => planned?,
             () = shutdown.clone() => return Err(stopped()),
         };
+
         if self.settings.delete {
             self.counters.check_share(self.settings.max_share_percent)?;
             let logs = self.logs.clone();
             blocking(move || logs.iter().try_for_each(|log| log.trim())).await?;
+
             let deleted = delete::delete(
                 self,
                 deletable,
@@ -151,13 +153,18 @@ impl Sweep {
                 tokio::time::sleep(self.settings.timing.delete_deadline).await;
             }
             deleted?;
+
             if self.counters.patches().listed > 0 {
                 let now = clock.now().await?;
                 let is_old = move |modified| now.since(modified) > boundary;
                 Box::pin(patches.delete(self, is_old, &pace, shutdown.clone())).await?;
             }
         }
-        shutdown.peek().map_or(Ok(()), |()| Err(stopped()))
+
+        if shutdown.peek().is_some() {
+            return Err(stopped());
+        }
+        Ok(())
     }
 
     /// Plans: does steps 0 to 3 of the protocol. Returns the boundary and the candidates whose
@@ -170,6 +177,7 @@ impl Sweep {
     ) -> Result<(Duration, BodySorter), Fault> {
         self.check_topics().await?;
         self.check_states().await?;
+
         // Announce the boundary before planning: publishers must know it before any body is
         // deleted.
         let boundary = self.boundary(clock.ask().await?).await?;
@@ -178,6 +186,7 @@ impl Sweep {
             timing: self.settings.timing,
         };
         announcement.announce(&self.store).await?;
+
         let mut sorter = BodySorter::new(&self.spool());
         // List bodies before reading references. In the other order, a body published in between
         // would look unreferenced.
@@ -185,8 +194,8 @@ impl Sweep {
         let sorter = references::read_references(self, sorter).await?;
         // A topic can have got its first snapshot meanwhile.
         self.check_states().await?;
+
         let now = clock.ask().await?;
-        let is_old = |body: &ListedBody| now.since(body.modified) > boundary;
         let plan = Plan::of(&self.store, pace).await?;
         let mut deletable = BodySorter::new(&self.spool());
         plan.renew(
@@ -194,7 +203,7 @@ impl Sweep {
             &mut deletable,
             now,
             self.settings.timing,
-            is_old,
+            boundary,
             &self.counters,
         )
         .await?;
@@ -221,13 +230,15 @@ impl Sweep {
         if missing.is_empty() {
             return Ok(());
         }
-        let elsewhere = match missing.iter().any(|name| name.contains('@')) {
-            true => " (after the @ is the id of their Kafka cluster)",
-            false => "",
+
+        let cluster_note = if missing.iter().any(|name| name.contains('@')) {
+            " (after the @ is the id of their Kafka cluster)"
+        } else {
+            ""
         };
-        let missing = Vec::from_iter(missing).join(", ");
+        let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
         Err(Fault::configuration(format!(
-            "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{elsewhere}; \
+            "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{cluster_note}; \
              hint: add them, or forget topics that were deleted"
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
     }
@@ -239,7 +250,7 @@ impl Sweep {
         if unread.is_empty() {
             return Ok(());
         }
-        let unread = Vec::from_iter(unread).join(", ");
+        let unread = unread.into_iter().collect::<Vec<_>>().join(", ");
         Err(Fault::configuration(format!(
             "cannot sweep: these topics have snapshots in the store, but the sweep does not read them: {unread}; \
              hint: add them to the sweep of a connection, or forget topics that were deleted"
@@ -250,14 +261,11 @@ impl Sweep {
     /// earlier.
     async fn boundary(&self, now: Timestamp) -> Result<Duration, Fault> {
         let logs = self.logs.clone();
-        let ask = move || {
-            logs.iter()
-                .map(|log| log.retention())
-                .collect::<Result<Vec<LogRetention>, Fault>>()
-        };
-        let retentions = blocking(ask).await?;
+        let retentions: Vec<LogRetention> =
+            blocking(move || logs.iter().map(|log| log.retention()).collect()).await?;
         let boundary = boundary(&retentions, now, &self.settings.timing)?;
         self.counters.set_boundary(boundary);
+
         let has_state = self.logs.iter().any(|log| log.state().is_some());
         match &self.lifecycle {
             Lifecycle::Never => Ok(boundary),
@@ -289,14 +297,15 @@ impl Sweep {
         pace: &RateLimit,
     ) -> Result<(), Fault> {
         let mut listing = self.store.list(Some(&Path::from(BODIES)));
-        let mut seen: u64 = 0;
+        let mut object_count: u64 = 0;
         while let Some(meta) = listing.next().await {
             let meta = meta?;
             // Each page of 1,000 objects is one request.
-            if seen.is_multiple_of(1_000) {
+            if object_count.is_multiple_of(1_000) {
                 pace.wait().await;
             }
-            seen += 1;
+            object_count += 1;
+
             let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
             if let Some((digest, encoding)) = key::parse(meta.location.as_ref()) {
                 sorter.body(&ListedBody {

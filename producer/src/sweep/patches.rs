@@ -30,12 +30,13 @@ impl ListedPatches {
         size: u64,
     ) -> Result<(), Fault> {
         let key = [*body.as_bytes(), *base.as_bytes()];
-        let value = |to: &mut Vec<u8>| {
-            to.extend(modified.as_millis().to_le_bytes());
-            to.extend(size.to_le_bytes());
-        };
-        let pushed = self.0.lock().push(key.as_flattened(), value);
-        pushed.map_err(failed)
+        self.0
+            .lock()
+            .push(key.as_flattened(), |value| {
+                value.extend(modified.as_millis().to_le_bytes());
+                value.extend(size.to_le_bytes());
+            })
+            .map_err(failed)
     }
 
     pub(super) fn add_deleted_body(&self, body: &Digest) -> Result<(), Fault> {
@@ -47,22 +48,28 @@ impl ListedPatches {
         self,
         is_old: impl Fn(Timestamp) -> bool,
     ) -> Result<impl Iterator<Item = Result<(Path, u64), Fault>>, Fault> {
-        let sorted = self.0.into_inner().finish();
-        let mut records = sorted.and_then(|all| all.from(b"")).map_err(failed)?;
-        let mut deleted = None;
+        let mut records = self
+            .0
+            .into_inner()
+            .finish()
+            .and_then(|sorted| sorted.from(b""))
+            .map_err(failed)?;
+
+        let mut deleted_body = None;
         Ok(std::iter::from_fn(move || {
             loop {
                 let (key, value) = records.record()?;
                 let mut obsolete = None;
                 if let ([body, base], [modified, size]) = (key.as_chunks().0, value.as_chunks().0) {
                     let modified = Timestamp::from_millis(i64::from_le_bytes(*modified));
-                    if deleted == Some(*body) || is_old(modified) {
+                    if deleted_body == Some(*body) || is_old(modified) {
                         let [body, base] = [*body, *base].map(Digest::from_bytes);
                         obsolete = Some((patch::key(&body, &base), u64::from_le_bytes(*size)));
                     }
                 } else {
-                    deleted = key.first_chunk::<32>().copied();
+                    deleted_body = key.first_chunk::<32>().copied();
                 }
+
                 let next = records.advance().map(|()| obsolete).map_err(failed);
                 if let Some(next) = next.transpose() {
                     return Some(next);
@@ -79,16 +86,18 @@ impl ListedPatches {
         pace: &RateLimit,
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), Fault> {
-        let delete = |patch: Result<(Path, u64), Fault>| async move {
-            let (key, size) = patch?;
-            pace.wait().await;
-            found(sweep.store.delete(&key).await)?;
-            sweep.counters.patch_deleted(size);
-            Ok::<(), Fault>(())
-        };
-        let patches = stream::iter(self.obsolete(is_old)?).take_until(shutdown);
-        let concurrency = sweep.settings.concurrency;
-        let mut deletes = pin!(patches.map(delete).buffer_unordered(concurrency));
+        let deletes = stream::iter(self.obsolete(is_old)?)
+            .take_until(shutdown)
+            .map(|patch| async move {
+                let (key, size) = patch?;
+                pace.wait().await;
+                found(sweep.store.delete(&key).await)?;
+                sweep.counters.patch_deleted(size);
+                Ok::<(), Fault>(())
+            })
+            .buffer_unordered(sweep.settings.concurrency);
+
+        let mut deletes = pin!(deletes);
         while let Some(deleted) = deletes.next().await {
             deleted.map_err(|fault| {
                 let cause = &fault.detail;
@@ -123,9 +132,11 @@ mod tests {
             patches.add(pair, modified, 7).unwrap();
         }
         patches.add_deleted_body(&b).unwrap();
-        let obsolete = patches.obsolete(|it| it.as_millis() < 5).unwrap();
+        let obsolete = patches
+            .obsolete(|modified| modified.as_millis() < 5)
+            .unwrap();
         assert_eq!(
-            Vec::from_iter(obsolete.map(Result::unwrap)),
+            obsolete.map(Result::unwrap).collect::<Vec<_>>(),
             [(b, a), (b, c), (c, a)].map(|(body, base)| (patch::key(&body, &base), 7))
         );
     }

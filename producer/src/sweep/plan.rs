@@ -4,7 +4,7 @@
 //! `sweep/plan/{first two hex digits}.json` holds the candidates of one shard. Each entry is valid
 //! on its own.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -44,7 +44,7 @@ pub(super) struct Plan<'a> {
     store: &'a Store,
     pace: &'a RateLimit,
     /// Whether each shard has a stored plan.
-    there: [bool; SHARDS],
+    is_stored: [bool; SHARDS],
 }
 
 impl<'a> Plan<'a> {
@@ -55,20 +55,22 @@ impl<'a> Plan<'a> {
             .list(Some(&Path::from(SWEEP_PLAN)))
             .try_collect()
             .await?;
-        let mut there = [false; SHARDS];
+
+        let mut is_stored = [false; SHARDS];
         for object in objects {
-            let name = object
-                .location
-                .filename()
-                .and_then(|name| name.strip_suffix(".json"));
-            if let Some(shard) = name
-                .and_then(|name| usize::from_str_radix(name, 16).ok())
-                .filter(|shard| *shard < SHARDS)
+            if let Some(name) = object.location.filename()
+                && let Some(digits) = name.strip_suffix(".json")
+                && let Ok(shard) = usize::from_str_radix(digits, 16)
+                && shard < SHARDS
             {
-                there[shard] = true;
+                is_stored[shard] = true;
             }
         }
-        Ok(Self { store, pace, there })
+        Ok(Self {
+            store,
+            pace,
+            is_stored,
+        })
     }
 
     fn path(shard: usize) -> Path {
@@ -83,42 +85,45 @@ impl<'a> Plan<'a> {
         deletable: &mut BodySorter,
         now: Timestamp,
         timing: ProtocolTiming,
-        is_old: impl Fn(&ListedBody) -> bool,
+        boundary: Duration,
         counters: &SweepCounters,
     ) -> Result<(), Fault> {
         let mut bodies = sorter.bodies()?.peekable();
         for shard in 0..SHARDS {
-            let before = self.read(shard).await?;
-            let since = |body: &ListedBody| {
-                let entry = before.get(&(body.digest, body.encoding))?;
-                let is_same =
-                    entry.modified_ms == body.modified.as_millis() && entry.bytes == body.size;
-                is_same.then(|| Timestamp::from_millis(entry.since_ms))
-            };
+            let old_entries = self.read(shard).await?;
             let mut entries = Vec::new();
-            let is_later =
+            let is_in_later_shard =
                 |(body, _): &(ListedBody, _)| usize::from(body.digest.as_bytes()[0]) > shard;
-            while let Some(next) = bodies.next_if(|next| !next.as_ref().is_ok_and(is_later)) {
+            while let Some(next) =
+                bodies.next_if(|next| !next.as_ref().is_ok_and(is_in_later_shard))
+            {
                 let (body, is_referenced) = next?;
                 if is_referenced {
                     counters.referenced();
                     continue;
                 }
-                if !is_old(&body) {
+                if now.since(body.modified) <= boundary {
                     counters.young();
                     continue;
                 }
-                let since = since(&body);
-                let is_ripe = since.is_some_and(|since| now.since(since) >= timing.grace_period);
-                counters.candidate(body.size, is_ripe);
-                if is_ripe {
+
+                // A body that was written again begins a new grace period.
+                let since = old_entries
+                    .get(&(body.digest, body.encoding))
+                    .filter(|entry| {
+                        entry.modified_ms == body.modified.as_millis() && entry.bytes == body.size
+                    })
+                    .map(|entry| Timestamp::from_millis(entry.since_ms));
+                let is_deletable =
+                    since.is_some_and(|since| now.since(since) >= timing.grace_period);
+                counters.candidate(body.size, is_deletable);
+                if is_deletable {
                     deletable.body(&body)?;
                 }
                 entries.push(PlanEntry {
                     digest: body.digest.to_string(),
-                    encoding: Some(body.encoding)
-                        .filter(|form| *form != Encoding::Identity)
-                        .map(|form| form.name().to_owned()),
+                    encoding: (body.encoding != Encoding::Identity)
+                        .then(|| body.encoding.name().to_owned()),
                     modified_ms: body.modified.as_millis(),
                     bytes: body.size,
                     since_ms: since.unwrap_or(now).as_millis(),
@@ -130,7 +135,7 @@ impl<'a> Plan<'a> {
     }
 
     async fn read(&self, shard: usize) -> Result<HashMap<(Digest, Encoding), PlanEntry>, Fault> {
-        if !self.there[shard] {
+        if !self.is_stored[shard] {
             return Ok(HashMap::new());
         }
         self.pace.wait().await;
@@ -138,35 +143,32 @@ impl<'a> Plan<'a> {
         let Some(text) = read(self.store, &path, MAX_BYTES).await? else {
             return Ok(HashMap::new());
         };
-        let fault_of = |what: &dyn std::fmt::Display| {
+
+        let unreadable = |cause: &dyn std::fmt::Display| {
             Fault::configuration(format!(
-                "cannot read the sweep's plan {path} in the store: {what}; hint: delete it and run the sweep again"
+                "cannot read the sweep's plan {path} in the store: {cause}; hint: delete it and run the sweep again"
             ))
         };
         let entries: Vec<PlanEntry> =
-            serde_json::from_slice(&text).map_err(|error| fault_of(&error))?;
-        let keyed = |entry: PlanEntry| {
+            serde_json::from_slice(&text).map_err(|error| unreadable(&error))?;
+        let mut candidates = HashMap::with_capacity(entries.len());
+        for entry in entries {
             let digest = entry
                 .digest
                 .parse()
-                .map_err(|_| fault_of(&"invalid digest"))?;
+                .map_err(|_| unreadable(&"invalid digest"))?;
             let encoding = entry
                 .encoding
                 .as_deref()
-                .map_or(Some(Encoding::Identity), Encoding::of_name);
-            Ok((
-                (
-                    digest,
-                    encoding.ok_or_else(|| fault_of(&"unknown encoding"))?,
-                ),
-                entry,
-            ))
-        };
-        entries.into_iter().map(keyed).collect()
+                .map_or(Some(Encoding::Identity), Encoding::of_name)
+                .ok_or_else(|| unreadable(&"unknown encoding"))?;
+            candidates.insert((digest, encoding), entry);
+        }
+        Ok(candidates)
     }
 
     async fn write(&self, shard: usize, entries: &[PlanEntry]) -> Result<(), Fault> {
-        if entries.is_empty() && !self.there[shard] {
+        if entries.is_empty() && !self.is_stored[shard] {
             return Ok(());
         }
         self.pace.wait().await;
@@ -177,12 +179,10 @@ impl<'a> Plan<'a> {
                 Err(error) => Err(fault_of(&error)),
             };
         }
+
         let text =
             serde_json::to_vec(entries).map_err(|error| Fault::configuration(error.to_string()))?;
-        self.store
-            .put(&path, text.into())
-            .await
-            .map(drop)
-            .map_err(Fault::from)
+        self.store.put(&path, text.into()).await?;
+        Ok(())
     }
 }

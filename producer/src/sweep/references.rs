@@ -7,8 +7,8 @@ use geoclaim_common::{Digest, Fault};
 use super::{
     Sweep, blocking,
     external_sort::BodySorter,
-    log::referred,
-    strays::{StrayRecords, ignored_values},
+    log::referenced_body,
+    undecodable::{UndecodableRecords, ignored_values},
 };
 
 /// Reads all logs to their ends and writes the digests they refer to into the sorter. Runs outside
@@ -17,20 +17,20 @@ pub(super) async fn read_references(
     sweep: &Sweep,
     mut sorter: BodySorter,
 ) -> Result<BodySorter, Fault> {
-    let marked = ignored_values(&sweep.store).await?;
-    let mut strays = StrayRecords::new(sweep.settings.ignored_records.clone(), marked);
+    let marked_values = ignored_values(&sweep.store).await?;
+    let mut undecodable =
+        UndecodableRecords::new(sweep.settings.ignored_records.clone(), marked_values);
     let logs = sweep.logs.clone();
     let counters = Arc::clone(&sweep.counters);
-    let read = move || {
+
+    let (sorter, undecodable) = blocking(move || {
         for log in logs {
-            let name = log.name().to_owned();
+            let name = log.name();
             log.read(&mut |record| {
-                // Format the place only for faulty records: a topic can have millions of records.
-                let place = || format!("{name}/{}/{}", record.partition, record.offset);
                 let Some(value) = record.value else {
                     return Ok(());
                 };
-                match referred(value) {
+                match referenced_body(value) {
                     Ok(None) => {}
                     Ok(Some(digest)) => {
                         counters.reference();
@@ -38,7 +38,8 @@ pub(super) async fn read_references(
                     }
                     // A damaged record may refer to any body: a person must check it first.
                     Err(fault) => {
-                        if strays.add(place(), value, &fault) {
+                        let position = format!("{name}/{}/{}", record.partition, record.offset);
+                        if undecodable.add(position, value, &fault) {
                             for digest in Digest::lookalikes(value) {
                                 sorter.reference(&digest)?;
                             }
@@ -48,10 +49,11 @@ pub(super) async fn read_references(
                 Ok(())
             })?;
         }
-        Ok((sorter, strays))
-    };
-    let (sorter, strays) = blocking(read).await?;
-    strays.mark(&sweep.store).await?;
-    strays.check()?;
+        Ok((sorter, undecodable))
+    })
+    .await?;
+
+    undecodable.mark(&sweep.store).await?;
+    undecodable.check()?;
     Ok(sorter)
 }

@@ -108,10 +108,10 @@ impl SweepCounters {
         self.young.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn candidate(&self, bytes: u64, is_ripe: bool) {
+    pub(super) fn candidate(&self, bytes: u64, is_deletable: bool) {
         self.candidates.fetch_add(1, Relaxed);
         self.bytes_candidates.fetch_add(bytes, Relaxed);
-        self.deletable.fetch_add(is_ripe.into(), Relaxed);
+        self.deletable.fetch_add(is_deletable.into(), Relaxed);
     }
 
     pub(super) fn deleted(&self, bytes: u64) {

@@ -21,31 +21,36 @@ pub(super) struct RoutedAreas {
 
 impl RoutedAreas {
     pub(super) fn new(group: &str, set: &AreaSet) -> Self {
-        let stored = |it: Area| {
-            (
-                it.id.to_string(),
-                it.polygons.iter().map(rings_of).collect(),
-            )
-        };
         Self {
             group: group.to_owned(),
-            areas: set.all().areas().into_iter().map(stored).collect(),
+            areas: set
+                .all()
+                .areas()
+                .into_iter()
+                .map(|area| {
+                    (
+                        area.id.to_string(),
+                        area.polygons.iter().map(rings_of).collect(),
+                    )
+                })
+                .collect(),
             has_margin: set.is_transformed(),
         }
     }
 
     pub(super) fn to_set(&self) -> Arc<AreaSet> {
-        let area = |(id, polygons): (String, Vec<PolygonRings>)| Area {
+        let areas = self.areas.iter().cloned().map(|(id, polygons)| Area {
             id: id.into(),
             polygons: polygons.into_iter().filter_map(polygon_of).collect(),
-        };
-        Arc::new(AreaSet::new(self.areas.iter().cloned().map(area).collect()))
+        });
+        Arc::new(AreaSet::new(areas.collect()))
     }
 
     /// Returns the areas whose id is their position, which is what an area without an id gets.
     pub(super) fn numbered(&self) -> impl Iterator<Item = &(String, Vec<PolygonRings>)> {
-        let placed = (1_usize..).zip(&self.areas);
-        placed.filter_map(|(place, area)| (area.0 == place.to_string()).then_some(area))
+        (1_usize..)
+            .zip(&self.areas)
+            .filter_map(|(number, area)| (area.0 == number.to_string()).then_some(area))
     }
 
     /// Refuses to give a numbered area the polygons that another number has had `before`.
@@ -53,9 +58,11 @@ impl RoutedAreas {
         &self,
         before: &[(String, Vec<PolygonRings>)],
     ) -> Result<(), Fault> {
-        for (id, polygons) in self.numbered().filter(|it| !before.contains(it)) {
-            let mut same = before.iter().filter(|it| it.1 == *polygons);
-            if let Some((other, _)) = same.find(|it| it.0.parse::<usize>().is_ok()) {
+        for (id, polygons) in self.numbered().filter(|area| !before.contains(area)) {
+            let renumbered = before.iter().find(|(old_id, old_polygons)| {
+                old_polygons == polygons && old_id.parse::<usize>().is_ok()
+            });
+            if let Some((other, _)) = renumbered {
                 return Err(Fault::configuration(format!(
                     "cannot route the area number {id}: it has the polygons of the former number {other}, so the consumers of its topic would get another region; hint: give each area the property id, with the number that it has had"
                 )));

@@ -16,7 +16,7 @@ use geoclaim_common::{
 use geoclaim_consumer::{Outcome, dead_letter::Origin};
 
 use super::{
-    features::{Destinations, FeatureRoutes},
+    features::{Destinations, FeatureRoutes, RouteDecision},
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
 };
 use crate::{
@@ -54,22 +54,30 @@ impl RouterRun {
         let _routing = self.routing.lock().await;
         let run = Arc::clone(self);
         let (routed, waiting) = blocking(move || run.judge_all(records)).await?;
-        if !self.router.has_seen_stray.load(Ordering::Relaxed)
-            && let Some(warning) = self.stray_warning(&routed)
+
+        if !self.router.has_warned_of_partition.load(Ordering::Relaxed)
+            && let Some(warning) = self.partition_warning(&routed)
             && self.has_more_partitions().await == Ok(false)
         {
-            self.router.has_seen_stray.store(true, Ordering::Relaxed);
+            self.router
+                .has_warned_of_partition
+                .store(true, Ordering::Relaxed);
             self.router.source.warn(format!(
                 "{warning}; do that too if the topic has ever been given more partitions"
             ));
         }
+
         let mut transaction = Vec::new();
         let mut bytes = 0;
         for routed in routed {
             if let Err(fault) = &routed.outcome {
                 self.set_aside(&routed.record, fault).await?;
             }
-            bytes += routed.copies.iter().map(|it| it.1.bytes()).sum::<usize>();
+            bytes += routed
+                .copies
+                .iter()
+                .map(|(_, copy)| copy.bytes())
+                .sum::<usize>();
             transaction.push(routed);
             if bytes >= TRANSACTION_BYTES {
                 self.commit(std::mem::take(&mut transaction)).await?;
@@ -81,21 +89,22 @@ impl RouterRun {
     }
 
     /// Returns a warning if a record is not in the partition of its feature.
-    fn stray_warning(&self, routed: &[RoutedRecord]) -> Option<String> {
-        // A resync stands for the records from before partitions were added, so they count as duplicates.
-        let mut new = routed
+    fn partition_warning(&self, routed: &[RoutedRecord]) -> Option<String> {
+        // Records from before partitions were added need no warning. A resync has sent their result,
+        // so they count as duplicates.
+        routed
             .iter()
-            .filter(|it| !matches!(it.outcome, Ok(Outcome::Duplicate) | Err(_)));
-        new.find_map(|RoutedRecord { record, .. }| {
-            let key = record.key.as_ref()?;
-            let position = LogPosition {
-                partition: record.ticket.partition(),
-                offset: record.ticket.offset(),
-                timestamp: record.timestamp,
-            };
-            (position.partition != partition_of_key(key, self.first.span.offsets.len()))
-                .then(|| unexpected_partition(&String::from_utf8_lossy(key), position))
-        })
+            .filter(|routed| !matches!(routed.outcome, Ok(Outcome::Duplicate) | Err(_)))
+            .find_map(|RoutedRecord { record, .. }| {
+                let key = record.key.as_ref()?;
+                let position = LogPosition {
+                    partition: record.ticket.partition(),
+                    offset: record.ticket.offset(),
+                    timestamp: record.timestamp,
+                };
+                (position.partition != partition_of_key(key, self.first.span.offsets.len()))
+                    .then(|| unexpected_partition(&String::from_utf8_lossy(key), position))
+            })
     }
 
     /// Returns what becomes of the records that can be routed, and the records that must wait. Blocks.
@@ -105,7 +114,7 @@ impl RouterRun {
     ) -> Result<(Vec<RoutedRecord>, Vec<IncomingRecord>), Fault> {
         // The source reports a partition before its first record, and a gap before the record after it.
         let mut partitions = self.share.all();
-        let mut all = Vec::new();
+        let mut routed_records = Vec::new();
         let mut waiting = Vec::new();
         for record in records {
             let offset = record.ticket.offset();
@@ -130,7 +139,7 @@ impl RouterRun {
                 copies: Vec::new(),
                 record,
             };
-            // A resync stands for earlier records.
+            // A resync has already sent the result of all earlier records.
             if offset >= partition.next {
                 let change = self.decode(&routed.record);
                 if let Some(Ok(change)) = &change
@@ -147,9 +156,9 @@ impl RouterRun {
                     None => {}
                 }
             }
-            all.push(routed);
+            routed_records.push(routed);
         }
-        Ok((all, waiting))
+        Ok((routed_records, waiting))
     }
 
     /// Applies the ordering rule to a change of the source. Blocks.
@@ -157,10 +166,10 @@ impl RouterRun {
         &self,
         features: &mut FeatureRoutes,
         change: &RecordedChange,
-    ) -> Result<Result<Destinations, Ruling>, Fault> {
+    ) -> Result<RouteDecision, Fault> {
         let areas = self.regions.touched_by(&change.envelope);
-        features.judge(&change.envelope, change.position, &areas, |it| {
-            self.refresh(it)
+        features.judge(&change.envelope, change.position, &areas, |forgotten| {
+            self.refresh(forgotten)
         })
     }
 
@@ -174,7 +183,7 @@ impl RouterRun {
     /// Returns the change of a record, unless it has none.
     fn decode(&self, record: &IncomingRecord) -> Option<Result<RecordedChange, Fault>> {
         let topic = self.router.source.connection.topic_name();
-        let decoded = RecordedChange::of(topic, &stored(record))?;
+        let decoded = RecordedChange::of(topic, &to_stored(record))?;
         match &record.defect {
             Some(defect) => Some(Err(defect.fault.clone())),
             None => Some(decoded),
@@ -188,10 +197,11 @@ impl RouterRun {
         routed: &mut RoutedRecord,
     ) -> Result<(), Fault> {
         routed.outcome = Ok(match self.judge(features, &change)? {
-            Err(Ruling::Loses) => Outcome::Stale,
-            Err(_) => Outcome::Duplicate,
-            Ok(destinations) => {
-                routed.copies = copies_of(&stored(&routed.record), change.envelope, &destinations);
+            RouteDecision::Skip(Ruling::Loses) => Outcome::Stale,
+            RouteDecision::Skip(_) => Outcome::Duplicate,
+            RouteDecision::Send(destinations) => {
+                routed.copies =
+                    copies_of(&to_stored(&routed.record), change.envelope, &destinations);
                 if !destinations.areas.is_empty() {
                     Outcome::Applied
                 } else if destinations.left.is_empty() {
@@ -211,22 +221,24 @@ impl RouterRun {
             topic: self.router.source.connection.topic_name().into(),
             partition: record.ticket.partition(),
             offset,
-            first_offset: defect.map_or(offset, |it| it.first_offset),
+            first_offset: defect.map_or(offset, |defect| defect.first_offset),
             timestamp_ms: record.timestamp.map(Timestamp::as_millis),
         };
         telemetry::dead_lettered(fault, &origin.topic, origin.partition, offset);
+
         let letter = OutgoingRecord {
             key: record.key.clone(),
             value: record.value.clone(),
             headers: record.headers.clone(),
         };
-        let missing = defect.and_then(|it| it.value);
+        let missing_value = defect.and_then(|defect| defect.value);
         let letters = &self.router.dead_letters;
-        let failed = fault.clone().into();
+        let failure = fault.clone().into();
+
         let mut failures = 0;
         loop {
             match letters
-                .set_aside(letter.clone(), missing, &origin, &failed)
+                .set_aside(letter.clone(), missing_value, &origin, &failure)
                 .await
             {
                 Err(fault) if self.router.outlives(&fault, failures) => {
@@ -241,34 +253,37 @@ impl RouterRun {
     async fn commit(self: &Arc<Self>, records: Vec<RoutedRecord>) -> Result<(), Fault> {
         let run = Arc::clone(self);
         // The tickets end on that thread, so a job that stops meanwhile does not take their offsets back.
-        blocking(move || run.commit_patiently(records)).await
+        blocking(move || run.commit_with_retries(records)).await
     }
 
     /// Repeats a transaction until it is committed, or the run has ended. Leaves out the partitions
     /// that this member loses. Blocks.
-    fn commit_patiently(&self, mut records: Vec<RoutedRecord>) -> Result<(), Fault> {
+    fn commit_with_retries(&self, mut records: Vec<RoutedRecord>) -> Result<(), Fault> {
         let mut failures = 0;
         loop {
-            records.retain(|it| !it.is_revoked());
+            records.retain(|routed| !routed.is_revoked());
             let progress = progress_of(&records);
             // The tickets end unfinished, so the next run reads these records again.
             let is_given_up = failures > 0 && self.has_ended.load(Ordering::Acquire);
             if progress.is_empty() || is_given_up {
                 return Ok(());
             }
-            let copies = records.iter().flat_map(|it| &it.copies);
-            let committed = match failures {
-                0 => Ok(false),
-                _ => self.is_committed(&progress),
+
+            let copies = records.iter().flat_map(|routed| &routed.copies);
+            let committed = if failures == 0 {
+                Ok(false)
+            } else {
+                self.is_committed(&progress)
             };
             let written = match committed {
                 Ok(false) => self.write(copies, &progress),
-                known => known.map(drop),
+                result => result.map(drop),
             };
             let Err(fault) = written else {
                 self.share.advance_to(&progress);
                 break;
             };
+
             failures += 1;
             if !self.router.outlives(&fault, failures) {
                 return Err(fault);
@@ -276,6 +291,7 @@ impl RouterRun {
             telemetry::retried("commit a transaction", &fault, failures);
             std::thread::sleep(pause(failures, &RetrySettings::default()));
         }
+
         let counters = &self.router.counters;
         for routed in records {
             counters.received.fetch_add(1, Ordering::Relaxed);
@@ -290,15 +306,15 @@ impl RouterRun {
         // A new producer ends the transaction of the last one.
         self.router.writer.ensure_connected()?;
         let committed = self.router.commits.offsets()?;
-        let is_reached = |wanted: &PartitionProgress| {
-            let offset = committed.get(&wanted.partition);
-            offset.is_some_and(|offset| offset.next >= wanted.next)
-        };
-        Ok(progress.iter().all(is_reached))
+        Ok(progress.iter().all(|wanted| {
+            committed
+                .get(&wanted.partition)
+                .is_some_and(|offset| offset.next >= wanted.next)
+        }))
     }
 }
 
-fn stored(record: &IncomingRecord) -> StoredRecord {
+fn to_stored(record: &IncomingRecord) -> StoredRecord {
     StoredRecord {
         partition: record.ticket.partition(),
         offset: record.ticket.offset(),
@@ -310,13 +326,18 @@ fn stored(record: &IncomingRecord) -> StoredRecord {
 }
 
 fn progress_of(records: &[RoutedRecord]) -> Vec<PartitionProgress> {
-    let last = BTreeMap::from_iter(records.iter().map(|it| (it.record.ticket.partition(), it)));
-    let progress = |(partition, last): (i32, &RoutedRecord)| PartitionProgress {
-        partition,
-        next: last.next,
-        assignment: Arc::clone(last.record.ticket.assignment()),
-    };
-    last.into_iter().map(progress).collect()
+    let last_records: BTreeMap<_, _> = records
+        .iter()
+        .map(|routed| (routed.record.ticket.partition(), routed))
+        .collect();
+    last_records
+        .into_iter()
+        .map(|(partition, last)| PartitionProgress {
+            partition,
+            next: last.next,
+            assignment: Arc::clone(last.record.ticket.assignment()),
+        })
+        .collect()
 }
 
 /// Returns what the regional topics get for a change that wins.
@@ -332,6 +353,7 @@ pub(super) fn copies_of(
         let suffix = format!("route-{}-{}", record.partition, record.offset);
         envelope.event_id = derived_id(&envelope.event_id, &suffix);
     }
+
     let id = &envelope.feature_id;
     let copy = || {
         if destinations.needs_no_version || destinations.needs_new_id {
@@ -340,23 +362,32 @@ pub(super) fn copies_of(
         OutgoingRecord {
             key: Some(id.clone().into()),
             // The event id of a tombstone comes from its position, which is another in the regional topic.
-            value: (record.value.clone()).or_else(|| Some(envelope.encode().into())),
+            value: record
+                .value
+                .clone()
+                .or_else(|| Some(envelope.encode().into())),
             headers: record.headers.clone(),
         }
     };
-    let removal = || match envelope.content {
-        Content::Deleted => copy(),
-        _ => record_of(&Envelope {
-            version: envelope.version,
-            occurred_at: envelope.occurred_at,
-            ..Envelope::deleted(id, &envelope.event_id)
-        }),
-    };
-    let reopen_id = || derived_id(&envelope.event_id, "reopen");
-    let reopening = || record_of(&Envelope::deleted(id, reopen_id()));
+
     let mut copies = Vec::new();
-    copies.extend(destinations.left.iter().map(|it| (*it, removal())));
-    copies.extend(destinations.reopened.iter().map(|it| (*it, reopening())));
-    copies.extend(destinations.areas.iter().map(|it| (*it, copy())));
+    for &region in &destinations.left {
+        let removal = match envelope.content {
+            Content::Deleted => copy(),
+            _ => record_of(&Envelope {
+                version: envelope.version,
+                occurred_at: envelope.occurred_at,
+                ..Envelope::deleted(id, &envelope.event_id)
+            }),
+        };
+        copies.push((region, removal));
+    }
+    for &region in &destinations.reopened {
+        let deletion = Envelope::deleted(id, derived_id(&envelope.event_id, "reopen"));
+        copies.push((region, record_of(&deletion)));
+    }
+    for &region in &destinations.areas {
+        copies.push((region, copy()));
+    }
     copies
 }

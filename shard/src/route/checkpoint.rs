@@ -20,16 +20,18 @@ pub(super) struct RouteCheckpoint {
 }
 
 impl RouteCheckpoint {
-    /// Returns the checkpoint of a partition for which all topics except some are right.
+    /// Returns the checkpoint of a partition whose changes all topics have, except the `outdated` ones.
     pub(super) fn new(
         source: &CurrentState,
         from: LogPoint,
         regions: &RegionalTopics,
         outdated: &BTreeSet<RegionNumber>,
     ) -> Self {
-        let numbered = regions.numbers().zip(&regions.topics);
-        let right = numbered.filter(|it| !outdated.contains(&it.0));
-        let marks = right.map(|(_, it)| (it.name.clone(), it.mark.clone()));
+        let marks = regions
+            .numbers()
+            .zip(&regions.topics)
+            .filter(|(number, _)| !outdated.contains(number))
+            .map(|(_, topic)| (topic.name.clone(), topic.mark.clone()));
         Self {
             basis: source.resync_basis(),
             from,
@@ -44,12 +46,13 @@ impl RouteCheckpoint {
         file: &StoredJson<Self>,
     ) -> Result<bool, Fault> {
         let mut is_own = false;
-        let replace = |stored: Option<Self>| {
+        file.update(|stored| {
             // It can be there already, if the answer to an earlier attempt was lost.
             is_own = [known, Some(self)].contains(&stored.as_ref());
             Ok(is_own.then(|| self.clone()))
-        };
-        file.update(replace).await?.map(|()| is_own)
+        })
+        .await??;
+        Ok(is_own)
     }
 
     /// Returns whether it was written for this state of the source.
@@ -63,11 +66,14 @@ impl RouteCheckpoint {
         self.from != LogPoint::Origin && self.marks.len() == regions.topics.len()
     }
 
-    /// Returns the topics that it does not vouch for.
+    /// Returns the topics that need a resync, because it does not list them with their current mark.
     pub(super) fn outdated(&self, regions: &RegionalTopics) -> BTreeSet<RegionNumber> {
-        let numbered = regions.numbers().zip(&regions.topics);
-        let outdated = numbered.filter(|(_, it)| self.marks.get(&it.name) != Some(&it.mark));
-        outdated.map(|it| it.0).collect()
+        regions
+            .numbers()
+            .zip(&regions.topics)
+            .filter(|(_, topic)| self.marks.get(&topic.name) != Some(&topic.mark))
+            .map(|(number, _)| number)
+            .collect()
     }
 }
 

@@ -31,9 +31,11 @@ impl RouteSource {
                 _ => return Ok(()),
             }
         }
-        let topics = resynced.iter().map(|it| &regions.topics[usize::from(*it)]);
-        let writing = Vec::from_iter(topics.map(|it| self.record_enlargement(it)));
-        for_topics(writing).await.map(drop)
+
+        let writes = resynced
+            .iter()
+            .map(|number| self.record_enlargement(regions.topic(*number)));
+        for_topics(writes.collect()).await.map(drop)
     }
 
     async fn record_enlargement(&self, topic: &RegionalTopic) -> Result<(), Fault> {
@@ -55,6 +57,6 @@ impl RouteSource {
             Err(fault) if fault.kind == FaultKind::Corrupt => None,
             stored => stored?,
         };
-        Ok(stored.filter(|it| it.is_growing() && it.has_same_route(&topic.record)))
+        Ok(stored.filter(|record| record.is_growing() && record.has_same_route(&topic.record)))
     }
 }

@@ -36,6 +36,14 @@ pub(super) struct Destinations {
     pub(super) needs_new_id: bool,
 }
 
+/// What the ordering rule makes of a change.
+pub(super) enum RouteDecision {
+    /// The change wins.
+    Send(Destinations),
+    /// The change is stale or repeated, and goes nowhere.
+    Skip(Ruling),
+}
+
 #[derive(Debug)]
 pub(super) struct FeatureRoutes {
     routes: SlotFile,
@@ -60,7 +68,7 @@ impl FeatureRoutes {
         })
     }
 
-    /// Applies the ordering rule to an event that touches some areas. Returns the ruling if it does not win.
+    /// Applies the ordering rule to an event that touches some areas.
     /// `refresh` lists the snapshots of the source again.
     pub(super) fn judge(
         &mut self,
@@ -68,14 +76,14 @@ impl FeatureRoutes {
         position: LogPosition,
         areas: &[RegionNumber],
         refresh: impl FnOnce(&mut ForgottenDeletions) -> Result<(), Fault>,
-    ) -> Result<Result<Destinations, Ruling>, Fault> {
+    ) -> Result<RouteDecision, Fault> {
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
         let record = JournalEntry {
             history: FeatureHistory::after(None, arrival),
             position,
             is_deletion: envelope.content == Content::Deleted,
             is_near: !areas.is_empty(),
-            is_fresh: false,
+            postdates_snapshot: false,
             folded_to: None,
         };
         self.judge_record(&envelope.feature_id, record, arrival, areas, refresh)
@@ -101,31 +109,37 @@ impl FeatureRoutes {
         arrival: Arrival,
         areas: &[RegionNumber],
         refresh: impl FnOnce(&mut ForgottenDeletions) -> Result<(), Fault>,
-    ) -> Result<Result<Destinations, Ruling>, Fault> {
+    ) -> Result<RouteDecision, Fault> {
         let position = record.position;
-        let (mut before, had) = self.get(id)?.unzip();
-        let had = had.unwrap_or_default();
-        let mut dropped = before.take_if(|it| it.is_forgotten(&mut self.forgotten, position));
+        let (mut before, old_areas) = self.get(id)?.unzip();
+        let old_areas = old_areas.unwrap_or_default();
+        let mut forgotten_deletion =
+            before.take_if(|change| change.is_forgotten(&mut self.forgotten, position));
         if self.forgotten.waiting.is_some() {
             refresh(&mut self.forgotten)?;
-            dropped = before.take_if(|it| it.is_forgotten(&mut self.forgotten, position));
+            forgotten_deletion =
+                before.take_if(|change| change.is_forgotten(&mut self.forgotten, position));
         }
         // The source has forgotten version 5 with its deletion, so version 3 wins. A region has other
         // snapshots, and can still remember both.
-        if let Some(deletion) = dropped {
+        if let Some(deletion) = forgotten_deletion {
             self.pasts.lock().add(id, &deletion.history, None)?;
         }
+
         // A loser goes nowhere: a region that has not seen version 9 far away would accept version 4.
         match record.ruling(before.as_ref(), position) {
             Ruling::Wins => {}
-            ruling => return Ok(Err(ruling)),
+            ruling => return Ok(RouteDecision::Skip(ruling)),
         }
-        let highest = before.as_ref().and_then(|it| it.history.versions.highest);
+
+        let highest = before
+            .as_ref()
+            .and_then(|change| change.history.versions.highest);
         let past = self.pasts.lock().get(id)?;
         let mut destinations = Destinations {
             areas: areas.to_vec(),
             // The envelope does not say where the feature was, so only this table knows who has it.
-            left: without(&had, areas),
+            left: without(&old_areas, areas),
             reopened: Vec::new(),
             // A region that remembers version 5 would ignore version 3, but no change without one.
             needs_no_version: past.hides(arrival.version, highest),
@@ -136,12 +150,13 @@ impl FeatureRoutes {
         // it, because the deletion had no version. The west has only seen a removal with version 6, so
         // it first needs such a deletion too.
         if highest.is_some() && arrival.version == highest && !destinations.needs_no_version {
-            destinations.reopened = without(areas, &had);
+            destinations.reopened = without(areas, &old_areas);
         }
+
         if let Some(last) = record.onto(before) {
             self.set(id, &last, areas)?;
         }
-        Ok(Ok(destinations))
+        Ok(RouteDecision::Send(destinations))
     }
 
     /// Records what the entry of a regional topic remembers beyond the source.
@@ -161,8 +176,13 @@ impl FeatureRoutes {
             return Ok(None);
         };
         let (entry, rest) = JournalEntry::from_bytes(&bytes);
-        let areas = rest.as_chunks().0.iter().copied();
-        let areas = areas.map(RegionNumber::from_le_bytes).collect();
+        let areas = rest
+            .as_chunks()
+            .0
+            .iter()
+            .copied()
+            .map(RegionNumber::from_le_bytes)
+            .collect();
         Ok(Some((entry, areas)))
     }
 
@@ -174,15 +194,18 @@ impl FeatureRoutes {
 
     fn set(&mut self, id: &str, entry: &JournalEntry, areas: &[RegionNumber]) -> Result<(), Fault> {
         let mut bytes = entry.to_bytes();
-        bytes.extend(areas.iter().flat_map(|it| it.to_le_bytes()));
+        bytes.extend(areas.iter().flat_map(|area| area.to_le_bytes()));
         self.routes.set(id, bytes)
     }
 }
 
 /// Returns the areas that a sorted list lacks.
 fn without(areas: &[RegionNumber], others: &[RegionNumber]) -> Vec<RegionNumber> {
-    let is_missing = |it: &RegionNumber| others.binary_search(it).is_err();
-    areas.iter().copied().filter(is_missing).collect()
+    areas
+        .iter()
+        .copied()
+        .filter(|area| others.binary_search(area).is_err())
+        .collect()
 }
 
 #[cfg(test)]
@@ -212,10 +235,13 @@ mod tests {
             offset,
             timestamp: Some(Timestamp::from_millis(1)),
         };
-        let judged = routes
+        let decision = routes
             .judge(&envelope, position, areas, |_| Ok(()))
             .unwrap();
-        judged.map(|it| [it.left, it.reopened])
+        match decision {
+            RouteDecision::Send(destinations) => Ok([destinations.left, destinations.reopened]),
+            RouteDecision::Skip(ruling) => Err(ruling),
+        }
     }
 
     #[test]

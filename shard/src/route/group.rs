@@ -11,11 +11,11 @@ use geoclaim_common::{Fault, Setting, kafka::CommittedOffset, telemetry};
 use super::router::{Router, RouterRun};
 use crate::{state::route::offset_label, topics::blocking};
 
-/// Time between two looks at the offsets of the group.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two polls of the offsets of the group.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of looks between two warnings of an offset that no router takes over.
-const LOOKS_PER_WARNING: u32 = 12;
+/// Number of polls between two warnings of an offset that no router takes over.
+const POLLS_PER_WARNING: u32 = 12;
 
 /// Returns the offsets without their labels.
 pub(super) fn next_offsets(committed: &BTreeMap<i32, CommittedOffset>) -> BTreeMap<i32, i64> {
@@ -67,25 +67,27 @@ impl RouterRun {
     /// foreign gets a warning, because the router that has its partition may be about to resync it.
     pub(super) async fn group_shared(&self) -> Fault {
         let mut before: Option<BTreeMap<i32, CommittedOffset>> = None;
-        let mut looks = 0;
+        let mut polls = 0;
         loop {
             match self.router.foreign_offsets().await {
-                Ok(now) => {
+                Ok(offsets) => {
                     if let Some(before) = &before
-                        && let Some((id, _)) =
-                            now.iter().find(|(id, at)| before.get(id) != Some(at))
+                        && let Some((id, _)) = offsets
+                            .iter()
+                            .find(|(id, offset)| before.get(id) != Some(offset))
                     {
                         return self.router.refusal_of_group(*id);
                     }
-                    looks += 1;
-                    if looks % LOOKS_PER_WARNING == 0 {
-                        self.warn_of_other_owner(&now);
+
+                    polls += 1;
+                    if polls % POLLS_PER_WARNING == 0 {
+                        self.warn_of_other_owner(&offsets);
                     }
-                    before = Some(now);
+                    before = Some(offsets);
                 }
                 Err(fault) => telemetry::minor_failure("read the offsets of the group", &fault),
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

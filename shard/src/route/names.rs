@@ -11,7 +11,7 @@ use crate::{Connection, topics::default_dead_letters};
 pub(crate) const PLACEHOLDER: &str = "{area}";
 
 /// Maximum number of areas.
-const MOST_AREAS: usize = 10_000;
+const MAX_AREAS: usize = 10_000;
 
 /// Maximum length of the name of a topic in Kafka.
 const NAME_BYTES: usize = 249;
@@ -26,13 +26,14 @@ pub(crate) fn topics_of(
     areas: &AreaSet,
 ) -> Result<Vec<String>, Fault> {
     let ids = areas.all().ids();
-    if ids.is_empty() || ids.len() > MOST_AREAS {
+    if ids.is_empty() || ids.len() > MAX_AREAS {
         return Err(Fault::configuration(format!(
-            "cannot route to {} areas: each needs a topic; hint: give 1 to {MOST_AREAS}",
+            "cannot route to {} areas: each needs a topic; hint: give 1 to {MAX_AREAS}",
             ids.len()
         )));
     }
-    let mut taken = HashMap::from([
+
+    let mut topic_users = HashMap::from([
         (folded(source.topic_name()), "the input".to_owned()),
         (
             folded(&source.dead_letter_topic_name()),
@@ -49,8 +50,11 @@ pub(crate) fn topics_of(
             );
             Fault::configuration(detail).about(Setting::Sink)
         };
-        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
-        if !topic.chars().all(is_allowed) || matches!(&*topic, "" | "." | "..") {
+
+        let has_legal_characters = topic
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "._-".contains(character));
+        if !has_legal_characters || matches!(&*topic, "" | "." | "..") {
             return Err(cannot(
                 "a topic can have only the letters a to z and A to Z, digits, '.', '_' and '-'"
                     .to_owned(),
@@ -61,11 +65,12 @@ pub(crate) fn topics_of(
                 "the topic of its dead letters would have more than {NAME_BYTES} characters"
             )));
         }
+
         for (name, user) in [
             (&topic, format!("the area {id:?}")),
             (&letters, format!("the dead letters of the area {id:?}")),
         ] {
-            if let Some(other) = taken.insert(folded(name), user) {
+            if let Some(other) = topic_users.insert(folded(name), user) {
                 return Err(cannot(format!(
                     "{name} collides with the topic for {other}, where case, '.' and '_' make no difference"
                 )));
@@ -89,9 +94,9 @@ mod tests {
     use super::*;
 
     fn topics(pattern: &str, ids: &[&str]) -> Result<Vec<String>, String> {
-        let areas = ids.iter().map(|it| Area::from_bbox(*it, &Bbox::WORLD));
+        let areas = ids.iter().map(|id| Area::from_bbox(*id, &Bbox::WORLD));
         let source = Connection::kafka("localhost:1", "world", "store");
-        topics_of(&source, pattern, &AreaSet::new(areas.collect())).map_err(|it| it.detail)
+        topics_of(&source, pattern, &AreaSet::new(areas.collect())).map_err(|fault| fault.detail)
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::{
 const PASTS_BYTES: usize = 8 << 20;
 
 /// Number of events that are kept for one feature.
-const MOST_EVENTS: usize = 4 * EARLIER_EVENTS;
+const MAX_EVENTS: usize = 4 * EARLIER_EVENTS;
 
 pub(super) type SharedPasts = Arc<Mutex<RegionalPasts>>;
 
@@ -56,8 +56,10 @@ impl RegionalPasts {
 
     pub(super) fn get(&mut self, id: &str) -> Result<RegionalPast, Fault> {
         let bytes = self.features.get(id)?;
-        let past = bytes.as_deref().map(RegionalPast::from_bytes);
-        Ok(past.unwrap_or_default())
+        Ok(bytes
+            .as_deref()
+            .map(RegionalPast::from_bytes)
+            .unwrap_or_default())
     }
 
     pub(super) fn add(
@@ -82,9 +84,9 @@ impl RegionalPasts {
         entry: &StateEntry,
         routed: &BTreeMap<i32, i64>,
     ) -> Result<(), Fault> {
-        let at = entry.position;
+        let position = entry.position;
         // A deletion from before a recreation of the source has no partition.
-        if at.partition < 0 || routed.get(&at.partition) > Some(&at.offset) {
+        if position.partition < 0 || routed.get(&position.partition) > Some(&position.offset) {
             self.add(&entry.feature_id, &entry.history(), None)?;
         }
         Ok(())
@@ -119,7 +121,7 @@ impl RegionalPast {
                 self.events.push(event);
             }
         }
-        let surplus = self.events.len().saturating_sub(MOST_EVENTS);
+        let surplus = self.events.len().saturating_sub(MAX_EVENTS);
         self.events.drain(..surplus);
     }
 

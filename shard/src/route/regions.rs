@@ -35,7 +35,7 @@ const TOPICS_AT_ONCE: usize = 16;
 const ADDED_BYTES: usize = 4 << 10;
 
 /// Least record size of a regional topic. A batch of small records can be nearly this large.
-const LEAST_BYTES: usize = 1 << 20;
+const MIN_RECORD_BYTES: usize = 1 << 20;
 
 /// Number of areas up to which a new topic gets the partitions of the source. Each partition costs
 /// a request and a marker in each transaction.
@@ -68,7 +68,7 @@ struct CheckedTopic {
     is_created: bool,
     is_empty: bool,
     state: CurrentState,
-    earlier: Option<RouteRecord>,
+    stored_record: Option<RouteRecord>,
 }
 
 #[derive(Debug)]
@@ -104,22 +104,30 @@ impl RegionalTopics {
             None if has_many => 1,
             None => source.facts.partitions,
         };
-        // All before the first record is written, so that a refusal changes nothing for the running members.
-        let checking = Vec::from_iter(
-            names
-                .iter()
-                .map(|it| source.check_topic(it.clone(), partitions)),
-        );
-        let checked = for_topics(checking).await?;
-        if has_many && source.partitions.is_none() && checked.iter().any(|it| it.is_created) {
+
+        // Check all topics before any is registered, so that a refusal changes nothing for the running members.
+        let checks = names
+            .iter()
+            .map(|name| source.check_topic(name.clone(), partitions));
+        let checked_topics = for_topics(checks.collect()).await?;
+        if has_many
+            && source.partitions.is_none()
+            && checked_topics.iter().any(|topic| topic.is_created)
+        {
             source.warn(Setting::RegionalPartitions.after(format!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
         }
-        let each = checked.into_iter().zip(areas.all().areas());
-        let opening = Vec::from_iter(each.map(|(topic, area)| source.open_topic(topic, area)));
-        let mut topics = for_topics(opening).await?;
+
+        let opening = checked_topics
+            .into_iter()
+            .zip(areas.all().areas())
+            .map(|(topic, area)| source.open_topic(topic, area));
+        let mut topics = for_topics(opening.collect()).await?;
         if routed.has_margin {
-            topics.iter_mut().for_each(|it| it.mark += " with a margin");
+            for topic in &mut topics {
+                topic.mark += " with a margin";
+            }
         }
+
         source.retire_others(&names).await?;
         Ok(Self {
             areas,
@@ -128,8 +136,12 @@ impl RegionalTopics {
         })
     }
 
+    pub(super) fn topic(&self, number: RegionNumber) -> &RegionalTopic {
+        &self.topics[usize::from(number)]
+    }
+
     pub(super) fn name(&self, number: RegionNumber) -> &str {
-        &self.topics[usize::from(number)].name
+        &self.topic(number).name
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = RegionNumber> + use<> {
@@ -138,21 +150,26 @@ impl RegionalTopics {
 
     /// Returns the areas that the feature of an envelope may touch, in rising order.
     pub(super) fn touched_by(&self, envelope: &Envelope) -> Vec<RegionNumber> {
+        if envelope.content == Content::Deleted {
+            return Vec::new();
+        }
+
         let index = self.areas.all();
-        let places: BTreeSet<usize> = match envelope.cover() {
-            _ if envelope.content == Content::Deleted => return Vec::new(),
+        let numbers: BTreeSet<usize> = match envelope.cover() {
             Ok(None) if envelope.vertex_count == Some(0) => return Vec::new(),
             // Only the body can tell, and the consumers fetch that.
             Ok(None) | Err(_) => return self.numbers().collect(),
             Ok(Some(cover)) if self.has_margin => {
                 let boxes = cover.bbox().planar().chain(cover.bbox().aliases());
-                boxes.flat_map(|it| index.near(with_margin(it))).collect()
+                boxes
+                    .flat_map(|bbox| index.near(with_margin(bbox)))
+                    .collect()
             }
             Ok(Some(cover)) => index.near_cover(&cover),
         };
-        places
+        numbers
             .into_iter()
-            .filter_map(|it| it.try_into().ok())
+            .filter_map(|number| number.try_into().ok())
             .collect()
     }
 }
@@ -171,8 +188,10 @@ fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
 pub(super) async fn for_topics<T>(
     work: Vec<impl Future<Output = Result<T, Fault>>>,
 ) -> Result<Vec<T>, Fault> {
-    let results = stream::iter(work).buffered(TOPICS_AT_ONCE);
-    results.try_collect().await
+    stream::iter(work)
+        .buffered(TOPICS_AT_ONCE)
+        .try_collect()
+        .await
 }
 
 impl RouteSource {
@@ -188,9 +207,9 @@ impl RouteSource {
 
     /// Returns the state of an open topic, whose span can lack the settings.
     pub(super) async fn state_again(&self, topic: &RegionalTopic) -> Result<CurrentState, Fault> {
-        let mut known = topic.last_state.lock().clone();
-        let list = known.snapshots.list().await;
-        if !list.is_ok_and(|it| it.numbers == known.list.numbers) {
+        let mut state = topic.last_state.lock().clone();
+        let list = state.snapshots.list().await;
+        if !list.is_ok_and(|list| list.numbers == state.list.numbers) {
             let newer = self.state_of(&topic.name).await?;
             // After a refused listing, no snapshot would ever be due again.
             if newer.is_kept() {
@@ -198,8 +217,8 @@ impl RouteSource {
             }
             return Ok(newer);
         }
-        known.span = self.span_without_settings(&topic.name).await?;
-        Ok(known)
+        state.span = self.span_without_settings(&topic.name).await?;
+        Ok(state)
     }
 
     /// Returns the id and the offsets of a topic. Its settings would be most of the answer.
@@ -212,7 +231,8 @@ impl RouteSource {
     async fn check_topic(&self, name: String, partitions: usize) -> Result<CheckedTopic, Fault> {
         let source = self.connection.topic_name();
         let mut is_created = false;
-        // Before the record, because another member writes that before its first envelope.
+        // Read the state before the route record. Another member writes that record before its first
+        // envelope, so a topic that it has filled is never seen without one.
         let mut state = self.state_of(&name).await;
         if state.is_err() {
             // Any other cause than a missing topic shows again.
@@ -220,34 +240,41 @@ impl RouteSource {
             state = self.state_of(&name).await;
         }
         let state = state?;
-        let needed = self.record_bytes();
-        if let Some(bytes) = state.span.max_message_bytes.filter(|it| *it < needed) {
+
+        let needed_bytes = self.record_bytes();
+        if let Some(bytes) = state.span.max_message_bytes
+            && bytes < needed_bytes
+        {
             let cause = format!(
                 "it takes records of only {bytes} bytes; hint: set its max.message.bytes to {}",
-                needed + ADDED_BYTES
+                needed_bytes + ADDED_BYTES
             );
             return Err(refusal(&name, &cause));
         }
+
         let is_empty = state.span.ends().values().all(|end| *end == 0);
-        let has_fed = |it: &RouteRecord| {
-            state.span.has_id(&it.topic_id) || (it.source == source && !it.is_retired)
+        let has_filled_topic = |record: &RouteRecord| {
+            state.span.has_id(&record.topic_id) || (record.source == source && !record.is_retired)
         };
-        let earlier = match RouteRecord::read(&self.store, &name).await {
+        let stored_record = match RouteRecord::read(&self.store, &name).await {
             Err(fault) if fault.kind == FaultKind::Corrupt => None,
-            Ok(found) if !is_empty && !found.as_ref().is_some_and(has_fed) => {
+            Ok(record) if !is_empty && !record.as_ref().is_some_and(has_filled_topic) => {
                 let cause = "it has records that no router of this store has written, and would lose their features; hint: delete it, or name other topics";
                 return Err(refusal(&name, cause));
             }
-            earlier => earlier?,
+            stored_record => stored_record?,
         };
-        let is_foreign = |it: &&RouteRecord| it.source != source && state.span.has_id(&it.topic_id);
-        if let Some(other) = earlier.as_ref().filter(is_foreign) {
+        if let Some(other) = &stored_record
+            && other.source != source
+            && state.span.has_id(&other.topic_id)
+        {
             let cause = format!(
                 "it has the features of topic {}; hint: delete it, or name other topics",
                 other.source
             );
             return Err(refusal(&name, &cause));
         }
+
         let can_keep_state = if state.is_kept() {
             state.is_complete() || !state.span.is_trimmed()
         } else {
@@ -266,27 +293,33 @@ impl RouteSource {
         if !state.span.is_kept_forever {
             self.warn(format!("the broker may delete records of topic {name} that no snapshot has; check that its retention.ms and retention.bytes are -1"));
         }
+
         Ok(CheckedTopic {
             name,
             is_created,
             is_empty,
             state,
-            earlier,
+            stored_record,
         })
     }
 
     async fn open_topic(&self, topic: CheckedTopic, area: Area) -> Result<RegionalTopic, Fault> {
-        let name = topic.name;
-        let earlier = topic.earlier;
-        let is_empty = topic.is_empty;
+        let CheckedTopic {
+            name,
+            stored_record,
+            is_empty,
+            state,
+            ..
+        } = topic;
         add_topic(
             &self.store,
             &listed_name(&name, self.facts.cluster.as_deref()),
         )
         .await?;
-        let mut state = topic.state.begin().await?;
+        let mut state = state.begin().await?;
         // Its snapshots are those of the old topic. Its whole log replaces them, and a resync adds the rest.
         let is_recreated = !state.is_complete();
+
         let record = RouteRecord {
             source: self.connection.topic_name().to_owned(),
             pattern: self.pattern.clone(),
@@ -299,12 +332,14 @@ impl RouteSource {
             enlarged_at: BTreeMap::new(),
         };
         let digest = area.digest();
-        let still_holds = |it: &RouteRecord| !is_recreated && state.span.has_id(&it.topic_id);
-        let last = earlier.clone().filter(still_holds);
+        let last = stored_record
+            .clone()
+            .filter(|record| !is_recreated && state.span.has_id(&record.topic_id));
         let record = blocking(move || Ok(record.after(last, area))).await?;
-        if earlier.as_ref() != Some(&record) {
+
+        if stored_record.as_ref() != Some(&record) {
             // Another group can have been ahead of this one.
-            if !is_empty && earlier.is_none_or(|it| it.group != self.group) {
+            if !is_empty && stored_record.is_none_or(|record| record.group != self.group) {
                 self.delete_checkpoints().await?;
             }
             record.write(&self.store, &name).await?;
@@ -315,6 +350,7 @@ impl RouteSource {
             job.declare_complete().run_in(&self.store, true).await?;
             state = self.state_of(&name).await?;
         }
+
         Ok(RegionalTopic {
             last_state: Mutex::new(state.clone()),
             mark: format!("{digest:016x} {}", state.resync_basis()),
@@ -327,12 +363,11 @@ impl RouteSource {
 
     /// Returns the size of the largest record of the source.
     fn record_bytes(&self) -> usize {
-        let of_input = self
-            .facts
+        self.facts
             .max_message_bytes
-            .unwrap_or(DEFAULT_MESSAGE_BYTES);
-        let readable = of_input.min(self.kafka.receive_bytes());
-        readable.max(LEAST_BYTES)
+            .unwrap_or(DEFAULT_MESSAGE_BYTES)
+            .min(self.kafka.receive_bytes())
+            .max(MIN_RECORD_BYTES)
     }
 
     /// Returns whether the topic was missing.
@@ -346,6 +381,7 @@ impl RouteSource {
                 record_bytes: Some(source.record_bytes() + ADDED_BYTES),
                 retention: TopicRetention::Forever,
             };
+
             let mut is_created = false;
             wanted.ensure(&source.kafka, || {
                 is_created = true;
@@ -386,11 +422,13 @@ impl RouteSource {
 
     /// Returns the topics that the store lists for this source and sink. They can be of an earlier group.
     pub(super) async fn records(&self) -> Result<BTreeMap<String, RouteRecord>, Fault> {
-        let is_own = |it: &RouteRecord| {
-            it.source == self.connection.topic_name() && it.pattern == self.pattern
-        };
-        let all = RouteRecord::all(&self.store).await?.into_iter();
-        Ok(all.filter(|it| is_own(&it.1)).collect())
+        let records = RouteRecord::all(&self.store).await?;
+        Ok(records
+            .into_iter()
+            .filter(|(_, record)| {
+                record.source == self.connection.topic_name() && record.pattern == self.pattern
+            })
+            .collect())
     }
 
     /// Marks the topics of areas that the router has had before. They keep their records.

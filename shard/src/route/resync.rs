@@ -94,12 +94,13 @@ impl RouterResync {
                 "cannot resync the regional topics: the snapshot of the source is gone or damaged; hint: write a new one (geoclaim snapshot)",
             ));
         }
+
         Worker::run(&progress, move |worker| {
-            let wanted = self.wanted(&region, worker)?;
+            let source_rows = self.source_rows(&region, worker)?;
             for (number, target) in targets {
                 let mut topic = ResyncedTopic::new(number, &target, span.offsets.len());
-                let held = StateReader::of_digests(target, worker)?;
-                self.compare(&mut topic, &wanted, &held, &mut features, worker)?;
+                let regional = StateReader::of_digests(target, worker)?;
+                self.compare(&mut topic, &source_rows, &regional, &mut features, worker)?;
                 self.send()?;
                 self.report(topic);
             }
@@ -112,17 +113,25 @@ impl RouterResync {
     /// Returns the areas whose features the topics need; `None` if they need others too.
     fn areas_of(&self, targets: &RegionStates) -> Option<Arc<AreaSet>> {
         let regions = &self.run.regions;
-        let numbered = regions.numbers().zip(regions.areas.all().areas());
-        let chosen = numbered.filter(|it| targets.contains_key(&it.0));
-        (!regions.has_margin).then(|| Arc::new(AreaSet::new(chosen.map(|it| it.1).collect())))
+        if regions.has_margin {
+            return None;
+        }
+
+        let areas = regions
+            .numbers()
+            .zip(regions.areas.all().areas())
+            .filter(|(number, _)| targets.contains_key(number))
+            .map(|(_, area)| area);
+        Some(Arc::new(AreaSet::new(areas.collect())))
     }
 
     /// Returns whether this resync covers a feature in a topic. A change from before a recreation of the source belongs
     /// to the first partition.
     fn covers(&self, feature: &StateEntry, last: LogPosition, number: RegionNumber) -> bool {
         let resyncs = |partition: i32| {
-            let topics = self.outdated.get(&partition.max(0));
-            topics.is_some_and(|it| it.contains(&number))
+            self.outdated
+                .get(&partition.max(0))
+                .is_some_and(|topics| topics.contains(&number))
         };
         let Some(partitions) = self.grown_to else {
             return resyncs(last.partition);
@@ -133,7 +142,7 @@ impl RouterResync {
     }
 
     /// Sorts the features of the source by their areas, and then by their ids.
-    fn wanted(&self, region: &Region, worker: &Worker) -> Result<SortedRows, Fault> {
+    fn source_rows(&self, region: &Region, worker: &Worker) -> Result<SortedRows, Fault> {
         let mut sorter = RowSorter::new(worker);
         worker.begin("features sorted by area");
         region.each_row(worker, |row| {
@@ -152,28 +161,32 @@ impl RouterResync {
     fn compare(
         &mut self,
         topic: &mut ResyncedTopic,
-        wanted: &SortedRows,
-        held: &StateReader,
+        source_rows: &SortedRows,
+        regional: &StateReader,
         features: &mut FeatureRoutes,
         worker: &Worker,
     ) -> Result<(), Fault> {
-        if !held.is_complete() {
+        if !regional.is_complete() {
             return Err(Fault::configuration(format!(
                 "cannot resync topic {}: its state is incomplete; hint: delete it, so that the router creates and fills it anew",
                 self.run.regions.name(topic.number)
             )));
         }
+
         worker.begin("features compared");
         let prefix = format!("{:0NUMBER_DIGITS$}", topic.number);
-        let mut rows = wanted.from(&prefix)?;
-        let mut entries = held.entries(worker)?;
+        let mut rows = source_rows.from(&prefix)?;
+        let mut entries = regional.entries(worker)?;
         let mut entry = entries.next().transpose()?;
         loop {
-            let wanted_id = rows.key().and_then(|it| it.strip_prefix(prefix.as_bytes()));
-            let held_id = entry.as_ref().map(|it| it.feature_id.as_bytes());
-            let Some(order) = first_of(held_id, wanted_id) else {
+            let source_id = rows
+                .key()
+                .and_then(|key| key.strip_prefix(prefix.as_bytes()));
+            let regional_id = entry.as_ref().map(|entry| entry.feature_id.as_bytes());
+            let Some(order) = first_of(regional_id, source_id) else {
                 return Ok(());
             };
+
             let mut before = None;
             if order.is_le() {
                 before = std::mem::replace(&mut entry, entries.next().transpose()?);
@@ -182,11 +195,15 @@ impl RouterResync {
                 features.add_regional(before)?;
             }
             let row = if order.is_ge() { rows.take()? } else { None };
+
             let record = match (before, row) {
                 (before, Some(row)) => topic.upsert(before.as_ref(), row)?,
-                (Some(held), None) if held.content.is_some() => {
-                    let last = features.get(&held.feature_id)?.map(|it| it.0.position);
-                    self.owns(topic, &held, last).then(|| topic.remove(&held))
+                (Some(regional), None) if regional.content.is_some() => {
+                    let last = features
+                        .get(&regional.feature_id)?
+                        .map(|(change, _)| change.position);
+                    self.owns(topic, &regional, last)
+                        .then(|| topic.remove(&regional))
                 }
                 (_, None) => None,
             };
@@ -197,13 +214,18 @@ impl RouterResync {
     }
 
     /// Returns whether the feature of an entry in a regional topic belongs to this resync.
-    fn owns(&self, topic: &ResyncedTopic, held: &StateEntry, last: Option<LogPosition>) -> bool {
+    fn owns(
+        &self,
+        topic: &ResyncedTopic,
+        regional: &StateEntry,
+        last: Option<LogPosition>,
+    ) -> bool {
         // If the source has forgotten its deletion, it belongs to the member that would route its return.
         let last = last.unwrap_or_else(|| LogPosition {
-            partition: partition_of_key(held.feature_id.as_bytes(), topic.source_partitions),
-            ..held.position
+            partition: partition_of_key(regional.feature_id.as_bytes(), topic.source_partitions),
+            ..regional.position
         });
-        self.covers(held, last, topic.number)
+        self.covers(regional, last, topic.number)
     }
 
     fn add(&mut self, record: RegionalRecord) -> Result<(), Fault> {
@@ -225,11 +247,9 @@ impl RouterResync {
     }
 
     fn report(&self, topic: ResyncedTopic) {
-        let notices = &self.run.router.source.notices;
-        let name = self.run.regions.name(topic.number);
         if topic.sent + topic.removed > 0 {
-            notices.give(Notice::RouteRenewed {
-                topic: name.to_owned(),
+            self.run.router.source.notices.give(Notice::RouteRenewed {
+                topic: self.run.regions.name(topic.number).to_owned(),
                 sent: topic.sent,
                 removed: topic.removed,
             });
@@ -256,14 +276,16 @@ impl ResyncedTopic {
         row: FeatureRow,
     ) -> Result<Option<OutgoingRecord>, Fault> {
         let mut envelope = Envelope::decode_shared(&row.envelope)?;
-        if before.is_some_and(|held| held.content == content_of(&envelope)) {
+        if before.is_some_and(|regional| regional.content == content_of(&envelope)) {
             return Ok(None);
         }
+
         let history = before.map(StateEntry::history);
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
-        let is_new = history
-            .as_ref()
-            .map_or(!self.has_forgotten, |it| it.judge(arrival) == Ruling::Wins);
+        let is_new = history.as_ref().map_or(!self.has_forgotten, |history| {
+            history.judge(arrival) == Ruling::Wins
+        });
+
         let mut record = OutgoingRecord {
             key: Some(row.entry.feature_id.into()),
             value: Some(row.envelope),
@@ -271,7 +293,7 @@ impl ResyncedTopic {
         };
         if !is_new {
             envelope.event_id = derived_id(&envelope.event_id, &self.suffix);
-            let versions = history.map(|it| it.versions).unwrap_or_default();
+            let versions = history.map(|history| history.versions).unwrap_or_default();
             if versions.hides(envelope.version) {
                 envelope.version = None;
             }
@@ -282,9 +304,9 @@ impl ResyncedTopic {
     }
 
     /// Returns a removal without a version, so that the feature can come back with its own.
-    pub(super) fn remove(&mut self, held: &StateEntry) -> OutgoingRecord {
+    pub(super) fn remove(&mut self, regional: &StateEntry) -> OutgoingRecord {
         self.removed += 1;
-        let event_id = derived_id(&held.event_id, &self.suffix);
-        record_of(&Envelope::deleted(&held.feature_id, event_id))
+        let event_id = derived_id(&regional.event_id, &self.suffix);
+        record_of(&Envelope::deleted(&regional.feature_id, event_id))
     }
 }

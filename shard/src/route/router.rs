@@ -50,7 +50,7 @@ pub(crate) struct Router {
     pub(crate) progress: StateProgress,
     pub(crate) pulse: RouterPulse,
     /// Whether it has warned of a record in an unexpected partition.
-    pub(crate) has_seen_stray: AtomicBool,
+    pub(crate) has_warned_of_partition: AtomicBool,
     pub(crate) has_end: bool,
 }
 
@@ -61,8 +61,8 @@ pub(crate) struct RouterRun {
     pub(super) regions: RegionalTopics,
     pub(super) share: Arc<RouterShare>,
     pub(super) pasts: SharedPasts,
-    /// See [`Self::is_mixed`].
-    pub(super) is_mixed: AtomicBool,
+    /// See [`Self::needs_shared_routes`].
+    pub(super) needs_shared_routes: AtomicBool,
     /// Held while a batch is routed, and by a takeover that replaces the routes of all partitions.
     pub(super) routing: tokio::sync::Mutex<()>,
     /// The state of the source at the start.
@@ -83,16 +83,22 @@ impl Router {
         let source = &self.source;
         let routed = RoutedAreas::new(&source.group, areas);
         if routed.numbered().next().is_some() {
-            let records = source.records().await?.into_values();
-            routed.check_numbers(&Vec::from_iter(records.map(|it| (it.area, it.polygons))))?;
+            let old_areas: Vec<_> = source
+                .records()
+                .await?
+                .into_values()
+                .map(|record| (record.area, record.polygons))
+                .collect();
+            routed.check_numbers(&old_areas)?;
             source.warn("the ids of areas are their positions in the file, and name their topics; unless you have chosen these numbers, give each area the property id or name, so that an edit cannot renumber it".to_owned());
         }
+
         let run = self.prepare(routed).await?;
         // Only now, so that areas that cannot be routed stop no other member.
-        let replace = |stored: Option<RoutedAreas>| {
-            Ok((stored.as_ref() != Some(&run.areas)).then(|| run.areas.clone()))
-        };
-        source.areas_file().update(replace).await??;
+        source
+            .areas_file()
+            .update(|stored| Ok((stored.as_ref() != Some(&run.areas)).then(|| run.areas.clone())))
+            .await??;
         Ok(run)
     }
 
@@ -118,8 +124,10 @@ impl Router {
         let first = self.source_state(None).await?;
         check_areas(&first, &areas.to_set()).await?;
         let regions = RegionalTopics::open(source, &areas).await?;
+        let are_topics_empty = regions.topics.iter().all(|topic| topic.is_empty);
+
         // Empty topics have all that precedes the first record, so the regions get the whole log.
-        if first.is_log_enough() && regions.topics.iter().all(|it| it.is_empty) {
+        if first.is_log_enough() && are_topics_empty {
             let checkpoint =
                 RouteCheckpoint::new(&first, LogPoint::Origin, &regions, &BTreeSet::new());
             let committed = self.committed().await?;
@@ -131,8 +139,11 @@ impl Router {
                 }
             }
         }
-        let mut growing: BTreeSet<_> = regions.numbers().collect();
-        growing.retain(|number| regions.topics[usize::from(*number)].record.is_growing());
+
+        let growing = regions
+            .numbers()
+            .filter(|number| regions.topic(*number).record.is_growing())
+            .collect();
         source
             .record_enlargements(&regions, growing, &first)
             .await?;
@@ -143,7 +154,7 @@ impl Router {
             regions,
             share: Arc::new(RouterShare::new(Arc::clone(&self.writer))),
             pasts: RegionalPasts::new(self.progress.spool())?,
-            is_mixed: AtomicBool::new(!first.is_log_enough()),
+            needs_shared_routes: AtomicBool::new(!first.is_log_enough()),
             routing: Default::default(),
             first,
             has_ended: AtomicBool::new(false),
@@ -151,7 +162,7 @@ impl Router {
             started: Stopwatch::start(),
         });
         // Before the member joins its group, so that no rebalance waits for it.
-        if !run.regions.topics.iter().all(|topic| topic.is_empty) {
+        if !are_topics_empty {
             run.read_pasts(&run.first).await?;
         }
         Ok(run)
@@ -166,7 +177,13 @@ impl Router {
         let source = &self.source;
         let topic = source.connection.topic_name();
         let state = CurrentState::find(&source.connection, &source.store).await?;
-        let state = state.begin().await?.tied_like(earlier).tied().await?;
+        let state = state
+            .begin()
+            .await?
+            .with_comparison_of(earlier)
+            .compare_with_log()
+            .await?;
+
         if let Some(damage) = state.damage {
             return Err(damage);
         }
@@ -200,7 +217,7 @@ impl RouterRun {
     /// Returns the areas in the store, if it has others than this run.
     pub(super) async fn other_areas(&self) -> Result<Option<RoutedAreas>, Fault> {
         let stored = self.router.source.areas_file().read().await?.intact()?;
-        Ok(stored.filter(|it| *it != self.areas))
+        Ok(stored.filter(|areas| *areas != self.areas))
     }
 
     pub(crate) fn topic_names(&self) -> Vec<String> {
@@ -235,6 +252,7 @@ pub(super) fn record_of(envelope: &Envelope) -> OutgoingRecord {
     if record.bytes() < CLAIM_RECORD_BYTES || PatchCheck::of(envelope).is_none() {
         return record;
     }
+
     let mut shorter = envelope.clone();
     PatchCheck::remove_from(&mut shorter);
     record_of(&shorter)

@@ -27,31 +27,31 @@ use crate::{
 impl RouterRun {
     /// Returns whether a feature can have changes in several partitions. All partitions of the member
     /// then need one table of routes.
-    pub(super) fn is_mixed(&self) -> bool {
-        self.is_mixed.load(Ordering::Relaxed)
+    pub(super) fn needs_shared_routes(&self) -> bool {
+        self.needs_shared_routes.load(Ordering::Relaxed)
     }
 
     /// Returns whether this is the first change that the run finds outside the partition of its feature.
     pub(super) fn note_partition(&self, id: &str, partition: i32) -> bool {
-        !self.is_mixed()
+        !self.needs_shared_routes()
             && partition != partition_of_key(id.as_bytes(), self.first.span.offsets.len())
-            && !self.is_mixed.swap(true, Ordering::Relaxed)
+            && !self.needs_shared_routes.swap(true, Ordering::Relaxed)
     }
 
     /// Reads the features of some partitions from the snapshot of a state, and from its tail. With
-    /// `None`, reads those of all partitions. The group has `routed` the records before some offsets. Blocks.
+    /// `None`, reads those of all partitions. The group has routed the records before `routed_offsets`. Blocks.
     pub(super) fn read_routes(
         &self,
         state: &CurrentState,
         partitions: Option<BTreeSet<i32>>,
-        routed: &BTreeMap<i32, i64>,
+        routed_offsets: &BTreeMap<i32, i64>,
         worker: &Worker,
     ) -> Result<FeatureRoutes, Fault> {
         let mut tail = state.tail();
-        let all = tail.len();
-        tail.retain(|id, _| partitions.as_ref().is_none_or(|some| some.contains(id)));
+        let partition_count = tail.len();
+        tail.retain(|id, _| partitions.as_ref().is_none_or(|wanted| wanted.contains(id)));
         let manifest = &state.manifest;
-        let share = tail.len() as f64 / all as f64;
+        let share = tail.len() as f64 / partition_count as f64;
         let mut features = FeatureRoutes::new(manifest, &self.pasts, share, worker.spool())?;
 
         let is_wanted = |id: &str, partition: i32| {
@@ -69,7 +69,7 @@ impl RouterRun {
         // Only the index has the deleted features.
         for entries in state.index_parts(&(0..manifest.index.len()).collect(), worker) {
             for entry in entries?.iter().filter(|entry| entry.content.is_none()) {
-                self.pasts.lock().add_deletion(entry, routed)?;
+                self.pasts.lock().add_deletion(entry, routed_offsets)?;
                 if is_wanted(&entry.feature_id, entry.position.partition) {
                     features.load(entry, &[])?;
                 }
@@ -90,6 +90,7 @@ impl RouterRun {
         worker.begin("records read");
         let connection = &self.router.source.connection;
         let topic = connection.topic_name();
+
         // Partitions are read side by side, so the records of a feature that has changed its partition need sorting.
         let mut unordered = RowSorter::new(worker);
         let is_ordered = state.is_log_enough();
@@ -125,6 +126,7 @@ impl RouterRun {
                     .touched_by(&Envelope::decode_shared(&row.envelope)?),
                 None => Vec::new(),
             };
+
             let is_last = rows.key() != Some(row.entry.feature_id.as_bytes());
             records.push((row.entry, areas));
             if is_last {
@@ -153,29 +155,30 @@ impl RouterRun {
             .map(|topic| self.router.source.state_again(topic));
         let states = for_topics(reading.collect()).await?;
         let states = self.regions.numbers().zip(states).collect();
+
         // After the regions, so that the source has each change that they have.
-        let routed = next_offsets(&self.router.committed().await?);
-        let now = self.router.source_state(Some(&self.first)).await?;
+        let routed_offsets = next_offsets(&self.router.committed().await?);
+        let current = self.router.source_state(Some(&self.first)).await?;
         // A later change would hide what the regions remember. Only a group that is behind all
         // snapshots takes the last one, because it resyncs what that has beyond its offsets.
-        let mut state = now.before(&routed).await?;
+        let mut state = current.before(&routed_offsets).await?;
         if state.is_none() {
-            let mut resynced = now.manifest.offsets.clone();
-            for (id, next) in &routed {
-                resynced.insert(*id, now.manifest.offset(*id).max(*next));
+            let mut resynced = current.manifest.offsets.clone();
+            for (id, next) in &routed_offsets {
+                resynced.insert(*id, current.manifest.offset(*id).max(*next));
             }
-            state = now.before(&resynced).await?;
+            state = current.before(&resynced).await?;
         }
-        let state = state.unwrap_or(now);
+        let state = state.unwrap_or(current);
 
         let run = Arc::clone(self);
-        let read = move |worker: &Worker| {
-            let mut features = run.read_routes(&state, None, &routed, worker)?;
+        Worker::run(&self.router.progress, move |worker| {
+            let mut features = run.read_routes(&state, None, &routed_offsets, worker)?;
             run.add_regional(states, &mut features, worker)?;
-            run.pasts.lock().reach(&state.manifest, &routed);
+            run.pasts.lock().reach(&state.manifest, &routed_offsets);
             Ok(())
-        };
-        Worker::run(&self.router.progress, read).await
+        })
+        .await
     }
 
     fn add_regional(

@@ -44,16 +44,17 @@ impl RouterRun {
     ) -> Result<bool, Fault> {
         let input = self.router.input.clone();
         let mut source = input.into_source(Arc::clone(&self.share) as _)?;
-        let ended = tokio::select! {
-            ended = self.follow_and_check(&mut source).boxed() => ended,
+        let end = tokio::select! {
+            end = self.follow_and_check(&mut source).boxed() => end,
             () = stop => Ok(RouteEnd::Stopped),
             () = self.outdated().boxed() => Ok(RouteEnd::Outdated),
             never = self.keep_snapshots_regularly().boxed() => match never {},
             refusal = self.group_shared() => Err(refusal),
         };
+
         self.has_ended.store(true, Ordering::Release);
         source.stop();
-        if ended == Ok(RouteEnd::Outdated) {
+        if end == Ok(RouteEnd::Outdated) {
             let router = Arc::clone(&self.router);
             blocking(move || {
                 router.writer.abandon();
@@ -61,10 +62,11 @@ impl RouterRun {
             })
             .await?;
         }
+
         // The source waits for the tickets of the records that were not routed.
         while source.next().await.is_some() {}
         source.close(LEAVING_TIME).await;
-        if ended == Ok(RouteEnd::Stopped) {
+        if end == Ok(RouteEnd::Stopped) {
             // A run for other areas can begin with a topic that was recreated just now.
             let router = Arc::clone(&self.router);
             blocking(move || {
@@ -73,7 +75,8 @@ impl RouterRun {
             })
             .await?;
         }
-        let is_at_end = ended? == RouteEnd::EndOfSource;
+
+        let is_at_end = end? == RouteEnd::EndOfSource;
         if is_at_end {
             self.router.check_group().await?;
         }
@@ -87,7 +90,7 @@ impl RouterRun {
     ) -> Result<RouteEnd, Fault> {
         let followed = tokio::select! {
             followed = self.follow(source) => followed,
-            fault = self.take_over_patiently() => Err(fault),
+            fault = self.take_over_with_retries() => Err(fault),
         };
         match self.has_changed_topic().await {
             Ok(true) => Ok(RouteEnd::Outdated),
@@ -100,6 +103,7 @@ impl RouterRun {
         // The last run can have left its work unfinished.
         pulse.end_work(false);
         self.router.progress.note_attempt(&Ok(()));
+
         let mut waiting = Vec::new();
         loop {
             let records = tokio::select! {
@@ -129,6 +133,7 @@ impl RouterRun {
             item = source.next() => item,
             () = self.share.advanced.notified() => return Ok(Some(Vec::new())),
         };
+
         let mut records = Vec::new();
         while let Some(next) = item {
             match next {
@@ -143,20 +148,21 @@ impl RouterRun {
                 .now_or_never()
                 .flatten();
         }
-        Ok(Some(records).filter(|it| !it.is_empty()))
+        Ok((!records.is_empty()).then_some(records))
     }
 
     /// Takes each new partition over. Returns only with a fault that the job does not outlive.
-    async fn take_over_patiently(self: &Arc<Self>) -> Fault {
+    async fn take_over_with_retries(self: &Arc<Self>) -> Fault {
         let mut failures = 0;
         loop {
             while failures == 0 && !self.share.is_busy() {
                 self.share.changed.notified().await;
             }
             self.share.advanced.notify_one();
-            let done = Box::pin(self.take_over()).await;
-            self.router.progress.note_attempt(&done);
-            match done {
+
+            let result = Box::pin(self.take_over()).await;
+            self.router.progress.note_attempt(&result);
+            match result {
                 Ok(()) => failures = 0,
                 Err(fault) if self.router.outlives(&fault, failures) => {
                     failures += 1;

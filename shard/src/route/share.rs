@@ -20,7 +20,7 @@ use super::{checkpoint::RouteCheckpoint, features::FeatureRoutes};
 #[derive(Clone, Debug, Default)]
 pub(super) struct RoutedPartition {
     pub(super) assignment: Arc<Assignment>,
-    /// Offset of the first record that the regional topics do not stand for.
+    /// Offset of the first record that is neither routed nor covered by a resync.
     pub(super) next: i64,
     /// Whether a takeover has ended.
     pub(super) is_ready: bool,
@@ -112,7 +112,10 @@ impl RouterShare {
     /// Records the offsets of a transaction.
     pub(super) fn advance_to(&self, progress: &[PartitionProgress]) {
         let mut partitions = self.partitions.lock();
-        for committed in progress.iter().filter(|it| !it.assignment.is_revoked()) {
+        for committed in progress
+            .iter()
+            .filter(|committed| !committed.assignment.is_revoked())
+        {
             if let Some(partition) = partitions.get_mut(&committed.partition) {
                 partition.next = committed.next;
             }
@@ -120,9 +123,9 @@ impl RouterShare {
     }
 
     /// Lets the next takeover pass over the unread records of some partitions.
-    pub(super) fn mark_gap(&self, is_meant: impl Fn(i32) -> bool) {
+    pub(super) fn mark_gap(&self, has_gap: impl Fn(i32) -> bool) {
         for (id, partition) in self.partitions.lock().iter_mut() {
-            if is_meant(*id) {
+            if has_gap(*id) {
                 partition.has_gap = true;
                 partition.is_ready = false;
                 partition.routes = None;

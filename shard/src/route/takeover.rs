@@ -43,9 +43,10 @@ impl RouterRun {
             // The last attempt has failed only at this step.
             return self.update_records(&self.first).await;
         }
+
         tokio::time::sleep(ASSIGNMENT_TIME).await;
         let router = Arc::clone(&self.router);
-        // That ends a transaction of an earlier attempt.
+        // Connecting ends a transaction that an earlier attempt has left open.
         blocking(move || router.writer.ensure_connected()).await?;
         let mut owned = self.share.all();
         owned.retain(|_, partition| !partition.is_ready);
@@ -53,89 +54,97 @@ impl RouterRun {
         // After the assignment, so that the areas are at least as new as those of the last owner.
         self.check_areas().await?;
         let committed = self.router.committed().await?;
-        let mut now = self.unchanged_source().await?;
-        let outdated = self.plan_takeover(&mut owned, &committed, &now).await?;
+        let mut current = self.unchanged_source().await?;
+        let outdated = self.plan_takeover(&mut owned, &committed, &current).await?;
         if !outdated.is_empty() {
             self.check_records().await?;
         }
         // A snapshot of a repair, or of an earlier release, does not say whether partitions were added.
-        if !now.is_log_enough() && owned.values().any(|partition| partition.skips_log) {
+        if !current.is_log_enough() && owned.values().any(|partition| partition.skips_log) {
             // The resync must include all that writers still send to the old partition of a feature.
             tokio::time::sleep(PARTITION_NOTICE_TIME.saturating_sub(self.started.elapsed())).await;
         }
         let resynced: BTreeSet<_> = outdated.values().flatten().copied().collect();
         // A resync reads what its topics remember.
         if resynced.len() < self.regions.topics.len() {
-            self.read_pasts(&now).await?;
+            self.read_pasts(&current).await?;
         }
 
         // Only after partitions were added can the last change of one of our features lie in that of another member.
         // That includes the tail of a snapshot that was written before all writers had noticed them.
-        let needs_all = !resynced.is_empty() || !now.is_log_enough() || self.is_mixed();
-        let mut pause = None;
+        let needs_all_partitions =
+            !resynced.is_empty() || !current.is_log_enough() || self.needs_shared_routes();
+        let mut routing_guard = None;
         let mut targets = RegionStates::new();
-        if needs_all {
-            pause = Some(self.routing.lock().await);
-            let kept = self.share.all().into_iter();
-            owned.extend(kept.filter(|(_, partition)| partition.is_ready));
+        if needs_all_partitions {
+            routing_guard = Some(self.routing.lock().await);
+            owned.extend(
+                self.share
+                    .all()
+                    .into_iter()
+                    .filter(|(_, partition)| partition.is_ready),
+            );
             targets = self.states_of(resynced).await?;
             // The source must know each feature that has been written to the regional topics.
-            now = self.unchanged_source().await?;
+            current = self.unchanged_source().await?;
         }
 
-        let mut offsets = now.span.ends();
+        let mut offsets = current.span.ends();
         for (id, partition) in &mut owned {
             if partition.skips_log {
                 partition.next = offsets.get(id).copied().unwrap_or(0);
             }
             offsets.insert(*id, partition.next);
         }
-        let Some(state) = now.before(&offsets).await? else {
-            return self.pass_over(&owned, &now);
+        let Some(state) = current.before(&offsets).await? else {
+            return self.mark_gaps(&owned, &current);
         };
+
         let snapshot = state.manifest.clone();
-        let partitions = (!needs_all).then(|| owned.keys().copied().collect());
-        let routed = next_offsets(&committed);
+        let partitions = (!needs_all_partitions).then(|| owned.keys().copied().collect());
+        let routed_offsets = next_offsets(&committed);
         let read = {
             let run = Arc::clone(self);
             let state = state.clone();
-            let routed = routed.clone();
-            move |worker: &Worker| run.read_routes(&state, partitions, &routed, worker)
+            let routed_offsets = routed_offsets.clone();
+            move |worker: &Worker| run.read_routes(&state, partitions, &routed_offsets, worker)
         };
         let mut features = Worker::run(&self.router.progress, read).await?;
-        if self.is_mixed() && !needs_all {
+        if self.needs_shared_routes() && !needs_all_partitions {
             self.share.drop_routes();
             return Ok(());
         }
 
         self.commit_starts(&owned, &committed).await?;
-        self.save_all(&mut owned, &now, &outdated).await?;
+        self.save_checkpoints(&mut owned, &current, &outdated)
+            .await?;
         if !targets.is_empty() {
-            let resync = RouterResync::new(self, &owned, outdated.clone(), &now);
+            let resync = RouterResync::new(self, &owned, outdated.clone(), &current);
             features = resync.run(state, targets, features).await?;
-            let none = outdated.keys().map(|id| (*id, BTreeSet::new()));
-            self.save_all(&mut owned, &now, &none.collect()).await?;
+            let none_outdated = outdated.keys().map(|id| (*id, BTreeSet::new()));
+            self.save_checkpoints(&mut owned, &current, &none_outdated.collect())
+                .await?;
         }
-        self.pasts.lock().reach(&snapshot, &routed);
+        self.pasts.lock().reach(&snapshot, &routed_offsets);
 
         // A job with an end must not get there before the records of its topics say what a resync has done.
         if !outdated.is_empty() {
-            self.update_records(&now).await?;
+            self.update_records(&current).await?;
         }
         self.share.make_ready(&owned, features);
-        drop(pause);
+        drop(routing_guard);
         if outdated.is_empty() {
-            self.update_records(&now).await?;
+            self.update_records(&current).await?;
         }
         Ok(())
     }
 
     /// Reads the record of each regional topic once, and completes what another member has begun.
-    async fn update_records(&self, now: &CurrentState) -> Result<(), Fault> {
+    async fn update_records(&self, current: &CurrentState) -> Result<(), Fault> {
         let growing = self.check_records().await?;
-        let source = &self.router.source;
-        source
-            .record_enlargements(&self.regions, growing, now)
+        self.router
+            .source
+            .record_enlargements(&self.regions, growing, current)
             .await
     }
 
@@ -145,38 +154,45 @@ impl RouterRun {
         &self,
         owned: &mut RoutedPartitions,
         committed: &BTreeMap<i32, CommittedOffset>,
-        now: &CurrentState,
+        current: &CurrentState,
     ) -> Result<OutdatedTopics, Fault> {
         let source = &self.router.source;
-        let mut all = OutdatedTopics::new();
+        let mut outdated_topics = OutdatedTopics::new();
         let mut has_foreign = false;
         let mut has_missed = false;
         for (id, partition) in owned.iter_mut() {
             let offset = committed.get(id);
-            let is_foreign = offset.is_some_and(|it| self.router.is_foreign(it));
+            let is_foreign = offset.is_some_and(|offset| self.router.is_foreign(offset));
             has_foreign |= is_foreign;
             // The group has got another offset since the assignment.
-            let has_moved = offset.is_some_and(|it| it.next != partition.next);
-            let start = offset.map_or(LogPoint::Origin, |it| LogPoint::At(it.next));
+            let has_moved = offset.is_some_and(|offset| offset.next != partition.next);
+            let start = offset.map_or(LogPoint::Origin, |offset| LogPoint::At(offset.next));
+
             partition.checkpoint = source.checkpoint(*id).await?;
-            let usable = partition.checkpoint.as_ref().filter(|it| it.is_of(now));
-            let outdated =
-                BTreeSet::from_iter(usable.iter().flat_map(|it| it.outdated(&self.regions)));
+            let checkpoint = partition
+                .checkpoint
+                .as_ref()
+                .filter(|checkpoint| checkpoint.is_of(current));
+            let outdated = checkpoint
+                .map(|checkpoint| checkpoint.outdated(&self.regions))
+                .unwrap_or_default();
             let facts = AssignmentFacts {
                 committed: partition.next,
-                log: now.span.offsets.get(id).cloned().unwrap_or_default(),
+                log: current.span.offsets.get(id).cloned().unwrap_or_default(),
                 // No router commits an offset before its last resync.
-                is_offset_foreign: is_foreign || usable.is_some_and(|it| start < it.from),
+                is_offset_foreign: is_foreign
+                    || checkpoint.is_some_and(|checkpoint| start < checkpoint.from),
                 // That includes a checkpoint for another number of partitions.
-                is_output_unknown: usable.is_none(),
+                is_output_unknown: checkpoint.is_none(),
                 missed_from: (partition.has_gap || has_moved).then_some(start),
                 has_other_selection: !outdated.is_empty(),
                 ..AssignmentFacts::default()
             };
-            let has_routed =
-                !is_foreign && usable.is_some_and(|checkpoint| checkpoint.from != LogPoint::Origin);
+            let has_routed = !is_foreign
+                && checkpoint.is_some_and(|checkpoint| checkpoint.from != LogPoint::Origin);
             has_missed |= has_routed && (partition.has_gap || facts.committed < facts.log.start);
-            let can_stay = usable.is_some_and(|it| it.can_stay(&self.regions));
+
+            let can_stay = checkpoint.is_some_and(|checkpoint| checkpoint.can_stay(&self.regions));
             let topics = match plan(&facts) {
                 TakeoverPlan::ResyncFrom(_) => {
                     partition.skips_log = true;
@@ -185,8 +201,9 @@ impl RouterRun {
                 TakeoverPlan::Continue if can_stay => continue,
                 _ => outdated,
             };
-            all.insert(*id, topics);
+            outdated_topics.insert(*id, topics);
         }
+
         if has_foreign {
             source.warn(format!(
                 "another consumer or a reset has set the offsets of the group {}, so the router compares its topics with the source, and sends what is missing; let nothing else use that group",
@@ -199,7 +216,7 @@ impl RouterRun {
                 source.group
             ));
         }
-        Ok(all)
+        Ok(outdated_topics)
     }
 
     /// Gives an offset to the partitions that are routed from their first record. A partition that
@@ -209,10 +226,13 @@ impl RouterRun {
         owned: &RoutedPartitions,
         committed: &BTreeMap<i32, CommittedOffset>,
     ) -> Result<(), Fault> {
-        let starting = owned
+        let progress: Vec<_> = owned
             .iter()
-            .filter(|(id, it)| !(it.is_ready || it.skips_log || committed.contains_key(id)));
-        let progress = Vec::from_iter(starting.map(|(id, it)| it.progress(*id)));
+            .filter(|(id, partition)| {
+                !(partition.is_ready || partition.skips_log || committed.contains_key(id))
+            })
+            .map(|(id, partition)| partition.progress(*id))
+            .collect();
         if progress.is_empty() {
             return Ok(());
         }
@@ -223,22 +243,22 @@ impl RouterRun {
     /// Returns the states of some topics, with all that the last owners of the partitions have written.
     async fn states_of(&self, numbers: BTreeSet<RegionNumber>) -> Result<RegionStates, Fault> {
         let source = &self.router.source;
-        let read = |number: RegionNumber| async move {
-            let topic = &self.regions.topics[usize::from(number)];
+        let reads = numbers.into_iter().map(|number| async move {
+            let topic = self.regions.topic(number);
             match wait_for_transactions(&source.kafka, &topic.name, &source.notices).await? {
                 Some(fault) => Err(fault),
                 None => Ok((number, source.state_again(topic).await?)),
             }
-        };
-        let reading = Vec::from_iter(numbers.into_iter().map(read));
-        for_topics(reading).await.map(RegionStates::from_iter)
+        });
+        Ok(for_topics(reads.collect()).await?.into_iter().collect())
     }
 
     /// Gives a gap to the partitions that are behind the snapshot, if the store has no earlier one.
-    fn pass_over(&self, owned: &RoutedPartitions, now: &CurrentState) -> Result<(), Fault> {
+    fn mark_gaps(&self, owned: &RoutedPartitions, current: &CurrentState) -> Result<(), Fault> {
         let is_behind = |id| {
-            let partition = owned.get(&id);
-            partition.is_some_and(|it| it.next < now.manifest.offset(id))
+            owned
+                .get(&id)
+                .is_some_and(|partition| partition.next < current.manifest.offset(id))
         };
         if !owned.keys().copied().any(is_behind) {
             return Err(Fault::unavailable(
@@ -249,19 +269,23 @@ impl RouterRun {
         Ok(())
     }
 
-    /// Stores that the partitions vouch for all topics but the outdated ones.
-    async fn save_all(
+    /// Stores a checkpoint for each partition in `outdated`. It lists the topics that need no resync.
+    async fn save_checkpoints(
         &self,
         owned: &mut RoutedPartitions,
-        now: &CurrentState,
+        current: &CurrentState,
         outdated: &OutdatedTopics,
     ) -> Result<(), Fault> {
-        for (id, partition) in owned.iter_mut().filter(|it| outdated.contains_key(it.0)) {
+        for (id, partition) in owned {
+            let Some(topics) = outdated.get(id) else {
+                continue;
+            };
+
             let from = LogPoint::At(partition.next);
-            let new = RouteCheckpoint::new(now, from, &self.regions, &outdated[id]);
-            let known = partition.checkpoint.replace(new.clone());
+            let new = RouteCheckpoint::new(current, from, &self.regions, topics);
+            let previous = partition.checkpoint.replace(new.clone());
             let file = self.router.source.checkpoint_file(*id);
-            if partition.assignment.is_revoked() || !new.replace(known.as_ref(), &file).await? {
+            if partition.assignment.is_revoked() || !new.replace(previous.as_ref(), &file).await? {
                 return Err(Fault::unavailable(format!(
                     "cannot take partition {id} over: another member has it by now"
                 )));

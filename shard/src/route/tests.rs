@@ -12,7 +12,7 @@ use geoclaim_consumer::areas::AreaSet;
 use super::{
     batch::copies_of,
     checkpoint::RouteCheckpoint,
-    features::FeatureRoutes,
+    features::{FeatureRoutes, RouteDecision},
     past::{RegionalPasts, SharedPasts},
     regions::{RegionNumber, RegionalTopics},
     resync::ResyncedTopic,
@@ -48,7 +48,7 @@ impl RouterMember {
             features: FeatureRoutes::new(&source.now.manifest, &pasts, 1.0, &Spool::default())
                 .unwrap(),
             pasts,
-            topics: Vec::from_iter([0, 1].map(|_| ListedLog::new(offsets.len() as i32))),
+            topics: [0, 1].map(|_| ListedLog::new(offsets.len() as i32)).into(),
             offsets,
         }
     }
@@ -148,7 +148,7 @@ impl RouterMember {
                 topic.append(partition, record, time);
             }
         }
-        for entry in held.values().filter(|it| it.content.is_some()) {
+        for entry in held.values().filter(|entry| entry.content.is_some()) {
             if resynced.contains(&entry.position.partition) {
                 topic.append(entry.position.partition, resync.remove(entry), time);
             }
@@ -177,16 +177,16 @@ impl RouterMember {
         let change = RecordedChange::of("log", record).unwrap().unwrap();
         let areas = self.regions.touched_by(&change.envelope);
         // A store in memory answers at once.
-        let judged = self
-            .features
-            .judge(&change.envelope, change.position, &areas, |forgotten| {
-                tokio::task::unconstrained(forgotten.refresh(&source.now))
-                    .now_or_never()
-                    .unwrap()
-            });
-        match judged.unwrap() {
-            Ok(destinations) => copies_of(record, change.envelope, &destinations),
-            Err(_) => Vec::new(),
+        let decision =
+            self.features
+                .judge(&change.envelope, change.position, &areas, |forgotten| {
+                    tokio::task::unconstrained(forgotten.refresh(&source.now))
+                        .now_or_never()
+                        .unwrap()
+                });
+        match decision.unwrap() {
+            RouteDecision::Send(destinations) => copies_of(record, change.envelope, &destinations),
+            RouteDecision::Skip(_) => Vec::new(),
         }
     }
 }

@@ -29,7 +29,12 @@ impl RouterRun {
         let mut pause = FIRST_PAUSE;
         loop {
             tokio::time::sleep(pause).await;
-            if self.share.all().get(&0).is_some_and(|it| it.is_ready) {
+            if self
+                .share
+                .all()
+                .get(&0)
+                .is_some_and(|partition| partition.is_ready)
+            {
                 self.keep_snapshots().await;
                 pause = LONGEST_PAUSE.min(2 * pause);
             }
@@ -38,17 +43,24 @@ impl RouterRun {
 
     /// Writes the snapshots that are due. The events are routed anyway, so a failure is a notice.
     pub(crate) async fn keep_snapshots(&self) {
-        let work = Vec::from_iter(self.regions.topics.iter().map(|topic| async move {
-            if let Err(fault) = Box::pin(self.keep_snapshot(topic)).await {
-                let cause = format!("topic {}: {}", topic.name, fault.one_line());
-                self.router
-                    .source
-                    .notices
-                    .give(Notice::NoSnapshot { cause });
-            }
-        }));
-        let results = stream::iter(work).buffer_unordered(SNAPSHOTS_AT_ONCE);
-        results.collect::<()>().await;
+        let work: Vec<_> = self
+            .regions
+            .topics
+            .iter()
+            .map(|topic| async move {
+                if let Err(fault) = Box::pin(self.keep_snapshot(topic)).await {
+                    let cause = format!("topic {}: {}", topic.name, fault.one_line());
+                    self.router
+                        .source
+                        .notices
+                        .give(Notice::NoSnapshot { cause });
+                }
+            })
+            .collect();
+        stream::iter(work)
+            .buffer_unordered(SNAPSHOTS_AT_ONCE)
+            .collect::<()>()
+            .await;
     }
 
     async fn keep_snapshot(&self, topic: &RegionalTopic) -> Result<(), Fault> {
@@ -56,24 +68,26 @@ impl RouterRun {
         let connection = source.connection.clone().topic(&topic.name);
         let visible = wait_for_transactions(&source.kafka, &topic.name, &source.notices);
         drop(tokio::time::timeout(MARKER_TIME, visible).await);
+
         // The brokers alone tell that none is due, so a silent region costs no request to the store.
-        let mut known = topic.last_state.lock().clone();
-        known.span = source.span_without_settings(&topic.name).await?;
+        let mut state = topic.last_state.lock().clone();
+        state.span = source.span_without_settings(&topic.name).await?;
         // An unknown retention makes a snapshot due sooner, and never later.
-        if known.is_due(SnapshotRule::Router) {
-            known.span = span(&connection).await?;
+        if state.is_due(SnapshotRule::Router) {
+            state.span = span(&connection).await?;
         }
         // A recreated topic gets its first snapshot when the next run opens it.
-        if !known.is_due(SnapshotRule::Router) || !known.span.has_id(&topic.span.id) {
+        if !state.is_due(SnapshotRule::Router) || !state.span.has_id(&topic.span.id) {
             return Ok(());
         }
+
         let job = connection
             .snapshot()
             .spool(self.router.progress.spool())
             .if_due_by(SnapshotRule::Router);
         job.run_in(&source.store, false).await?;
-        let now = known.again().await?;
-        *topic.last_state.lock() = now;
+        let new_state = state.again().await?;
+        *topic.last_state.lock() = new_state;
         Ok(())
     }
 }

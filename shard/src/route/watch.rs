@@ -27,9 +27,10 @@ const TIME_PER_TOPIC: Duration = Duration::from_millis(100);
 const STORE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Returns whether a look has found a change. Leaves a failure to the next look.
-fn is_changed(looked: Result<bool, Fault>) -> bool {
-    let log = |fault: &Fault| telemetry::minor_failure("look at the topic", fault);
-    looked.inspect_err(log).unwrap_or(false)
+fn is_changed(result: Result<bool, Fault>) -> bool {
+    result
+        .inspect_err(|fault| telemetry::minor_failure("look at the topic", fault))
+        .unwrap_or(false)
 }
 
 impl RouterRun {
@@ -75,9 +76,9 @@ impl RouterRun {
     pub(super) async fn has_more_partitions(&self) -> Result<bool, Fault> {
         let source = &self.router.source;
         let topic = source.connection.topic_name();
-        let now = source.span_without_settings(topic).await?;
+        let span = source.span_without_settings(topic).await?;
         self.router.pulse.note_answer();
-        Ok(now.offsets.len() > self.first.span.offsets.len())
+        Ok(span.offsets.len() > self.first.span.offsets.len())
     }
 
     /// Completes when the records alone no longer lead to the state, as after a recreation.
@@ -98,14 +99,14 @@ impl RouterRun {
     /// Completes when the store has other areas. Their file can be large, so it is read only after a change.
     async fn areas_changed(&self) {
         let source = &self.router.source;
-        let mut compared = None;
+        let mut compared_version = None;
         loop {
             let _ = tokio::time::timeout(STORE_INTERVAL, self.share.released.notified()).await;
             let version = source.store.head(&source.areas_key()).await.ok();
-            if version != compared {
+            if version != compared_version {
                 match self.other_areas().await {
                     Ok(Some(_)) => return,
-                    Ok(None) => compared = version,
+                    Ok(None) => compared_version = version,
                     Err(fault) => telemetry::minor_failure("read the routed area", &fault),
                 }
             }
@@ -125,17 +126,21 @@ impl RouterRun {
     pub(super) async fn check_records(&self) -> Result<BTreeSet<RegionNumber>, Fault> {
         let mut stored = self.router.source.records().await?;
         stored.retain(|_, record| !record.is_retired);
-        let is_stored = |topic: &RegionalTopic| {
-            let record = stored.get(&topic.name);
-            record.is_some_and(|record| record.has_same_route(&topic.record))
-        };
         let topics = &self.regions.topics;
-        if stored.len() != topics.len() || !topics.iter().all(is_stored) {
+        let are_all_stored = topics.iter().all(|topic| {
+            stored
+                .get(&topic.name)
+                .is_some_and(|record| record.has_same_route(&topic.record))
+        });
+        if stored.len() != topics.len() || !are_all_stored {
             self.start_over().await;
         }
 
-        let is_growing = |number: &RegionNumber| stored[self.regions.name(*number)].is_growing();
-        Ok(self.regions.numbers().filter(is_growing).collect())
+        Ok(self
+            .regions
+            .numbers()
+            .filter(|number| stored[self.regions.name(*number)].is_growing())
+            .collect())
     }
 
     async fn topic_changed(&self) {
@@ -150,30 +155,38 @@ impl RouterRun {
 
     /// Returns whether a regional topic was deleted, recreated or given more partitions, and warns of that.
     pub(super) async fn has_changed_topic(&self) -> Result<bool, Fault> {
-        let looks = Vec::from_iter(self.regions.topics.iter().map(|it| self.has_changed(it)));
-        Ok(for_topics(looks).await?.contains(&true))
+        let checks = self
+            .regions
+            .topics
+            .iter()
+            .map(|topic| self.has_changed(topic))
+            .collect();
+        Ok(for_topics(checks).await?.contains(&true))
     }
 
     async fn has_changed(&self, topic: &RegionalTopic) -> Result<bool, Fault> {
         let source = &self.router.source;
         let name = &topic.name;
+
         // A span takes more requests, and needs a leader for each partition.
         let kafka = source.kafka.clone();
-        let asked = name.clone();
+        let topic_name = name.clone();
         let cluster = source.facts.cluster.clone();
-        if let Ok((id, partitions)) = blocking(move || layout_of(&kafka, &asked)).await
+        if let Ok((id, partitions)) = blocking(move || layout_of(&kafka, &topic_name)).await
             && topic.span.has_id(&LogSpan::kafka_id(cluster, id))
             && partitions == topic.span.offsets.len()
         {
             return Ok(false);
         }
+
         let change = match source.span_without_settings(name).await {
-            Ok(now) if !now.has_id(&topic.span.id) => "was recreated",
-            Ok(now) if now.offsets.len() > topic.span.offsets.len() => "has more partitions",
+            Ok(span) if !span.has_id(&topic.span.id) => "was recreated",
+            Ok(span) if span.offsets.len() > topic.span.offsets.len() => "has more partitions",
             Ok(_) => return Ok(false),
             Err(fault) => {
-                let place = source.connection.place();
-                if fault.kind == FaultKind::Unavailable || place.has_topic(name).await? {
+                if fault.kind == FaultKind::Unavailable
+                    || source.connection.place().has_topic(name).await?
+                {
                     return Err(fault);
                 }
                 "was deleted"

@@ -1,4 +1,4 @@
-//! Stray records: records that are no envelopes, and so may refer to any body.
+//! Records that are no envelopes, and so may refer to any body.
 //!
 //! A person checks such a record, and lets the sweep ignore it. The decision is about its value, which each
 //! dead letter and each redrive repeats. An empty object, named by the digest of the value, keeps the decision.
@@ -29,56 +29,57 @@ pub(crate) async fn ignored_values(store: &Store) -> Result<BTreeSet<Digest>, Fa
     Ok(digests)
 }
 
-/// Stray records with one value that nobody has checked.
-struct StrayValue {
-    /// Place of the first record.
-    place: String,
+/// Undecodable records with one value that nobody has checked.
+struct UncheckedValue {
+    /// Position of the first record, as `LOG/PARTITION/OFFSET`.
+    position: String,
     cause: String,
     /// Number of further records.
     copies: u64,
 }
 
-/// The stray records that one sweep has found.
+/// The undecodable records that one sweep has found.
 #[derive(Default)]
-pub(super) struct StrayRecords {
-    named_places: BTreeSet<String>,
+pub(super) struct UndecodableRecords {
+    ignored_positions: BTreeSet<String>,
     /// Values that have a mark in the store.
     marked: BTreeSet<Digest>,
-    /// Values of this sweep's records that have a mark, or are at a named place.
+    /// Values of this sweep's records that have a mark, or are at a position that the user has named.
     checked: BTreeSet<Digest>,
-    unchecked: BTreeMap<Digest, StrayValue>,
+    unchecked: BTreeMap<Digest, UncheckedValue>,
     /// Number of records for which `unchecked` had no room.
     unlisted: u64,
 }
 
-impl StrayRecords {
-    pub(super) fn new(named_places: BTreeSet<String>, marked: BTreeSet<Digest>) -> Self {
+impl UndecodableRecords {
+    pub(super) fn new(ignored_positions: BTreeSet<String>, marked: BTreeSet<Digest>) -> Self {
         Self {
-            named_places,
+            ignored_positions,
             marked,
             ..Self::default()
         }
     }
 
     /// Adds a record. Returns `true` once for each ignored value, whose digests must then count as references.
-    pub(super) fn add(&mut self, place: String, value: &[u8], fault: &Fault) -> bool {
+    pub(super) fn add(&mut self, position: String, value: &[u8], fault: &Fault) -> bool {
         let digest = Digest::of(value);
         if self.checked.contains(&digest)
             || self.marked.contains(&digest)
-            || self.named_places.contains(&place)
+            || self.ignored_positions.contains(&position)
         {
             self.unchecked.remove(&digest);
             return self.checked.insert(digest);
         }
+
         if let Some(known) = self.unchecked.get_mut(&digest) {
             known.copies += 1;
-        } else if self.unchecked.len() < MAX_NAMED + self.named_places.len() {
+        } else if self.unchecked.len() < MAX_NAMED + self.ignored_positions.len() {
             // The extra room is for values whose named record comes later.
             let cause = fault.marked_line();
             self.unchecked.insert(
                 digest,
-                StrayValue {
-                    place,
+                UncheckedValue {
+                    position,
                     cause,
                     copies: 0,
                 },
@@ -103,35 +104,37 @@ impl StrayRecords {
         if self.unchecked.is_empty() && self.unlisted == 0 {
             return Ok(());
         }
-        let mut values = Vec::from_iter(self.unchecked.values());
-        values.sort_by_key(|value| &value.place);
-        let mut records = Vec::from_iter(values.iter().map(|value| value.describe()));
+
+        let mut values: Vec<_> = self.unchecked.values().collect();
+        values.sort_by_key(|value| &value.position);
+        let mut records: Vec<_> = values.iter().map(|value| value.describe()).collect();
         if self.unlisted > 0 {
             records.push(format!(
                 "{} more, which the next sweeps name",
                 self.unlisted
             ));
         }
-        let places = Vec::from_iter(values.iter().map(|value| &*value.place));
+
+        let positions: Vec<_> = values.iter().map(|value| &*value.position).collect();
         let detail = format!(
             "cannot decode {}; such a record may refer to any body; hint: check it, then let one sweep ignore {}",
             records.join("; nor "),
-            places.join(" and ")
+            positions.join(" and ")
         );
         Err(Fault::configuration(detail).about(Setting::IgnoredRecords))
     }
 }
 
-impl StrayValue {
+impl UncheckedValue {
     fn describe(&self) -> String {
         let Self {
-            place,
+            position,
             cause,
             copies,
         } = self;
         match copies {
-            0 => format!("record {place}: {cause}"),
-            _ => format!("record {place} and {copies} more with its value: {cause}"),
+            0 => format!("record {position}: {cause}"),
+            _ => format!("record {position} and {copies} more with its value: {cause}"),
         }
     }
 }
@@ -140,22 +143,26 @@ impl StrayValue {
 mod tests {
     use super::*;
 
-    fn add(strays: &mut StrayRecords, place: &str, value: &str) -> bool {
-        strays.add(place.into(), value.as_bytes(), &Fault::malformed("no JSON"))
+    fn add(records: &mut UndecodableRecords, position: &str, value: &str) -> bool {
+        records.add(
+            position.into(),
+            value.as_bytes(),
+            &Fault::malformed("no JSON"),
+        )
     }
 
     #[test]
     fn any_record_with_a_value_stands_for_all_of_them() {
-        let mut strays = StrayRecords::new(["letters/0/0".into()].into(), BTreeSet::new());
-        let places = ["topic/0/0", "letters/0/0", "letters/0/1"];
+        let mut records = UndecodableRecords::new(["letters/0/0".into()].into(), BTreeSet::new());
+        let positions = ["topic/0/0", "letters/0/0", "letters/0/1"];
         assert_eq!(
-            places.map(|place| add(&mut strays, place, "a")),
+            positions.map(|position| add(&mut records, position, "a")),
             [false, true, false]
         );
-        assert_eq!(strays.check(), Ok(()));
-        add(&mut strays, "letters/0/2", "b");
+        assert_eq!(records.check(), Ok(()));
+        add(&mut records, "letters/0/2", "b");
         assert!(
-            strays
+            records
                 .check()
                 .unwrap_err()
                 .message()
@@ -165,15 +172,15 @@ mod tests {
 
     #[test]
     fn records_beyond_the_list_are_counted() {
-        let mut strays = StrayRecords::default();
+        let mut records = UndecodableRecords::default();
         for offset in 0..MAX_NAMED + 7 {
             add(
-                &mut strays,
+                &mut records,
                 &format!("topic/0/{offset}"),
                 &offset.to_string(),
             );
         }
-        assert_eq!(strays.unchecked.len(), MAX_NAMED);
-        assert!(strays.check().unwrap_err().detail.contains("nor 7 more"));
+        assert_eq!(records.unchecked.len(), MAX_NAMED);
+        assert!(records.check().unwrap_err().detail.contains("nor 7 more"));
     }
 }
