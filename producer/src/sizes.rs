@@ -58,18 +58,21 @@ impl Sizes {
         bodies.sort_unstable();
         let mut records = self.records.clone();
         records.sort_unstable();
-        let allowed = limits::CLAIM_RECORD_BYTES as u64..=limits::INLINE_RECORD_BYTES as u64;
-        let inline_limit = (percentile(&records, 990).div_ceil(1_024) * 1_024)
-            .clamp(*allowed.start(), *allowed.end());
-        let above = self
+
+        let inline_limit = (percentile(&records, 990).div_ceil(1_024) * 1_024).clamp(
+            limits::CLAIM_RECORD_BYTES as u64,
+            limits::INLINE_RECORD_BYTES as u64,
+        );
+        let (above_count, above_bytes) = self
             .bodies
             .iter()
             .zip(&self.records)
-            .filter(|(_, record)| **record > inline_limit);
-        let (above_count, above_bytes) = above.fold((0, 0), |(count, bytes), (body, _)| {
-            (count + 1, bytes + body)
-        });
+            .filter(|(_, record)| **record > inline_limit)
+            .fold((0, 0), |(count, bytes), (body, _)| {
+                (count + 1, bytes + body)
+            });
         let bytes: u64 = bodies.iter().sum();
+
         SizeReport {
             count: bodies.len() as u64,
             bytes,

@@ -42,7 +42,7 @@ pub(super) struct BaseFinder {
 
 /// Result of reading the state once.
 struct StateReading {
-    known: Result<KnownFeatures, Fault>,
+    features: Result<KnownFeatures, Fault>,
     duration: Duration,
     ended: Stopwatch,
 }
@@ -64,12 +64,13 @@ impl PatchBases for StateBases {
     fn base_of(&self, event: Envelope) -> BoxFuture<'_, FoundBase> {
         let (sender, answer) = oneshot::channel();
         let _ = self.0.send((event, sender));
-        let ended = |_| {
-            Err(Fault::unavailable(
-                "cannot find the base: the job has ended",
-            ))
-        };
-        Box::pin(async move { answer.await.unwrap_or_else(ended) })
+        Box::pin(async move {
+            answer.await.unwrap_or_else(|_| {
+                Err(Fault::unavailable(
+                    "cannot find the base: the job has ended",
+                ))
+            })
+        })
     }
 }
 
@@ -83,32 +84,40 @@ impl BaseFinder {
             if next.is_empty() && last.ended.elapsed() > MAX_AGE.max(20 * last.duration) {
                 next.spawn(self.read());
             }
-            let newer = match last.duration < SHORT_READING {
-                true => next.join_next().await,
-                false => next.try_join_next(),
+            let newer = if last.duration < SHORT_READING {
+                next.join_next().await
+            } else {
+                next.try_join_next()
             };
             last = newer.and_then(Result::ok).unwrap_or(last);
-            let known = last.known;
-            let work = move |worker: &Worker| answer(known, question, worker);
-            last.known = Worker::run(&self.progress, work).await;
+
+            let features = last.features;
+            last.features = Worker::run(&self.progress, move |worker| {
+                answer(features, question, worker)
+            })
+            .await;
         }
     }
 
     fn read(&self) -> BoxFuture<'static, StateReading> {
-        let (mut state, progress) = (self.state.clone(), self.progress.clone());
+        let mut state = self.state.clone();
+        let progress = self.progress.clone();
         let is_old = self.opened.elapsed() > OFFSETS_AGE;
         let reading = async move {
             if is_old {
                 state = state.again().await?;
             }
-            let read = |state, worker: &Worker| KnownFeatures::read(state, false, worker);
-            state.read(&progress, read).await
+            state
+                .read(&progress, |state, worker| {
+                    KnownFeatures::read(state, false, worker)
+                })
+                .await
         };
         Box::pin(async move {
             let started = Stopwatch::start();
-            let known = reading.await;
+            let features = reading.await;
             StateReading {
-                known,
+                features,
                 duration: started.elapsed(),
                 ended: Stopwatch::start(),
             }
@@ -118,14 +127,14 @@ impl BaseFinder {
 
 /// Answers a question, and gives the known features back.
 fn answer(
-    mut known: Result<KnownFeatures, Fault>,
+    mut features: Result<KnownFeatures, Fault>,
     (event, answer): BaseQuestion,
     worker: &Worker,
 ) -> Result<KnownFeatures, Fault> {
-    let found = match &mut known {
-        Ok(known) => known.stored_body(&event, false, worker),
+    let base = match &mut features {
+        Ok(features) => features.stored_body(&event, false, worker),
         Err(fault) => Err(fault.clone()),
     };
-    let _ = answer.send(found);
-    known
+    let _ = answer.send(base);
+    features
 }

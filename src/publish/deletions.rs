@@ -40,7 +40,7 @@ pub(super) struct Deletions {
     pub(super) writer: Arc<SentFeatures>,
     pub(super) form: EnvelopeForm,
     /// Ids that the caller has named.
-    pub(super) named: Vec<(String, EventMetadata)>,
+    pub(super) named_ids: Vec<(String, EventMetadata)>,
     /// `None` if the job treats the topic as plain.
     pub(super) state: Option<CurrentState>,
     pub(super) progress: StateProgress,
@@ -59,43 +59,59 @@ impl Deletions {
         gate: Option<&ChangeGate>,
         count: impl Fn(u64),
     ) -> Result<(), Fault> {
-        let sent = self.writer.take_ids();
-        let whole = gate.filter(|gate| gate.mode.is_whole);
+        let sent_ids = self.writer.take_ids();
         let deletions = self.named_deletions().await;
-        let named = Vec::from_iter(deletions.iter().map(|it| it.feature_id.clone()));
+        let named_ids: Vec<_> = deletions
+            .iter()
+            .map(|deletion| deletion.feature_id.clone())
+            .collect();
         if !self.is_dry_run {
-            plain::forget(&self.store, &named).await?;
+            plain::forget(&self.store, &named_ids).await?;
         }
         // First, so that the features are not also missing.
         self.send(deletions.into_iter(), &count).await?;
-        let named = BTreeSet::from_iter(named);
-        if let Some(gate) = whole {
+
+        let named_ids = named_ids.into_iter().collect();
+        if let Some(gate) = gate
+            && gate.mode.is_whole
+        {
             check_whole(report, missing_pages, self.limit)?;
-            return self.delete_missing(gate, named, count).await;
+            return self.delete_missing(gate, named_ids, count).await;
         }
-        let Some(sent) = sent else {
+
+        let Some(sent_ids) = sent_ids else {
             if let Some(cause) = missing_pages {
                 self.notices.give(Notice::MissingPages { cause });
             }
             return Ok(());
         };
         check_whole(report, missing_pages, self.limit)?;
-        let check = |missing, existing| self.check_limit(missing, existing);
-        let delete = |ids| self.delete(ids, count);
-        let (connection, store) = (&self.connection, &self.store);
-        plain::delete_missing(connection, store, &sent, &named, check, delete).await
+        plain::delete_missing(
+            &self.connection,
+            &self.store,
+            &sent_ids,
+            &named_ids,
+            |missing, existing| self.check_limit(missing, existing),
+            |ids| self.delete(ids, count),
+        )
+        .await
     }
 
     /// Returns the envelopes of the deletions that the caller has named.
     async fn named_deletions(&self) -> Vec<Envelope> {
         let mut event_ids = EventIds::default();
-        let named = self.named.iter().cloned();
-        let mut deletions = Vec::from_iter(
-            named.map(|(id, metadata)| metadata.apply_to(deletion(id, &mut event_ids))),
-        );
-        let may_be_late = |it: &Envelope| it.version.is_some() || !event_ids.has_made(&it.event_id);
+        let mut deletions: Vec<_> = self
+            .named_ids
+            .iter()
+            .cloned()
+            .map(|(id, metadata)| metadata.apply_to(deletion(id, &mut event_ids)))
+            .collect();
+
+        // The state can ignore only a deletion whose version or event id comes from the caller.
         if let Some(state) = &self.state
-            && deletions.iter().any(may_be_late)
+            && deletions.iter().any(|deletion| {
+                deletion.version.is_some() || !event_ids.has_made(&deletion.event_id)
+            })
         {
             remove_late(&mut deletions, state, &self.progress, &self.notices).await;
         }
@@ -106,28 +122,32 @@ impl Deletions {
     async fn delete_missing(
         &self,
         gate: &ChangeGate,
-        named: BTreeSet<String>,
+        named_ids: BTreeSet<String>,
         count: impl Fn(u64),
     ) -> Result<(), Fault> {
-        // From before the topic kept a state. The list is emptied below.
-        let listed = read_feature_list(&self.store, self.connection.topic_name()).await?;
-        let has_list = !listed.is_empty();
-        let counted = gate.with_known(move |known, _| {
-            listed.iter().try_for_each(|id| known.assume(id))?;
-            named
-                .iter()
-                .try_for_each(|id| known.meet(id, None).map(drop))?;
-            Ok(known.count_missing())
-        });
-        let (missing, existing) = counted.await?;
+        // A topic that was once plain can have features that only this list knows. It is emptied below.
+        let listed_ids = read_feature_list(&self.store, self.connection.topic_name()).await?;
+        let has_list = !listed_ids.is_empty();
+        let (missing, existing) = gate
+            .with_features(move |features, _| {
+                listed_ids.iter().try_for_each(|id| features.assume(id))?;
+                named_ids
+                    .iter()
+                    .try_for_each(|id| features.meet(id, None).map(drop))?;
+                Ok(features.count_missing())
+            })
+            .await?;
         self.check_limit(missing, existing)?;
+
         let mut next = (missing > 0).then_some(0);
         while let Some(cursor) = next {
-            let ids;
-            let find = gate.with_known(move |known, _| known.missing(cursor, BATCH));
-            (ids, next) = find.await?;
+            let (ids, next_cursor) = gate
+                .with_features(move |features, _| features.missing(cursor, BATCH))
+                .await?;
+            next = next_cursor;
             self.delete(ids, &count).await?;
         }
+
         if has_list && !self.is_dry_run {
             let topic = self.connection.topic_name();
             write_feature_list(&self.store, topic, &Default::default()).await?;
@@ -137,9 +157,10 @@ impl Deletions {
 
     /// Checks that `deleted` of `existing` features may be deleted.
     fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
-        let published = match self.is_dry_run {
-            true => "",
-            false => "the input itself is published; ",
+        let published = if self.is_dry_run {
+            ""
+        } else {
+            "the input itself is published; "
         };
         match self.limit {
             Some(limit) if !limit.allows(deleted, existing) => Err(Fault::malformed(format!(
@@ -172,7 +193,7 @@ impl Deletions {
             count(total as u64);
             return Ok(());
         }
-        let writer = &self.writer;
+
         let mut pending_writes = Vec::with_capacity(total);
         for envelope in deletions {
             let record = OutgoingRecord {
@@ -180,12 +201,13 @@ impl Deletions {
                 value: Some(envelope.encode_as(self.form).into()),
                 headers: Vec::new(),
             };
-            pending_writes.push(writer.send(record).await);
+            pending_writes.push(self.writer.send(record).await);
         }
+
         for pending in pending_writes {
             pending.acknowledged().await?;
         }
-        writer.flush(DELIVERY).await?;
+        self.writer.flush(DELIVERY).await?;
         count(total as u64);
         Ok(())
     }
@@ -206,6 +228,7 @@ fn check_whole(
     limit: Option<DeleteLimit>,
 ) -> Result<(), Fault> {
     let cannot = |why: &str| Fault::malformed(format!("cannot delete missing features: {why}"));
+
     if report.interrupted {
         return Err(cannot("the run was stopped; hint: publish again"));
     }

@@ -1,4 +1,6 @@
 //! A live feed: events that a program sends one by one, each with a receipt.
+//!
+//! This is the sending end of a queue. `run.rs` gives the other end to `producer/src/publish/feed.rs`.
 
 use geoclaim_common::{Budget, Fault, FaultKind};
 use geoclaim_producer::publish::feed::{FeedContent, FeedEvent};
@@ -102,19 +104,23 @@ impl FeedSender {
             room = self.room.take(content.length()) => room,
             () = self.closed() => return Err(ended("send")),
         };
+
         let (answer, receipt) = oneshot::channel();
-        let sent = self.events.send(FeedEvent {
-            content,
-            metadata,
-            room,
-            answer,
-        });
-        sent.await.map_err(|_| ended("send"))?;
+        self.events
+            .send(FeedEvent {
+                content,
+                metadata,
+                room,
+                answer,
+            })
+            .await
+            .map_err(|_| ended("send"))?;
+
         // An event that enters the queue just as the job drops it would never get an answer.
-        match self.events.is_closed() {
-            true => Err(ended("confirm")),
-            false => Ok(FeedReceipt(receipt)),
+        if self.events.is_closed() {
+            return Err(ended("confirm"));
         }
+        Ok(FeedReceipt(receipt))
     }
 }
 

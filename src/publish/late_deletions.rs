@@ -4,7 +4,7 @@ use geoclaim_common::{
     Envelope, Fault,
     order::{Arrival, Ruling},
 };
-use geoclaim_shard::plumbing::{CurrentState, KnownFeatures, NoticeList, Worker};
+use geoclaim_shard::plumbing::{CurrentState, KnownFeatures, NoticeList};
 
 use crate::{Notice, StateProgress};
 
@@ -28,23 +28,25 @@ pub(super) async fn remove_late(
             return;
         }
     };
-    let mut hidden = Vec::new();
-    let mut reused = Vec::new();
+
+    let mut hidden_ids = Vec::new();
+    let mut reused_ids = Vec::new();
     deletions.retain(|deletion| {
         let ruling = rulings.next();
         match ruling {
-            Some(Ruling::Loses) => hidden.push(deletion.feature_id.clone()),
-            Some(Ruling::IsLast | Ruling::Repeats) => reused.push(deletion.feature_id.clone()),
+            Some(Ruling::Loses) => hidden_ids.push(deletion.feature_id.clone()),
+            Some(Ruling::IsLast | Ruling::Repeats) => reused_ids.push(deletion.feature_id.clone()),
             Some(Ruling::Wins) | None => {}
         }
         ruling == Some(Ruling::Wins)
     });
-    let features = hidden.len() as u64;
-    if let Some(example) = hidden.into_iter().next() {
+
+    let features = hidden_ids.len() as u64;
+    if let Some(example) = hidden_ids.into_iter().next() {
         notices.give(Notice::HiddenChanges { features, example });
     }
-    let features = reused.len() as u64;
-    if let Some(example) = reused.into_iter().next() {
+    let features = reused_ids.len() as u64;
+    if let Some(example) = reused_ids.into_iter().next() {
         notices.give(Notice::ReusedEventIds { features, example });
     }
 }
@@ -55,21 +57,26 @@ async fn judge(
     state: &CurrentState,
     progress: &StateProgress,
 ) -> Result<Vec<Ruling>, Fault> {
-    let read = move |state, worker: &Worker| {
-        let mut known = KnownFeatures::read(state, false, worker)?;
-        let mut rulings = Vec::with_capacity(deletions.len());
-        for deletion in &deletions {
-            let id = &deletion.feature_id;
-            if known.lacks(id) {
-                known.load(id, worker)?;
-            }
-            let met = known.meet(id, None)?;
-            let existing = known.entry(&met)?.filter(|it| it.content.is_some());
-            let arrival = Arrival::new(&deletion.event_id, deletion.version);
-            rulings.push(existing.map_or(Ruling::Wins, |it| it.history().judge(arrival)));
-        }
-        Ok(rulings)
-    };
     // The job may have published its input since it was opened.
-    state.again().await?.read(progress, read).await
+    let state = state.again().await?;
+    state
+        .read(progress, move |state, worker| {
+            let mut features = KnownFeatures::read(state, false, worker)?;
+            let mut rulings = Vec::with_capacity(deletions.len());
+            for deletion in &deletions {
+                let id = &deletion.feature_id;
+                if features.lacks(id) {
+                    features.load(id, worker)?;
+                }
+
+                let encounter = features.meet(id, None)?;
+                let existing = features
+                    .entry(&encounter)?
+                    .filter(|entry| entry.content.is_some());
+                let arrival = Arrival::new(&deletion.event_id, deletion.version);
+                rulings.push(existing.map_or(Ruling::Wins, |entry| entry.history().judge(arrival)));
+            }
+            Ok(rulings)
+        })
+        .await
 }

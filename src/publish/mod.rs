@@ -110,9 +110,7 @@ impl PublishJob {
     pub(crate) fn without_input(connection: &Connection) -> Self {
         Self::new(connection, JobInput::Nothing)
     }
-}
 
-impl PublishJob {
     fn new(connection: &Connection, input: JobInput) -> Self {
         Self {
             connection: connection.for_job(),

@@ -61,23 +61,29 @@ impl PublishJob {
                 let directory = connection.store_url().to_owned();
                 notices.give(Notice::LocalStore { directory });
             }
+
             let has_sources = matches!(self.input, JobInput::Sources(_));
             let mut run = self.named_run();
-            let is_again = has_sources && (run.is_some() || is_local || self.deletes_missing);
+            let republishes = has_sources && (run.is_some() || is_local || self.deletes_missing);
             let PublishTarget {
                 writer,
                 store,
                 state,
                 uses_state,
-            } = match self.is_dry_run {
-                true => self.dry_target().await?,
-                false => self.target(&settings, is_again, &notices).await?,
+            } = if self.is_dry_run {
+                self.dry_target().await?
+            } else {
+                self.target(&settings, republishes, &notices).await?
             };
-            if let Some(state) = state.as_ref().filter(|_| is_local && run.is_none()) {
+            if is_local
+                && run.is_none()
+                && let Some(state) = &state
+            {
                 run = Some(format!("local-{}", state.span.id));
             }
+
             let mode = GateMode {
-                compares: is_again || self.is_dry_run,
+                compares: republishes || self.is_dry_run,
                 is_whole: self.deletes_missing,
                 keeps_ids: self.event_properties.id.is_some(),
                 resends: self.resends,
@@ -92,19 +98,24 @@ impl PublishJob {
             let progress = StateProgress::default().in_spool(&settings.spool);
             let gate = (uses_state && has_sources)
                 .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
+
             let makes_patches =
                 self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
-            let patched = state.clone().filter(|_| makes_patches);
-            let (bases, finder) = patched
-                .map(|state| StateBases::new(state, &settings.spool))
-                .unzip();
+            let (bases, finder) = if makes_patches {
+                state
+                    .clone()
+                    .map(|state| StateBases::new(state, &settings.spool))
+                    .unzip()
+            } else {
+                (None, None)
+            };
+            let state = if uses_state { state } else { None };
+
             let work = match self.input {
                 JobInput::Sources(sources)
                     if self.deletes_missing && !self.accepts_row_security =>
                 {
-                    PublishWork::Sources(super::SourceList::new(
-                        sources.map(crate::Source::with_all_rows),
-                    ))
+                    PublishWork::Sources(SourceList::new(sources.map(crate::Source::with_all_rows)))
                 }
                 JobInput::Sources(sources) => PublishWork::Sources(sources),
                 JobInput::Feed(events) => PublishWork::Feed(events),
@@ -122,40 +133,40 @@ impl PublishJob {
                 _ => RunHistory::new(&settings.run),
             };
             settings.run = run.unwrap_or(settings.run);
-            let mut named = self.deleted;
-            named.sort_by(|a, b| a.0.cmp(&b.0));
-            named.dedup();
+
+            let mut named_ids = self.deleted;
+            named_ids.sort_by(|a, b| a.0.cmp(&b.0));
+            named_ids.dedup();
             let deletions = Deletions {
                 connection: connection.clone(),
                 store: Arc::clone(&store),
                 writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
                 form: settings.form,
-                named,
-                state: state.clone().filter(|_| uses_state),
+                named_ids,
+                state: state.clone(),
                 progress: progress.clone(),
                 is_dry_run: self.is_dry_run,
                 limit: self.delete_limit,
                 notices,
             };
-            let publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
+
+            let mut publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
                 .settings(settings)
                 .order(self.order)
                 .event_properties(self.event_properties)
                 .history(history)
                 .without_registration();
-            let publisher = match &gate {
-                Some(gate) => publisher.gate(Arc::clone(gate) as _),
-                None => publisher,
-            };
-            let publisher = match bases {
-                Some(bases) => publisher.patches_from(Arc::new(bases)),
-                None => publisher,
-            };
+            if let Some(gate) = &gate {
+                publisher = publisher.gate(Arc::clone(gate) as _);
+            }
+            if let Some(bases) = bases {
+                publisher = publisher.patches_from(Arc::new(bases));
+            }
             let parts = PublishParts {
                 finder,
                 deletions,
                 gate,
-                state: state.filter(|_| uses_state),
+                state,
                 takes_turn: self.deletes_missing && !self.is_dry_run,
                 progress,
             };
@@ -164,20 +175,23 @@ impl PublishJob {
     }
 
     /// Opens the topic and the store. Lets a topic that the job may have created keep a state.
-    /// `is_again` says that the job would compare with a state.
+    /// `republishes` says that the job would compare with a state.
     async fn target(
         &self,
         settings: &PublishSettings,
-        is_again: bool,
+        republishes: bool,
         notices: &NoticeList,
     ) -> Result<PublishTarget, Fault> {
         let connection = &self.connection;
-        let (place, topic) = (connection.place(), connection.topic_name());
-        let may_keep = !CurrentState::has_lifecycle(connection).await;
-        let writer = place.writer_of_new(topic, self.new_partitions, may_keep);
-        let writer = writer.await?;
+        let topic = connection.topic_name();
+        let may_keep_state = !CurrentState::has_lifecycle(connection).await;
+        let writer = connection
+            .place()
+            .writer_of_new(topic, self.new_partitions, may_keep_state)
+            .await?;
         let properties = writer.topic();
         settings.validate(properties.max_record_bytes)?;
+
         let store = connection.writable_store().await?;
         if is_dataset(&store, topic).await? {
             let detail = format!(
@@ -189,21 +203,23 @@ impl PublishJob {
         if let Some(name) = &properties.name {
             add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
         }
+
         let mut state = CurrentState::find(connection, &store).await?;
         #[cfg(feature = "kafka")]
         geoclaim_shard::plumbing::check_unrouted(&state).await?;
-        if may_keep && (place.is_local() || self.new_partitions.is_some()) {
+        if may_keep_state && (connection.place().is_local() || self.new_partitions.is_some()) {
             state = state.begin().await?;
         }
-        if may_keep && self.deletes_missing && state.is_lost() {
+        if may_keep_state && self.deletes_missing && state.is_lost() {
             let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
             return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
-        if may_keep && is_again && !state.is_kept() && !state.span.is_compacted {
+        if may_keep_state && republishes && !state.is_kept() && !state.span.is_compacted {
             notices.give(Notice::PlainTopic);
         }
+
         Ok(PublishTarget {
-            uses_state: may_keep && state.is_kept(),
+            uses_state: may_keep_state && state.is_kept(),
             state: Some(state),
             writer,
             store,
@@ -213,24 +229,24 @@ impl PublishJob {
     /// Finds the state for a dry run. The records of a plain topic stand in for it.
     async fn dry_target(&self) -> Result<PublishTarget, Fault> {
         let connection = &self.connection;
-        let creates = connection.place().is_local() || self.new_partitions.is_some();
-        let (store, state) = match creates
+        let may_create_topic = connection.place().is_local() || self.new_partitions.is_some();
+        let (store, state) = if may_create_topic
             && !connection
                 .place()
                 .has_topic(connection.topic_name())
                 .await?
         {
-            true => (store::open("memory://")?, None),
-            false => {
-                // First, so that the error names a missing topic, and not its missing store.
-                span(connection).await?;
-                let store = connection.readable_store().await?;
-                let state = CurrentState::find(connection, &store).await?;
-                #[cfg(feature = "kafka")]
-                geoclaim_shard::plumbing::check_unrouted(&state).await?;
-                (store, Some(state))
-            }
+            (store::open("memory://")?, None)
+        } else {
+            // First, so that the error names a missing topic, and not its missing store.
+            span(connection).await?;
+            let store = connection.readable_store().await?;
+            let state = CurrentState::find(connection, &store).await?;
+            #[cfg(feature = "kafka")]
+            geoclaim_shard::plumbing::check_unrouted(&state).await?;
+            (store, Some(state))
         };
+
         Ok(PublishTarget {
             writer: Arc::new(MemoryTopic::new()),
             store,
@@ -253,6 +269,7 @@ impl PublishJob {
             )
             .map_err(|fault| fault.about(Setting::Delete))?;
         }
+
         match &self.input {
             JobInput::Feed(_) if self.deletes_missing => Err(Fault::configuration(
                 "cannot delete missing features in a feed: it is never the whole dataset; hint: delete each feature through the sender",
@@ -273,8 +290,9 @@ impl PublishJob {
 
     /// Returns the name that the caller has given to the run, in the job or in its settings.
     fn named_run(&self) -> Option<String> {
-        let of_settings = || is_named(&self.settings.run).then(|| self.settings.run.clone());
-        self.run.clone().or_else(of_settings)
+        self.run
+            .clone()
+            .or_else(|| is_named(&self.settings.run).then(|| self.settings.run.clone()))
     }
 
     /// Returns the settings with those of the methods and of the connection.
@@ -284,8 +302,13 @@ impl PublishJob {
         settings.run = self.named_run().unwrap_or_else(new_run);
         settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
         settings.version_property = self.version_property.clone().or(settings.version_property);
-        let of_settings = settings.zstd_level.map(Compression::Zstd);
-        settings.zstd_level = match self.compression.or(of_settings).unwrap_or_default() {
+
+        let configured_compression = settings.zstd_level.map(Compression::Zstd);
+        settings.zstd_level = match self
+            .compression
+            .or(configured_compression)
+            .unwrap_or_default()
+        {
             Compression::Auto => self
                 .connection
                 .has_remote_store()?

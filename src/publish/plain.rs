@@ -16,7 +16,7 @@ use geoclaim_common::{
     clock::SystemClock,
     envelope::Content,
     store::Store,
-    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, StoredRecord, TopicProperties},
+    stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
 };
 use geoclaim_producer::{
     RunHistory,
@@ -41,11 +41,13 @@ pub(super) async fn history(
         run,
         "another publisher of the run has not ended; reading its events from the topic"
     );
+
     let now = SystemClock.now();
-    let is_later = move |record: &StoredRecord| {
-        ControlFlow::Continue(record.timestamp.is_none_or(|time| time >= since))
-    };
-    let mut records = connection.place().read(connection.topic_name(), is_later);
+    let mut records = connection
+        .place()
+        .read(connection.topic_name(), move |record| {
+            ControlFlow::Continue(record.timestamp.is_none_or(|time| time >= since))
+        });
     while let Some(record) = records.recv().await {
         if let Some(Ok(envelope)) = record?.value.as_deref().map(Envelope::decode) {
             history.learn(&envelope);
@@ -58,10 +60,10 @@ pub(super) async fn history(
 /// Removes features from the histories of runs. Call it before their deletion: if the process is
 /// killed between the two, only an unchanged feature is applied again.
 pub(super) async fn forget(store: &Store, ids: &[String]) -> Result<(), Fault> {
-    match ids.is_empty() {
-        true => Ok(()),
-        false => forget_deleted(store, ids).await,
+    if ids.is_empty() {
+        return Ok(());
     }
+    forget_deleted(store, ids).await
 }
 
 /// Calls `delete` with the features that were neither sent nor named. Before that, `check` gets their
@@ -69,18 +71,18 @@ pub(super) async fn forget(store: &Store, ids: &[String]) -> Result<(), Fault> {
 pub(super) async fn delete_missing<F: Future<Output = Result<(), Fault>>>(
     connection: &Connection,
     store: &Store,
-    sent: &HashSet<String>,
-    named: &BTreeSet<String>,
+    sent_ids: &HashSet<String>,
+    named_ids: &BTreeSet<String>,
     check: impl FnOnce(u64, u64) -> Result<(), Fault>,
     delete: impl FnOnce(Vec<String>) -> F,
 ) -> Result<(), Fault> {
-    let (mut missing, existing) = missing(connection, store, sent).await?;
-    missing.retain(|id| !named.contains(id));
+    let (mut missing, existing) = missing(connection, store, sent_ids).await?;
+    missing.retain(|id| !named_ids.contains(id));
     check(missing.len() as u64, existing)?;
     forget(store, &missing).await?;
     delete(missing).await?;
     // For the next publisher that looks for missing features.
-    write_feature_list(store, connection.topic_name(), sent).await
+    write_feature_list(store, connection.topic_name(), sent_ids).await
 }
 
 /// Returns the features of the topic that exist but were not sent, and the number of features
@@ -89,14 +91,15 @@ pub(super) async fn delete_missing<F: Future<Output = Result<(), Fault>>>(
 async fn missing(
     connection: &Connection,
     store: &Store,
-    sent: &HashSet<String>,
+    sent_ids: &HashSet<String>,
 ) -> Result<(Vec<String>, u64), Fault> {
     let topic = connection.topic_name();
-    let listed = read_feature_list(store, topic).await?.into_iter();
+    let listed_ids = read_feature_list(store, topic).await?.into_iter();
     // Whether each feature existed before its last record, and whether it exists after it.
-    let mut features: HashMap<String, [bool; 2]> = listed.map(|id| (id, [true; 2])).collect();
-    let place = connection.place();
-    let mut records = place.read(topic, |_| ControlFlow::Continue(true));
+    let mut features: HashMap<String, [bool; 2]> = listed_ids.map(|id| (id, [true; 2])).collect();
+    let mut records = connection
+        .place()
+        .read(topic, |_| ControlFlow::Continue(true));
     while let Some(record) = records.recv().await {
         let record = record?;
         let (id, exists) = match record.value.as_deref().map(Envelope::decode) {
@@ -113,15 +116,17 @@ async fn missing(
         let states = features.entry(id).or_default();
         *states = [states[1], exists];
     }
-    let (mut missing, mut kept) = (Vec::new(), 0);
+
+    let mut missing = Vec::new();
+    let mut resent_count = 0;
     for (id, [existed, exists]) in features {
-        if sent.contains(&id) {
-            kept += u64::from(existed);
+        if sent_ids.contains(&id) {
+            resent_count += u64::from(existed);
         } else if exists {
             missing.push(id);
         }
     }
-    let existing = kept + missing.len() as u64;
+    let existing = resent_count + missing.len() as u64;
     Ok((missing, existing))
 }
 

@@ -107,13 +107,46 @@ struct PublishState {
 }
 
 impl PublishState {
+    /// Gives the notes about the input, also after an error. Then logs and keeps the report.
+    fn end_input(&self, report: Result<PublishReport, Fault>) -> Result<&PublishReport, Fault> {
+        let counts = self.gate.as_ref().and_then(|gate| gate.counts());
+        let is_same = report.as_ref().is_ok_and(|report| report.rejected == 0)
+            && counts.is_some_and(|counts| {
+                counts.unchanged > 0 && counts.added + counts.changed + counts.hidden == 0
+            });
+        let sameness = InputSameness {
+            schema: is_same,
+            features: is_same,
+            missing_geometries: is_same,
+        };
+        sameness.give_notes(self.input_notes.all(), &self.notices.without_repetitions());
+
+        let report = report?;
+        tracing::info!(
+            target: "geoclaim::stream::publish::run",
+            features = report.read,
+            bytes = report.bytes_read,
+            unchanged = counts.map(|counts| counts.unchanged),
+            rejected = report.rejected,
+            "read the input"
+        );
+        tracing::info!(
+            target: "geoclaim::stream::publish::run",
+            events = report.published,
+            bodies_stored = report.bodies_written,
+            bytes_stored = report.bytes_stored,
+            "published the events"
+        );
+        Ok(self.report.get_or_init(|| report))
+    }
+
     /// Gives a notice for each kind of note when it first arises.
     async fn give_new_notes(&self) -> Infallible {
-        let mut given = BTreeSet::new();
+        let mut reported_kinds = BTreeSet::new();
         loop {
             tokio::time::sleep(NOTE_INTERVAL).await;
             for note in self.input_notes.all() {
-                if given.insert(note.kind) {
+                if reported_kinds.insert(note.kind) {
                     self.notices.give(Notice::Input(note));
                 }
             }
@@ -126,8 +159,11 @@ impl PublishStatus {
     pub fn now(&self) -> Published {
         let state = &*self.0;
         let seconds = state.started.elapsed().as_secs_f64();
-        let counted = || state.counters.report(&state.run, seconds);
-        let report = state.report.get().cloned().unwrap_or_else(counted);
+        let report = state
+            .report
+            .get()
+            .cloned()
+            .unwrap_or_else(|| state.counters.report(&state.run, seconds));
         Published {
             report: PublishReport { seconds, ..report },
             changes: state.gate.as_ref().and_then(|gate| gate.counts()),
@@ -146,6 +182,13 @@ impl PublishStatus {
     /// Returns whether the publisher has ended without an error. Only deletions can still fail.
     pub fn has_read_input(&self) -> bool {
         self.0.report.get().is_some()
+    }
+
+    /// Returns the result of a job that a shutdown has stopped while it used the state.
+    fn interrupted(&self) -> Published {
+        let mut published = self.now();
+        published.report.interrupted = true;
+        published
     }
 }
 
@@ -179,6 +222,7 @@ impl OpenPublish {
                 }
             })
             .build()?;
+
         let status = PublishStatus(Arc::new(PublishState {
             run: publisher.settings().run.clone(),
             started: Stopwatch::start(),
@@ -224,13 +268,14 @@ impl OpenPublish {
         Box::pin(async move {
             let shutdown = shutdown.shared();
             let deletions = &self.parts.deletions;
-            let turn = match self.parts.takes_turn {
-                true => tokio::select! {
+            let turn = if self.parts.takes_turn {
+                tokio::select! {
                     biased;
                     turn = Turn::take(&deletions.connection, &deletions.store, &deletions.notices) => turn?,
                     () = shutdown.clone() => return Ok(self.status.interrupted()),
-                },
-                false => Turn::Free,
+                }
+            } else {
+                Turn::Free
             };
             // Without optimisation, each level above would copy the large future onto its stack.
             turn.during(Box::pin(self.run(shutdown))).await
@@ -238,11 +283,12 @@ impl OpenPublish {
     }
 
     async fn run(mut self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
-        let mut finding = JoinSet::new();
+        let mut finder_task = JoinSet::new();
         if let Some(finder) = self.parts.finder.take() {
-            finding.spawn(finder.run());
+            finder_task.spawn(finder.run());
         }
-        let (parts, status) = (&self.parts, &*self.status.0);
+        let parts = &self.parts;
+        let status = &*self.status.0;
         let is_complete = tokio::select! {
             biased;
             opened = parts.open_gate() => opened?,
@@ -254,18 +300,20 @@ impl OpenPublish {
             run = status.run,
             "reading the input"
         );
+
         let upkeep = parts.upkeep();
         let is_live = !matches!(self.work, PublishWork::Sources(_));
         let publishing = async {
             #[cfg(feature = "gpkg")]
-            let _bodies = match parts.deletions.is_dry_run {
-                true => None,
-                false => {
-                    crate::maintenance::PublisherLock::share(&parts.deletions.connection).await?
-                }
+            let _publisher_lock = if parts.deletions.is_dry_run {
+                None
+            } else {
+                crate::maintenance::PublisherLock::share(&parts.deletions.connection).await?
             };
             match self.work {
-                PublishWork::Sources(all) => self.publisher.run_until(all, shutdown.clone()).await,
+                PublishWork::Sources(sources) => {
+                    self.publisher.run_until(sources, shutdown.clone()).await
+                }
                 PublishWork::Feed(events) => {
                     let feed = FeedInput {
                         events,
@@ -283,75 +331,60 @@ impl OpenPublish {
                 }
             }
         };
-        let regular = async {
-            match upkeep.as_ref().filter(|_| !parts.takes_turn) {
-                Some(upkeep) => upkeep.keep_regularly().await,
-                None => std::future::pending().await,
+        let snapshots = async {
+            if !parts.takes_turn
+                && let Some(upkeep) = &upkeep
+            {
+                upkeep.keep_regularly().await
+            } else {
+                std::future::pending().await
             }
         };
         let report = tokio::select! {
             report = publishing => report,
-            never = regular => match never {},
+            never = snapshots => match never {},
             never = status.give_new_notes(), if is_live => match never {},
         };
-        drop(finding);
-        let counts = parts.gate.as_ref().and_then(|gate| gate.counts());
-        let is_same = report.as_ref().is_ok_and(|it| it.rejected == 0)
-            && counts.is_some_and(|it| it.unchanged > 0 && it.added + it.changed + it.hidden == 0);
-        let same = InputSameness {
-            schema: is_same,
-            features: is_same,
-            missing_geometries: is_same,
-        };
-        same.give_notes(
-            status.input_notes.all(),
-            &status.notices.without_repetitions(),
-        );
-        let report = report?;
-        tracing::info!(
-            target: "geoclaim::stream::publish::run",
-            features = report.read,
-            bytes = report.bytes_read,
-            unchanged = counts.map(|it| it.unchanged),
-            rejected = report.rejected,
-            "read the input"
-        );
-        tracing::info!(
-            target: "geoclaim::stream::publish::run",
-            events = report.published,
-            bodies_stored = report.bodies_written,
-            bytes_stored = report.bytes_stored,
-            "published the events"
-        );
-        let report = status.report.get_or_init(|| report);
+        drop(finder_task);
+
+        let report = status.end_input(report)?;
         let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
         let gate = parts.gate.as_deref();
         if let Some(gate) = gate {
             gate.report_hidden().await;
         }
-        let count = |deleted| {
-            status.deleted.fetch_add(deleted, Ordering::Relaxed);
-        };
-        let deleted = parts
+
+        let deletion_result = parts
             .deletions
-            .publish(report, missing_pages, gate, count)
+            .publish(report, missing_pages, gate, |count| {
+                status.deleted.fetch_add(count, Ordering::Relaxed);
+            })
             .await;
         let deletions = status.deleted.load(Ordering::Relaxed);
         if deletions > 0 {
             tracing::info!(target: "geoclaim::stream::publish::run", events = deletions, "published the deletions");
         }
-        let upkeep = upkeep.filter(|_| deleted.is_ok() && !report.interrupted);
-        let whole = gate.filter(|_| parts.takes_turn);
-        if let Some(gate) = gate.filter(|_| whole.is_none()) {
+
+        let upkeep = if deletion_result.is_ok() && !report.interrupted {
+            upkeep
+        } else {
+            None
+        };
+        // Only the job of a whole dataset still needs its gate, to compare the state with the input.
+        if !parts.takes_turn
+            && let Some(gate) = gate
+        {
             gate.close().await;
         }
-        // Otherwise the job has just found the state equal to its input.
+        // A job that has sent nothing has just found the state equal to its input.
         let has_sent = report.published + status.deleted.load(Ordering::Relaxed) > 0;
-        let ended = match (upkeep, whole) {
-            (Some(upkeep), Some(gate)) if has_sent || !is_complete => tokio::select! {
-                ended = Box::pin(upkeep.confirm(gate, gate.mode.resends || !is_complete)) => ended,
-                () = shutdown => return Ok(self.status.interrupted()),
-            },
+        let upkeep_result = match (upkeep, gate) {
+            (Some(upkeep), Some(gate)) if parts.takes_turn && (has_sent || !is_complete) => {
+                tokio::select! {
+                    result = Box::pin(upkeep.confirm(gate, gate.mode.resends || !is_complete)) => result,
+                    () = shutdown => return Ok(self.status.interrupted()),
+                }
+            }
             (Some(upkeep), _) => {
                 if !is_complete {
                     status.notices.give(Notice::IncompleteState);
@@ -363,14 +396,17 @@ impl OpenPublish {
             }
             (None, _) => Ok(()),
         };
-        if let Some(gate) = whole {
+        if parts.takes_turn
+            && let Some(gate) = gate
+        {
             gate.close().await;
         }
-        ended?;
-        match (self.unhandled.get(), deleted) {
+        upkeep_result?;
+
+        match (self.unhandled.get(), deletion_result) {
             (_, Err(fault)) if fault.kind != FaultKind::Malformed => Err(fault),
             (Some(problem), _) => Err(not_published(report, problem)),
-            (None, deleted) => deleted.map(|()| self.status.now()),
+            (None, result) => result.map(|()| self.status.now()),
         }
     }
 }
@@ -381,31 +417,25 @@ impl PublishParts {
         let Some(gate) = &self.gate else {
             return Ok(true);
         };
-        let state = match self.state.as_ref().filter(|_| gate.mode.compares) {
+        let state = if gate.mode.compares
+            && let Some(state) = &self.state
+        {
             // The job may have waited since it was opened.
-            Some(state) => Some(state.again().await?),
-            None => None,
+            Some(state.again().await?)
+        } else {
+            None
         };
         gate.open(state).await
     }
 
     fn upkeep(&self) -> Option<Upkeep> {
-        let keeps = self.state.is_some() && !self.deletions.is_dry_run;
-        keeps.then(|| Upkeep {
+        let keeps_state = self.state.is_some() && !self.deletions.is_dry_run;
+        keeps_state.then(|| Upkeep {
             connection: self.deletions.connection.clone(),
             store: Arc::clone(&self.deletions.store),
             progress: self.progress.clone(),
             notices: self.deletions.notices.clone(),
         })
-    }
-}
-
-impl PublishStatus {
-    /// Returns the result of a job that a shutdown has stopped while it used the state.
-    fn interrupted(&self) -> Published {
-        let mut published = self.now();
-        published.report.interrupted = true;
-        published
     }
 }
 
@@ -421,7 +451,7 @@ fn not_published(report: &PublishReport, first: &Problem) -> Fault {
         ProblemKind::Failed => FaultKind::Unavailable,
         ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
     };
-    // A source that cannot be opened has no place.
+    // A source that cannot be opened has no location.
     if first.place == Default::default() {
         let detail = format!("cannot publish {}: {}", first.source, first.problem);
         return Fault::new(kind, detail);

@@ -51,7 +51,7 @@ impl OpenSourceTopic {
         shutdown: impl Future<Output = ()> + Clone,
     ) -> Result<PublishReport, Fault> {
         let topic = &self.input.topic;
-        let open = tokio::select! {
+        let open_transactions = tokio::select! {
             open = wait_for_transactions(topic.kafka(), topic.name(), notices), if self.until_end => open?,
             () = shutdown.clone(), if self.until_end => None,
             else => None,
@@ -60,7 +60,7 @@ impl OpenSourceTopic {
         let report = publisher
             .run_topic(self.input, self.output, shutdown)
             .await?;
-        open.map_or(Ok(report), Err)
+        open_transactions.map_or(Ok(report), Err)
     }
 }
 
@@ -139,6 +139,7 @@ impl SourceTopic {
         if self.name == job.connection.topic_name() {
             return Err(cannot(" to itself; hint: choose another target").about(Setting::Topic));
         }
+
         let id_rule = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule);
         if *id_rule == IdRule::Index {
             let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
@@ -148,6 +149,7 @@ impl SourceTopic {
             let why = " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property";
             return Err(cannot(why).about(Setting::IdRule));
         }
+
         if job.order != EventOrder::Input {
             let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input";
             return Err(cannot(why));
@@ -182,6 +184,7 @@ impl SourceTopic {
         if self.until_end {
             topic = topic.until_end();
         }
+
         let membership = topic.input();
         let output = blocking(move || {
             readable_partitions(&kafka, &membership.topic)?;
@@ -189,6 +192,7 @@ impl SourceTopic {
             TransactionalWriter::open(&kafka, &target, bytes, &id, membership)
         })
         .await?;
+
         let input = FeatureTopic {
             topic,
             allowed_urls: self.allowed_urls,

@@ -17,19 +17,19 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 impl Upkeep {
     /// Writes the snapshots that become due beside a feed.
     pub(super) async fn keep_regularly(&self) -> Infallible {
-        let mut known: Option<CurrentState> = None;
+        let mut last_state: Option<CurrentState> = None;
         loop {
             tokio::time::sleep(FEED_INTERVAL).await;
             // A known manifest is not read again, so a look costs the store one listing.
-            let found = match known.take() {
+            let state = match last_state.take() {
                 Some(state) => state.again().await,
                 None => CurrentState::find(&self.connection, &self.store).await,
             };
 
-            if let Ok(state) = found
+            if let Ok(state) = state
                 && !state.is_due(SnapshotRule::Feed)
             {
-                known = Some(state);
+                last_state = Some(state);
                 self.clean().await;
             } else if !self.keep_by(SnapshotRule::Feed).await {
                 tokio::time::sleep(FAILURE_PAUSE).await;
@@ -39,17 +39,20 @@ impl Upkeep {
 
     /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
     pub(super) async fn confirm(&self, gate: &ChangeGate, has_sent_all: bool) -> Result<(), Fault> {
-        match has_sent_all {
-            true => self.complete().await?,
-            false => self.keep().await,
+        if has_sent_all {
+            self.complete().await?;
+        } else {
+            self.keep().await;
         }
+
         let state = CurrentState::find(&self.connection, &self.store).await?;
-        let confirmed = gate.confirm(state).await;
-        if matches!(&confirmed, Err(fault) if fault.kind == FaultKind::Mismatch) {
-            // Times order the records of a tail across partitions, but each record after a snapshot wins.
+        let result = gate.confirm(state).await;
+        if matches!(&result, Err(fault) if fault.kind == FaultKind::Mismatch) {
+            // Across partitions, timestamps order the records since the last snapshot, so a wrong clock
+            // can hide the input. A record always wins over a snapshot, so a new one lets the next run succeed.
             let job = self.connection.snapshot().within(&self.progress);
             let _ = job.run_in(&self.store, false).await;
         }
-        confirmed
+        result
     }
 }

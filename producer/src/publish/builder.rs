@@ -137,8 +137,12 @@ impl PublisherBuilder {
         settings.topic_retention = settings.topic_retention.or(topic.retention);
         settings.delivery_timeout = settings.delivery_timeout.or(topic.delivery_timeout);
         settings.validate(topic.max_record_bytes)?;
-        let name = topic.name.as_deref().filter(|_| self.registers_topic);
-        publisher.listed_as = name.map(|name| listed_name(name, topic.cluster.as_deref()));
+
+        if self.registers_topic
+            && let Some(name) = &topic.name
+        {
+            publisher.listed_as = Some(listed_name(name, topic.cluster.as_deref()));
+        }
         publisher.topic = topic.name;
         if self.makes_patches {
             let patcher = Patcher::new(Arc::clone(&publisher.store), settings, self.patch_bases);

@@ -52,8 +52,8 @@ pub(super) struct PublishRun<'a> {
     history: RunHistory,
     /// Number of events that the gate has held back.
     skipped: u64,
-    /// Features with an event that was not published. Their later events are not sent.
-    held_back: HashSet<String>,
+    /// Features with an event that was not published. Their later events are not sent. Empty for a feed.
+    failed_features: HashSet<String>,
     receipts: HeldReceipts,
     /// Events without a result, in their order: those of `deliveries`, and then those of `batch`.
     in_flight: VecDeque<EventInFlight>,
@@ -61,8 +61,8 @@ pub(super) struct PublishRun<'a> {
     /// Records with inline bodies that the writer does not have yet.
     batch: Vec<OutgoingRecord>,
     /// Time since the last acknowledgement of a record.
-    unacknowledged: Stopwatch,
-    stopped: Option<Fault>,
+    since_acknowledgement: Stopwatch,
+    stop_fault: Option<Fault>,
     /// Whether a shutdown leaves no more time for patches.
     is_stopping: watch::Receiver<bool>,
 }
@@ -70,12 +70,12 @@ pub(super) struct PublishRun<'a> {
 /// Event that waits for the result of its record.
 struct EventInFlight {
     source: Arc<str>,
-    place: SourceLocation,
+    location: SourceLocation,
     feature_id: String,
     is_stored: bool,
     reply: Option<FeedReply>,
     sent: Stopwatch,
-    sending: Span,
+    send_span: Span,
     _share: Reservation,
 }
 
@@ -86,9 +86,14 @@ enum RecordDelivery {
     Stored(BoxFuture<'static, DeliveryOutcome>),
 }
 
-/// The outer result shows whether a record was delivered. The inner result shows whether its body
-/// was confirmed in the store afterwards.
-type DeliveryOutcome = Result<Result<(), Fault>, Fault>;
+/// Reason why an event has failed after its record was sent.
+enum DeliveryFailure {
+    Unacknowledged(Fault),
+    /// The record was acknowledged so late that its body had to be stored again, which failed.
+    BodyUnconfirmed(Fault),
+}
+
+type DeliveryOutcome = Result<(), DeliveryFailure>;
 
 /// Prepares the input concurrently, and returns the events in the order of sending. This is not a method,
 /// because the compiler then cannot prove that a run is `Send`.
@@ -101,6 +106,7 @@ fn prepared<'a>(
     let shared = Arc::new(publisher.clone());
     let measured = Arc::clone(&shared).measured(input, shutdown);
     let concurrency = publisher.settings.concurrency;
+
     match publisher.order {
         EventOrder::Input => {
             let completing =
@@ -123,22 +129,21 @@ impl<'a> PublishRun<'a> {
         history: RunHistory,
         is_stopping: watch::Receiver<bool>,
     ) -> Self {
-        let putter = Arc::new(Putter::new(
-            Arc::clone(&publisher.store),
-            publisher.settings.put(),
-        ));
         Self {
             publisher,
-            putter,
+            putter: Arc::new(Putter::new(
+                Arc::clone(&publisher.store),
+                publisher.settings.put(),
+            )),
             history,
             skipped: 0,
-            held_back: HashSet::new(),
+            failed_features: HashSet::new(),
             receipts: HeldReceipts::default(),
             in_flight: VecDeque::new(),
             deliveries: VecDeque::new(),
             batch: Vec::new(),
-            unacknowledged: Stopwatch::start(),
-            stopped: None,
+            since_acknowledgement: Stopwatch::start(),
+            stop_fault: None,
             is_stopping,
         }
     }
@@ -149,10 +154,9 @@ impl<'a> PublishRun<'a> {
         input: mpsc::Receiver<InputItem>,
         shutdown: impl Future<Output = ()>,
     ) {
-        let publisher = self.publisher;
         let putter = Arc::clone(&self.putter);
         // After a shutdown, take no more input, but finish the events that have been taken.
-        let ready = prepared(publisher, &putter, input, shutdown);
+        let ready = prepared(self.publisher, &putter, input, shutdown);
         self.send_all(ready).await;
     }
 
@@ -170,6 +174,7 @@ impl<'a> PublishRun<'a> {
             drop(open);
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             () = close => {}
@@ -180,7 +185,7 @@ impl<'a> PublishRun<'a> {
     async fn send_all(&mut self, ready: impl Stream<Item = ReleasedEvent>) {
         let ready = with_patches(ready, self.publisher, self.is_stopping.clone());
         let mut ready = pin!(ready.ready_chunks(BATCH));
-        while self.stopped.is_none() {
+        while self.stop_fault.is_none() {
             tokio::select! {
                 biased;
                 Some((event, outcome)) = self.next_delivery() => self.delivered(event, outcome),
@@ -190,21 +195,25 @@ impl<'a> PublishRun<'a> {
                 },
             }
         }
-        let is_stopped = self.stopped.is_some();
+
+        // After a fault, limit the wait for the records in flight: the broker may not come back.
+        let timeout = if self.stop_fault.is_some() {
+            DRAIN
+        } else {
+            Duration::MAX
+        };
         let settle = async {
             while let Some((event, outcome)) = self.next_delivery().await {
                 self.delivered(event, outcome);
             }
         };
-        // After a fault, limit the wait for the records in flight: the broker may not come back.
-        let longest = if is_stopped { DRAIN } else { Duration::MAX };
-        let _ = tokio::time::timeout(longest, settle).await;
+        let _ = tokio::time::timeout(timeout, settle).await;
     }
 
     /// Returns the history of the run, the number of events that the gate has held back, and the fault
     /// that stopped the run, if any.
     pub(super) fn end(self) -> (RunHistory, u64, Option<Fault>) {
-        (self.history, self.skipped, self.stopped)
+        (self.history, self.skipped, self.stop_fault)
     }
 
     /// Sends events, up to the one that stops the run.
@@ -218,9 +227,9 @@ impl<'a> PublishRun<'a> {
                     }
                     self.send(event, reply).await;
                 }
-                Err(unready) => self.fail(*unready, reply),
+                Err(failure) => self.fail(*failure, reply),
             }
-            if self.stopped.is_some() {
+            if self.stop_fault.is_some() {
                 break;
             }
         }
@@ -239,7 +248,10 @@ impl<'a> PublishRun<'a> {
     /// Waits for the oldest record in flight, if there is one. Can be cancelled.
     async fn next_delivery(&mut self) -> Option<(EventInFlight, DeliveryOutcome)> {
         let outcome = match self.deliveries.front_mut()? {
-            RecordDelivery::Inline(pending) => pending.settled().await.map(Ok),
+            RecordDelivery::Inline(pending) => pending
+                .settled()
+                .await
+                .map_err(DeliveryFailure::Unacknowledged),
             RecordDelivery::Stored(task) => task.await,
         };
         self.deliveries.pop_front();
@@ -250,38 +262,35 @@ impl<'a> PublishRun<'a> {
     /// checks that body again if the last check expires before the delivery can end.
     async fn send(&mut self, mut event: Box<PreparedEvent>, mut reply: Option<FeedReply>) {
         let publisher = self.publisher;
-        let is_named = event.is_named;
+        let has_own_id = event.has_own_id;
         let envelope = &mut event.envelope;
-        if self.held_back.contains(&envelope.feature_id) {
+        if self.failed_features.contains(&envelope.feature_id) {
             let problem =
                 "cannot publish the event: an earlier event of the feature failed; hint: repeat the run"
                     .to_owned();
-            return self.fail(
-                publisher.unready(
-                    &event.source,
-                    event.place,
-                    problem,
-                    Some(event.envelope.feature_id),
-                ),
-                reply,
-            );
+            return self.fail(event.failure(problem), reply);
         }
-        if let Some(reply) = reply.as_mut().filter(|_| !is_named) {
+
+        if !has_own_id && let Some(reply) = &mut reply {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
-        let decided = match (&publisher.gate, event.digest) {
+        let decision = match (&publisher.gate, event.digest) {
             (Some(gate), Some(digest)) => gate.decide_with_digest(envelope, digest).await,
             (Some(gate), None) => gate.decide_with_body(envelope, event.text.as_ref()).await,
             (None, _) => Ok(GateDecision {
                 is_sent: true,
                 // An event of a feed has its id, and a history would grow without end.
-                is_repeated: reply.is_none() && self.identify(envelope, is_named),
+                is_repeated: reply.is_none() && self.identify(envelope, has_own_id),
             }),
         };
-        let decision = match decided {
+        let decision = match decision {
             Ok(decision) => decision,
-            Err(fault) => return self.stopped = self.stopped.take().or(Some(fault)),
+            Err(fault) => {
+                self.stop_fault.get_or_insert(fault);
+                return;
+            }
         };
+
         if decision.is_repeated {
             let counters = &publisher.counters;
             add(&counters.repeated_ids, 1);
@@ -290,46 +299,55 @@ impl<'a> PublishRun<'a> {
                 .get_or_init(|| envelope.feature_id.clone());
         }
         if !decision.is_sent {
-            publisher.patcher.iter().for_each(|it| it.skipped(envelope));
-            return self.skipped += 1;
+            if let Some(patcher) = &publisher.patcher {
+                patcher.skipped(envelope);
+            }
+            self.skipped += 1;
+            return;
         }
 
         if let Some(hashed) = event.unchanged.take() {
             let stored = Box::pin(publisher.encode_and_put(event, *hashed, &self.putter)).await;
             event = match stored {
                 Ok(event) => event,
-                Err(unready) => return self.fail(*unready, reply),
+                Err(failure) => return self.fail(*failure, reply),
             };
         }
         let PreparedEvent {
             source,
-            place,
+            location,
             mut envelope,
             mut stored,
             share,
             span,
             ..
         } = *event;
-        if let Some((body, seen)) = stored.as_deref_mut()
-            && let Err(fault) = Box::pin(self.see_again(body, seen)).await
+        if let Some((body, receipt)) = stored.as_deref_mut()
+            && let Err(fault) = Box::pin(self.renew_receipt(body, receipt)).await
         {
-            let unready = publisher
-                .not_stored(&source, place, envelope.feature_id, fault, &self.putter)
-                .await;
-            return self.fail(unready, reply);
+            let failure = UnpublishedEvent::not_stored(
+                &source,
+                location,
+                envelope.feature_id,
+                fault,
+                &self.putter,
+            )
+            .await;
+            return self.fail(failure, reply);
         }
+
         if let Some(patcher) = &publisher.patcher {
             patcher.finish(&mut envelope);
         }
         publisher.note_long_edges(&envelope);
         trace::identify(&span, &envelope);
-        let sending = trace::send(&span, publisher.topic.as_deref());
+        let send_span = trace::send(&span, publisher.topic.as_deref());
         let mut record = record_of(&envelope, publisher.settings.form);
         let max_bytes = match stored {
             Some(_) => limits::CLAIM_RECORD_BYTES - 1,
             None => publisher.settings.inline_limit_bytes,
         };
-        trace::inject(&sending, &mut record, max_bytes);
+        trace::inject(&send_span, &mut record, max_bytes);
 
         let is_stored = stored.is_some();
         if let Some(stored) = stored {
@@ -341,95 +359,102 @@ impl<'a> PublishRun<'a> {
         }
         self.in_flight.push_back(EventInFlight {
             source,
-            place,
+            location,
             feature_id: envelope.feature_id,
             is_stored,
             reply,
             sent: Stopwatch::start(),
-            sending,
+            send_span,
             _share: share,
         });
     }
 
-    /// Adds an event to the history, which sets its id unless it is named. Returns whether its feature
-    /// has occurred before.
-    fn identify(&mut self, envelope: &mut Envelope, is_named: bool) -> bool {
+    /// Adds an event to the history, which sets its id unless the source has given it one. Returns
+    /// whether its feature has occurred before.
+    fn identify(&mut self, envelope: &mut Envelope, has_own_id: bool) -> bool {
         let own_id = std::mem::take(&mut envelope.event_id);
         let is_repeated = self.history.identify(envelope);
-        if is_named {
+        if has_own_id {
             envelope.event_id = own_id;
         }
         is_repeated
     }
 
     /// Checks a body again until the check is valid for the whole delivery.
-    async fn see_again(&mut self, body: &Body, seen: &mut PutReceipt) -> Result<(), Fault> {
+    async fn renew_receipt(&mut self, body: &Body, receipt: &mut PutReceipt) -> Result<(), Fault> {
         let delivery = self.publisher.settings.delivery();
         for _ in 0..MAX_CHECKS {
-            if seen.lasts(delivery) {
+            if receipt.lasts(delivery) {
                 return Ok(());
             }
-            *seen = self.publisher.put(&self.putter, body).await?;
+            *receipt = self.publisher.put(&self.putter, body).await?;
         }
-        match seen.lasts(delivery) {
-            true => Ok(()),
-            false => Err(Fault::unavailable(
-                "cannot check the body in time: the store is too slow; hint: raise the publish deadline for the publisher and the sweep",
-            ).about(Setting::PublishDeadline)),
+        if receipt.lasts(delivery) {
+            return Ok(());
         }
+        Err(Fault::unavailable(
+            "cannot check the body in time: the store is too slow; hint: raise the publish deadline for the publisher and the sweep",
+        )
+        .about(Setting::PublishDeadline))
     }
 
     fn delivered(&mut self, event: EventInFlight, outcome: DeliveryOutcome) {
-        if outcome.is_ok() {
+        if !matches!(outcome, Err(DeliveryFailure::Unacknowledged(_))) {
             histogram!(metrics::DELIVERY_DURATION).record(event.sent.elapsed());
         }
 
-        let counters = &self.publisher.counters;
-        let (problem, fault, is_out) = match outcome {
-            Ok(Ok(())) => {
-                self.unacknowledged = Stopwatch::start();
-                let (counter, outcome) = match event.is_stored {
-                    true => (&counters.stored, "stored"),
-                    false => (&counters.inline, "inline"),
-                };
-                counter!(metrics::PUBLISHED, "outcome" => outcome).increment(1);
-                match event
-                    .reply
-                    .as_ref()
-                    .and_then(|reply| reply.deleted.as_ref())
-                {
-                    Some(deleted) => add(deleted, 1),
-                    None => {
-                        add(&counters.published, 1);
-                        add(counter, 1);
-                    }
-                }
-                if let Some(reply) = event.reply {
-                    self.receipts.confirm(reply);
-                }
-                return;
-            }
-            Ok(Err(fault)) => {
+        let (problem, fault, is_outage) = match outcome {
+            Ok(()) => return self.confirm(event.is_stored, event.reply),
+            Err(DeliveryFailure::BodyUnconfirmed(fault)) => {
                 let problem = "late acknowledgement: a sweep may have deleted the body, and it \
                                cannot be stored again";
                 (problem, fault, false)
             }
             // Stop the run if the broker has acknowledged nothing for a whole delivery timeout.
-            Err(fault) => {
-                trace::fail(&event.sending, &fault.detail);
-                let is_silent = self.unacknowledged.elapsed() >= self.publisher.settings.delivery();
-                let is_out = is_silent && fault.kind == FaultKind::Unavailable;
-                ("the record is not acknowledged", fault, is_out)
+            Err(DeliveryFailure::Unacknowledged(fault)) => {
+                trace::fail(&event.send_span, &fault.detail);
+                let is_silent =
+                    self.since_acknowledgement.elapsed() >= self.publisher.settings.delivery();
+                let is_outage = is_silent && fault.kind == FaultKind::Unavailable;
+                ("the record is not acknowledged", fault, is_outage)
             }
         };
-        let mut unready = self.publisher.unready(
+
+        let mut failure = UnpublishedEvent::failed(
             &event.source,
-            event.place,
+            event.location,
+            event.feature_id,
             format!("{problem}: {}", fault.detail),
-            Some(event.feature_id),
         );
-        unready.stop = Some(fault).filter(|fault| fault.kind == FaultKind::Configuration || is_out);
-        self.fail(unready, event.reply);
+        if fault.kind == FaultKind::Configuration || is_outage {
+            failure.stop = Some(fault);
+        }
+        self.fail(failure, event.reply);
+    }
+
+    /// Counts a published event, and tells the sender of a feed that it is durable.
+    fn confirm(&mut self, is_stored: bool, reply: Option<FeedReply>) {
+        self.since_acknowledgement = Stopwatch::start();
+
+        let counters = &self.publisher.counters;
+        let (counter, outcome) = if is_stored {
+            (&counters.stored, "stored")
+        } else {
+            (&counters.inline, "inline")
+        };
+        counter!(metrics::PUBLISHED, "outcome" => outcome).increment(1);
+        if let Some(reply) = &reply
+            && let Some(deleted) = &reply.deleted
+        {
+            add(deleted, 1);
+        } else {
+            add(&counters.published, 1);
+            add(counter, 1);
+        }
+
+        if let Some(reply) = reply {
+            self.receipts.confirm(reply);
+        }
     }
 
     /// Counts an event that is not published and reports its problem. After the run has stopped,
@@ -445,20 +470,17 @@ impl<'a> PublishRun<'a> {
     ) {
         let publisher = self.publisher;
         let counters = &publisher.counters;
-        match problem.kind {
-            ProblemKind::NoId => {
-                add(&counters.rejected, 1);
-                add(&counters.without_id, 1);
-            }
-            ProblemKind::Invalid => add(&counters.rejected, 1),
-            ProblemKind::Failed => add(&counters.failed, 1),
-        }
-        let outcome = match problem.kind {
-            ProblemKind::Failed => "failed",
-            ProblemKind::NoId | ProblemKind::Invalid => "rejected",
+        let (counter, outcome) = match problem.kind {
+            ProblemKind::Failed => (&counters.failed, "failed"),
+            ProblemKind::NoId | ProblemKind::Invalid => (&counters.rejected, "rejected"),
         };
+        add(counter, 1);
+        if problem.kind == ProblemKind::NoId {
+            add(&counters.without_id, 1);
+        }
         counter!(metrics::PUBLISHED, "outcome" => outcome).increment(1);
-        if self.stopped.is_none() {
+
+        if self.stop_fault.is_none() {
             (publisher.on_problem)(&problem);
         }
         if let (Some(patcher), Some(id)) = (&publisher.patcher, &feature_id) {
@@ -469,9 +491,9 @@ impl<'a> PublishRun<'a> {
             Some(reply) => self
                 .receipts
                 .refuse(reply, &problem, stop.as_ref(), counters),
-            None => self.held_back.extend(feature_id),
+            None => self.failed_features.extend(feature_id),
         }
-        self.stopped = self.stopped.take().or(stop);
+        self.stop_fault = self.stop_fault.take().or(stop);
     }
 }
 
@@ -480,11 +502,16 @@ impl<'a> PublishRun<'a> {
 async fn deliver_stored(
     pending: PendingWrite,
     putter: Arc<Putter>,
-    (body, seen): (Body, PutReceipt),
+    (body, receipt): (Body, PutReceipt),
 ) -> DeliveryOutcome {
-    pending.acknowledged().await?;
-    if seen.lasts(Duration::ZERO) {
-        return Ok(Ok(()));
+    pending
+        .acknowledged()
+        .await
+        .map_err(DeliveryFailure::Unacknowledged)?;
+    if !receipt.lasts(Duration::ZERO) {
+        Box::pin(putter.put(&body))
+            .await
+            .map_err(DeliveryFailure::BodyUnconfirmed)?;
     }
-    Ok(Box::pin(putter.put(&body)).await.map(drop))
+    Ok(())
 }

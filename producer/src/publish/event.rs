@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use geoclaim_common::{Body, Envelope, Fault, budget::Reservation};
-use geoclaim_sources::read::SourceLocation;
+use geoclaim_common::{Body, Envelope, Fault, FaultKind, budget::Reservation, telemetry::trace};
+use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tracing::Span;
 
-use super::{HashedBody, Problem, patch::PatchDraft};
-use crate::put::PutReceipt;
+use super::{HashedBody, Problem, ProblemKind, patch::PatchDraft};
+use crate::put::{PutReceipt, Putter};
 
-/// Event that is ready to send. Its body is inline or in the store.
+/// Event that has been measured. Unless its body is inline, it must pass `store.rs` before it is sent.
 pub(super) struct PreparedEvent {
     pub(super) source: Arc<str>,
-    pub(super) place: SourceLocation,
+    pub(super) location: SourceLocation,
     pub(super) envelope: Envelope,
     /// Result of [`EventGate::digest`](super::EventGate::digest).
     pub(super) digest: Option<i64>,
     /// Whether the source has given the event its id.
-    pub(super) is_named: bool,
+    pub(super) has_own_id: bool,
     /// Text of a body that is not inline, also if it is not stored.
     pub(super) text: Option<Bytes>,
     /// Stored body, kept until the record is acknowledged. `None` for an inline body.
@@ -31,12 +31,76 @@ pub(super) struct PreparedEvent {
     pub(super) span: Span,
 }
 
+impl PreparedEvent {
+    /// Describes the failure of this event.
+    pub(super) fn failure(&self, problem: String) -> UnpublishedEvent {
+        UnpublishedEvent::failed(
+            &self.source,
+            self.location,
+            self.envelope.feature_id.clone(),
+            problem,
+        )
+    }
+}
+
 /// Event that cannot be published.
 pub(super) struct UnpublishedEvent {
     pub(super) problem: Problem,
     pub(super) feature_id: Option<String>,
     /// Fault that stops the run, if this event's problem affects all others too.
     pub(super) stop: Option<Fault>,
+}
+
+impl UnpublishedEvent {
+    /// Describes a valid event that has failed.
+    pub(super) fn failed(
+        source: &str,
+        location: SourceLocation,
+        feature_id: String,
+        problem: String,
+    ) -> Self {
+        Self {
+            problem: Problem {
+                source: source.to_owned(),
+                place: location,
+                problem,
+                kind: ProblemKind::Failed,
+            },
+            feature_id: Some(feature_id),
+            stop: None,
+        }
+    }
+
+    /// Describes a body that cannot be read or prepared, and marks its span as failed.
+    pub(super) fn of_body(
+        source: &str,
+        span: &Span,
+        cause: ReadProblem,
+        has_no_id: bool,
+    ) -> Box<Self> {
+        trace::fail(span, &cause.problem);
+        Box::new(Self {
+            problem: Problem::of_body(source, cause, has_no_id),
+            feature_id: None,
+            stop: None,
+        })
+    }
+
+    /// Describes an event whose body cannot be stored. It stops the run if no other body can be
+    /// stored either.
+    pub(super) async fn not_stored(
+        source: &str,
+        location: SourceLocation,
+        feature_id: String,
+        fault: Fault,
+        putter: &Putter,
+    ) -> Self {
+        let mut failure = Self::failed(source, location, feature_id, fault.detail.clone());
+        if fault.kind == FaultKind::Configuration || putter.is_out().await {
+            failure.stop = Some(fault);
+        }
+        failure
+    }
 }
 
 pub(super) type Prepared = Result<Box<PreparedEvent>, Box<UnpublishedEvent>>;

@@ -1,6 +1,7 @@
 //! Events that a program hands over one by one, and the answer to each.
 //!
-//! They need no reader and no thread. Deletions keep their place among the other events.
+//! They come from `FeedSender` in the crate `geoclaim`, and need no reading thread. Deletions keep their
+//! order among the other events.
 
 use std::{
     future::ready,
@@ -77,7 +78,7 @@ pub struct FeedInput {
 struct AdmittedEvent {
     content: AdmittedContent,
     metadata: EventMetadata,
-    place: SourceLocation,
+    location: SourceLocation,
     reply: FeedReply,
 }
 
@@ -100,36 +101,43 @@ impl FeedInput {
         let order = publisher.order;
         let makes_patches = publisher.patcher.is_some();
         let concurrency = publisher.settings.concurrency;
-        let admitted = self.admitted(&publisher, closing);
-        let identify = move |event: AdmittedEvent| {
+
+        let identifying = self.admitted(&publisher, closing).map(move |event| {
             let AdmittedEvent {
                 content,
                 metadata,
-                place,
+                location,
                 reply,
             } = event;
             let identifying = match content {
                 AdmittedContent::Body(bytes, share) => {
-                    let item = publisher.body_of_feed(RawBody { bytes, place }, metadata);
-                    let begun = publisher.begin(InputItem {
+                    let item = publisher.body_of_feed(
+                        RawBody {
+                            bytes,
+                            place: location,
+                        },
+                        metadata,
+                    );
+                    let measured_item = publisher.measure_if_small(InputItem {
                         source: SOURCE.into(),
                         item: item.map(|body| (body, share)),
                     });
-                    publisher.identify(begun, &putter)
+                    publisher.identify(measured_item, &putter)
                 }
                 AdmittedContent::Deletion(id, share) => {
-                    let event = publisher.deletion(id, metadata, place, share, has_histories);
+                    let event = publisher.deletion(id, metadata, location, share, has_histories);
                     Either::Left(ready(event))
                 }
             };
             identifying.map(move |event| (event, Some(reply)))
-        };
-        let identifying = admitted.map(identify);
+        });
+
         match order {
-            EventOrder::Input if makes_patches => {
-                let tasks = identifying.map(|it| in_task(completed(it)));
-                tasks.buffered(concurrency).boxed()
-            }
+            EventOrder::Input if makes_patches => identifying
+                .map(completed)
+                .map(in_task)
+                .buffered(concurrency)
+                .boxed(),
             EventOrder::Input => {
                 in_input_order(identifying.map(completed).map(Box::pin), concurrency).boxed()
             }
@@ -148,48 +156,52 @@ impl FeedInput {
         let mut events = self.events;
         let deleted = self.deleted;
         let mut closing = closing.fuse();
-        let queued = stream::poll_fn(move |context| {
+        let queue = stream::poll_fn(move |context| {
             if let Poll::Ready(Err(_)) = closing.poll_unpin(context) {
                 events.close();
             }
             events.poll_recv(context)
         });
+
         let room = BodyRoom::new(&publisher.settings, publisher.order);
         let unanswered = (publisher.order == EventOrder::Feature)
             .then(|| Arc::new(Semaphore::new(UNANSWERED_EVENTS)));
         let mut ids = EventIds::default();
-        let admit = move |(number, event): (usize, FeedEvent)| {
-            let number = number as u64;
-            let room = Arc::clone(&room);
-            let unanswered = unanswered.clone();
-            let is_deletion = matches!(event.content, FeedContent::Deletion(_));
-            let mut reply = FeedReply {
-                answer: event.answer,
-                event_id: ids.take(),
-                deleted: is_deletion.then(|| Arc::clone(&deleted)),
-                turn: None,
-            };
-            async move {
-                if let Some(unanswered) = unanswered {
-                    // The semaphore is never closed.
-                    let permit = unanswered.acquire_owned().await.ok();
-                    reply.turn = permit.map(|_room| ReceiptTurn { number, _room });
+        queue
+            .enumerate()
+            .then(move |(number, event)| {
+                let number = number as u64;
+                let room = Arc::clone(&room);
+                let unanswered = unanswered.clone();
+                let is_deletion = matches!(event.content, FeedContent::Deletion(_));
+                let mut reply = FeedReply {
+                    answer: event.answer,
+                    event_id: ids.take(),
+                    deleted: is_deletion.then(|| Arc::clone(&deleted)),
+                    turn: None,
+                };
+
+                async move {
+                    if let Some(unanswered) = unanswered {
+                        // The semaphore is never closed.
+                        let permit = unanswered.acquire_owned().await.ok();
+                        reply.turn = permit.map(|_room| ReceiptTurn { number, _room });
+                    }
+                    let content = event.content.admitted(room).await;
+                    drop(event.room);
+                    AdmittedEvent {
+                        content,
+                        metadata: event.metadata,
+                        location: SourceLocation::in_table(number, false),
+                        reply,
+                    }
                 }
-                let content = event.content.admitted(room).await;
-                drop(event.room);
-                AdmittedEvent {
-                    content,
-                    metadata: event.metadata,
-                    place: SourceLocation::in_table(number, false),
-                    reply,
-                }
-            }
-        };
-        queued.enumerate().then(admit).boxed()
+            })
+            .boxed()
     }
 }
 
-/// Does all work on an event.
+/// Waits until an event is ready to send, or has failed.
 async fn completed(
     identifying: impl Future<Output = (IdentifiedEvent, Option<FeedReply>)>,
 ) -> ReleasedEvent {
@@ -232,16 +244,18 @@ impl Publisher {
         raw: RawBody,
         metadata: EventMetadata,
     ) -> Result<InputBody, ReadProblem> {
-        let (length, most) = (raw.bytes.len() as u64, self.settings.body_bytes);
-        if length > most {
+        let length = raw.bytes.len() as u64;
+        let limit = self.settings.body_bytes;
+        if length > limit {
             let problem = format!(
-                "the feature has {length} bytes, and the limit is {most}; hint: raise the limit"
+                "the feature has {length} bytes, and the limit is {limit}; hint: raise the limit"
             );
             return Err(ReadProblem::new(
                 raw.place,
                 Setting::BodyBytes.after(problem),
             ));
         }
+
         let crs = self.settings.measure.scan.crs;
         if let BodyCrs::Epsg(_) = crs {
             degrees::check(
@@ -251,6 +265,7 @@ impl Publisher {
                 &self.notes,
             )?;
         }
+
         let mut body = InputBody::new(raw, crs, CrsRule::of(crs));
         body.metadata = Some(Box::new(metadata));
         Ok(body)
@@ -260,14 +275,14 @@ impl Publisher {
         self: &Arc<Self>,
         id: String,
         metadata: EventMetadata,
-        place: SourceLocation,
+        location: SourceLocation,
         share: Reservation,
         has_histories: bool,
     ) -> IdentifiedEvent {
         let event = Box::new(PreparedEvent {
             source: SOURCE.into(),
-            place,
-            is_named: metadata.id.is_some(),
+            location,
+            has_own_id: metadata.id.is_some(),
             envelope: metadata.apply_to(Envelope {
                 occurred_at: Some(self.clock.now()),
                 ..Envelope::deleted(&id, "")
@@ -283,15 +298,13 @@ impl Publisher {
         if !has_histories {
             return IdentifiedEvent::Ready(Ok(event));
         }
+
         let publisher = Arc::clone(self);
         let work = async move {
             let id = &event.envelope.feature_id;
             match forget_deleted(&publisher.store, std::slice::from_ref(id)).await {
                 Ok(()) => Ok(event),
-                Err(fault) => {
-                    let unready = publisher.unready(SOURCE, place, fault.detail, Some(id.clone()));
-                    Err(Box::new(unready))
-                }
+                Err(fault) => Err(Box::new(event.failure(fault.detail))),
             }
         };
         IdentifiedEvent::Pending(id, Box::pin(work))

@@ -1,5 +1,7 @@
 //! Finds the feature of an event before its body is measured, compressed and stored. Later events of
 //! other features need to wait only for this step.
+//!
+//! A feed comes this way also with [`EventOrder::Input`]. Its bodies are then measured first.
 
 use std::{
     future::{Ready, ready},
@@ -36,8 +38,8 @@ impl Publisher {
         self.count_read(&item);
         match item {
             MeasuredItem::Done(event, _) => Either::Left(ready(self.to_store(event, putter))),
-            MeasuredItem::Due(due, _) => {
-                let identifying = Arc::clone(self).identify_large(due, Arc::clone(putter));
+            MeasuredItem::Unmeasured(unmeasured, _) => {
+                let identifying = Arc::clone(self).identify_large(unmeasured, Arc::clone(putter));
                 Either::Right(Box::pin(identifying))
             }
         }
@@ -45,10 +47,10 @@ impl Publisher {
 
     async fn identify_large(
         self: Arc<Self>,
-        due: Box<UnmeasuredBody>,
+        unmeasured: Box<UnmeasuredBody>,
         putter: Arc<Putter>,
     ) -> IdentifiedEvent {
-        let raw = due.1.raw.clone();
+        let raw = unmeasured.1.raw.clone();
         // An inline body must not queue with the uploads.
         let may_be_inline = raw.bytes.len() < self.settings.inline_limit_bytes;
         let id = if may_be_inline || self.order == EventOrder::Input {
@@ -58,19 +60,17 @@ impl Publisher {
             off_thread(move || id_at_a_glance(&raw, &rule)).await
         };
         let Some(id) = id else {
-            let event = self.measure_apart(due).await;
+            let event = self.measure_off_thread(unmeasured).await;
             return self.to_store(event, &putter);
         };
-        let expected = id.clone();
+
+        let expected_id = id.clone();
         let work = async move {
-            let (event, body) = self.measure_apart(due).await?;
-            let id = &event.envelope.feature_id;
-            if *id != expected {
+            let (event, body) = self.measure_off_thread(unmeasured).await?;
+            if event.envelope.feature_id != expected_id {
                 let problem = "cannot keep the order of the feature: its id is ambiguous; \
                                hint: give it one id, or publish in the order of the input";
-                let id = Some(id.clone());
-                let unready = self.unready(&event.source, event.place, problem.to_owned(), id);
-                return Err(Box::new(unready));
+                return Err(Box::new(event.failure(problem.to_owned())));
             }
             match body {
                 Some(body) => self.store(event, *body, &putter).await,
@@ -104,6 +104,7 @@ fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
         geometry: None,
         open_rings: 0,
     };
+
     let mut cursor = Cursor::at(body, 0);
     cursor.skip_whitespace();
     cursor.open_object().ok()?;
@@ -120,7 +121,8 @@ fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
             members.properties = Some(start..cursor.position());
         }
     }
-    // A digest is that of the body after its corrections.
+
+    // An id from the content is the digest of the corrected body, which only measuring knows.
     let rule = match rule {
         IdRule::Content => &IdRule::Member,
         other => other,

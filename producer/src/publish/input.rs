@@ -32,6 +32,7 @@ pub(super) fn read_all(
     let (sender, receiver) = mpsc::channel(4 * BATCH);
     let spool = options.spool.clone();
     let runtime = Handle::current();
+
     tokio::task::spawn_blocking(move || {
         for source in sources {
             let name: Arc<str> = source.name().into();
@@ -40,13 +41,11 @@ pub(super) fn read_all(
                     let share = runtime.block_on(admit(&mut body.raw.bytes, &room, &spool));
                     (body, share)
                 });
-                if sender
-                    .blocking_send(InputItem {
-                        source: Arc::clone(&name),
-                        item,
-                    })
-                    .is_err()
-                {
+                let item = InputItem {
+                    source: Arc::clone(&name),
+                    item,
+                };
+                if sender.blocking_send(item).is_err() {
                     return;
                 }
             }
@@ -71,7 +70,9 @@ async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> BodyShare {
     } else {
         room.share_of(length)
     };
-    // Otherwise each acknowledgement would wake this thread.
+
+    // If the budget is full, wait for room for many bodies. Otherwise each acknowledgement would
+    // wake this thread.
     if budget.free_bytes() < length {
         drop(budget.take(budget.all_bytes() / 16).await);
     }

@@ -35,9 +35,9 @@ pub(super) fn in_input_order<F: Future + Unpin>(
             && let Poll::Ready(Some(mut work)) = input.poll_next_unpin(context)
         {
             if running.is_empty()
-                && let Poll::Ready(done) = work.poll_unpin(context)
+                && let Poll::Ready(output) = work.poll_unpin(context)
             {
-                return Poll::Ready(Some(done));
+                return Poll::Ready(Some(output));
             }
             running.push_back(work);
         }
@@ -49,7 +49,7 @@ pub(super) fn in_input_order<F: Future + Unpin>(
 }
 
 /// Event in a lane.
-struct LanePlace {
+struct LaneEntry {
     /// Its position among all events that have been in a lane.
     number: u64,
     /// `None` until its work has ended.
@@ -63,7 +63,7 @@ type FinishedWork = (String, u64, Prepared);
 /// Stream of the events of `input`, in which only those of one feature keep their order.
 pub(super) struct FeatureLanes<S> {
     input: Pin<Box<Fuse<S>>>,
-    lanes: HashMap<String, VecDeque<LanePlace>>,
+    lanes: HashMap<String, VecDeque<LaneEntry>>,
     count: u64,
     /// Work that waits for its turn, in the order of the input.
     queued: VecDeque<BoxFuture<'static, FinishedWork>>,
@@ -100,7 +100,7 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> FeatureLanes<S> {
             IdentifiedEvent::Ready(event) => {
                 let id = match &event {
                     Ok(event) => Some(&event.envelope.feature_id),
-                    Err(unready) => unready.feature_id.as_ref(),
+                    Err(failure) => failure.feature_id.as_ref(),
                 };
                 match id.and_then(|id| self.lanes.get_mut(id)) {
                     Some(lane) => (lane, Some(event)),
@@ -108,7 +108,8 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> FeatureLanes<S> {
                 }
             }
         };
-        lane.push_back(LanePlace {
+
+        lane.push_back(LaneEntry {
             number,
             event,
             reply,
@@ -120,11 +121,11 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> FeatureLanes<S> {
         let Some(mut lane) = self.lanes.remove(&id) else {
             return;
         };
-        let at = lane.partition_point(|place| place.number < number);
-        lane[at].event = Some(event);
-        while let Some(place) = lane.pop_front_if(|place| place.event.is_some()) {
-            let released = place.event.map(|event| (event, place.reply));
-            self.released.extend(released);
+        let index = lane.partition_point(|entry| entry.number < number);
+        lane[index].event = Some(event);
+        while let Some(entry) = lane.pop_front_if(|entry| entry.event.is_some()) {
+            self.released
+                .extend(entry.event.map(|event| (event, entry.reply)));
         }
         if !lane.is_empty() {
             self.lanes.insert(id, lane);
@@ -147,10 +148,11 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> Stream for FeatureL
             if let Some(released) = this.released.pop_front() {
                 return Poll::Ready(Some(released));
             }
+
             if !this.running.is_empty()
-                && let Poll::Ready(Some(ended)) = this.running.poll_join_next(context)
+                && let Poll::Ready(Some(result)) = this.running.poll_join_next(context)
             {
-                match ended {
+                match result {
                     Ok(finished) => this.finish(finished),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     // The runtime shuts down, and drops this stream, too.
@@ -158,6 +160,7 @@ impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> Stream for FeatureL
                 }
                 continue;
             }
+
             match this.input.poll_next_unpin(context) {
                 Poll::Ready(Some((event, reply))) => this.admit(event, reply),
                 _ if this.input.is_terminated() && this.lanes.is_empty() => {

@@ -1,6 +1,7 @@
-//! Measures small bodies in batches, on several threads.
+//! Measures bodies: each large one on a thread of its own, and the small ones of a reader in batches.
 //!
-//! A batch has what the reader has found meanwhile, so a slow feed does not wait for one to fill.
+//! A batch has what the reader has found meanwhile, so a slow source does not wait for one to fill.
+//! The events of a [feed](super::feed) are measured one by one.
 
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ const BATCHES: usize = 4;
 /// several queues move them.
 pub(super) enum MeasuredItem {
     /// The body is large or waits for memory, and is not measured yet.
-    Due(Box<UnmeasuredBody>, usize),
+    Unmeasured(Box<UnmeasuredBody>, usize),
     Done(MeasuredEvent, usize),
 }
 
@@ -54,41 +55,54 @@ impl Publisher {
             let received = input.poll_recv_many(context, &mut batch, BATCH);
             received.map(|count| (count > 0).then_some(batch))
         });
-        let measure = move |batch: Vec<InputItem>| {
-            let publisher = Arc::clone(&self);
-            off_thread(move || Vec::from_iter(batch.into_iter().map(|it| publisher.begin(it))))
-        };
-        let measuring = batches.map(measure).buffered(BATCHES);
-        measuring.flat_map(stream::iter).take_until(shutdown)
+        batches
+            .map(move |batch| {
+                let publisher = Arc::clone(&self);
+                off_thread(move || {
+                    batch
+                        .into_iter()
+                        .map(|item| publisher.measure_if_small(item))
+                        .collect::<Vec<_>>()
+                })
+            })
+            .buffered(BATCHES)
+            .flat_map(stream::iter)
+            .take_until(shutdown)
     }
 
     /// Measures the body of an item, unless it is large or waits for memory.
-    pub(super) fn begin(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
+    pub(super) fn measure_if_small(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
         match item {
             Ok((body, share)) => match (body.raw.bytes.len(), share) {
                 (bytes @ ..=SMALL_BODY_BYTES, BodyShare::Held(share)) => {
                     MeasuredItem::Done(self.measure(source, body, share), bytes)
                 }
-                (bytes, share) => MeasuredItem::Due(Box::new((source, body, share)), bytes),
+                (bytes, share) => MeasuredItem::Unmeasured(Box::new((source, body, share)), bytes),
             },
             Err(problem) => {
                 let span = trace::publish(&source);
-                MeasuredItem::Done(Err(self.unpublishable(&source, &span, problem, false)), 0)
+                MeasuredItem::Done(
+                    Err(UnpublishedEvent::of_body(&source, &span, problem, false)),
+                    0,
+                )
             }
         }
     }
 
     /// Counts an item as read.
     pub(super) fn count_read(&self, item: &MeasuredItem) {
-        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Due(_, bytes)) = item;
+        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Unmeasured(_, bytes)) = item;
         add(&self.counters.read, 1);
         add(&self.counters.bytes_read, *bytes as u64);
     }
 
     /// Measures a large body on a thread of its own.
-    pub(super) async fn measure_apart(&self, due: Box<UnmeasuredBody>) -> MeasuredEvent {
+    pub(super) async fn measure_off_thread(
+        &self,
+        unmeasured: Box<UnmeasuredBody>,
+    ) -> MeasuredEvent {
         let publisher = self.clone();
-        let (source, body, share) = *due;
+        let (source, body, share) = *unmeasured;
         // Also a body in the spool needs its share: its corrected and compressed forms are in memory.
         let share = share.granted().await;
         off_thread(move || publisher.measure(source, body, share)).await
@@ -96,42 +110,44 @@ impl Publisher {
 
     fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
         let span = trace::publish(&source);
-        let given = body.metadata.take();
+        let sender_metadata = body.metadata.take();
         let origin = EventOrigin {
             now: self.clock.now(),
-            given: given.as_deref(),
+            sender_metadata: sender_metadata.as_deref(),
             properties: &self.event_properties,
         };
-        let measure = || {
+
+        let result = trace::step(&span, "measure").in_scope(|| {
             body.accept(&self.notes, |raw, crs| {
                 let (record, members, chunks) =
                     prepare_with_facts(crs, raw, origin, &self.settings)?;
                 note_other_members(&raw.bytes, &members, &self.notes, |_| true);
                 Ok((record, chunks))
             })
-        };
-        let record = trace::step(&span, "measure").in_scope(measure);
-        let (record, chunks) = record.map_err(|problem| {
+        });
+        let (record, chunks) = result.map_err(|problem| {
             let has_no_id = self
                 .missing_ids
                 .add_if_without_id(&body.raw, body.crs, &self.settings);
-            self.unpublishable(&source, &span, problem, has_no_id)
+            UnpublishedEvent::of_body(&source, &span, problem, has_no_id)
         })?;
+
         if record.has_open_ring {
             add(&self.counters.open_rings, 1);
         }
         if record.envelope.bbox.is_none() {
             self.notes.add(NoteKind::NoGeometry, "");
         }
+
         let event = Box::new(PreparedEvent {
             source,
-            place: body.raw.place,
+            location: body.raw.place,
             digest: self
                 .gate
                 .as_ref()
                 .and_then(|gate| gate.digest(&record.envelope)),
             envelope: record.envelope,
-            is_named: origin.is_named(),
+            has_own_id: origin.has_own_id(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
             stored: None,
             unchanged: None,
@@ -152,7 +168,7 @@ pub(super) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Sen
     let span = Span::current();
     let work = move || tracing::dispatcher::with_default(&dispatch, || span.in_scope(work));
     match task::spawn_blocking(work).await {
-        Ok(done) => done,
+        Ok(output) => output,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime shuts down, and drops this future, too.
         Err(_) => std::future::pending().await,

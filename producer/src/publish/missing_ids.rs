@@ -10,7 +10,7 @@ use geoclaim_geometry::{
     geojson::{BodyCrs, ScanOptions, scalar_text},
 };
 use geoclaim_sources::{identity::IdRule, read::RawBody};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::value::RawValue;
 
 use super::PublishSettings;
@@ -38,10 +38,10 @@ const WORDS: [&str; 4] = ["code", "iso", "ref", "name"];
 
 /// Features without an id, and the values of their properties.
 #[derive(Debug, Default)]
-pub(super) struct MissingIds(Mutex<Seen>);
+pub(super) struct MissingIds(Mutex<IdCandidates>);
 
 #[derive(Debug, Default)]
-struct Seen {
+struct IdCandidates {
     features: u64,
     /// Number of features with the member `id`.
     with_member_id: u64,
@@ -50,10 +50,6 @@ struct Seen {
 }
 
 impl MissingIds {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock()
-    }
-
     /// Returns whether a body that cannot be published is valid, but has no id. Remembers its
     /// properties.
     pub(super) fn add_if_without_id(
@@ -76,32 +72,39 @@ impl MissingIds {
         if !needs_id || settings.id_rule.text(&raw.bytes, &members).is_some() {
             return false;
         }
-        let properties = members.properties.map(|range| &raw.bytes[range]);
-        let properties = properties.and_then(|text| serde_json::from_slice(text).ok());
-        let mut seen = self.seen();
-        seen.with_member_id += u64::from(members.id.is_some());
-        seen.add(&properties.unwrap_or_default());
+
+        let properties = members
+            .properties
+            .and_then(|range| serde_json::from_slice(&raw.bytes[range]).ok());
+        let mut candidates = self.0.lock();
+        candidates.with_member_id += u64::from(members.id.is_some());
+        candidates.add(&properties.unwrap_or_default());
         true
     }
 
     /// Returns whether all features without an id have the member `id`.
     pub(super) fn have_member_ids(&self) -> bool {
-        let seen = self.seen();
-        seen.features > 0 && seen.with_member_id == seen.features
+        let candidates = self.0.lock();
+        candidates.features > 0 && candidates.with_member_id == candidates.features
     }
 
     /// Returns the names of properties that would identify all features without an id, the best
     /// first. That is the one of the rule, if it differs only in case.
     pub(super) fn suggestions(&self, rule: &IdRule) -> Vec<String> {
-        let mut names: Vec<String> = self.seen().unique.keys().cloned().collect();
-        let is_meant = |name: &str| matches!(rule, IdRule::Property(it) if it.to_lowercase() == name.to_lowercase());
-        names.sort_by_key(|name| (!is_meant(name), rank(name)));
+        let mut names: Vec<String> = self.0.lock().unique.keys().cloned().collect();
+        names.sort_by_key(|name| {
+            let is_meant = match rule {
+                IdRule::Property(property) => property.to_lowercase() == name.to_lowercase(),
+                _ => false,
+            };
+            (!is_meant, rank(name))
+        });
         names.truncate(MAX_SUGGESTIONS);
         names
     }
 }
 
-impl Seen {
+impl IdCandidates {
     fn add(&mut self, properties: &BTreeMap<String, &RawValue>) {
         self.features += 1;
         if self.features > MAX_VALUES {
@@ -111,15 +114,19 @@ impl Seen {
             let worst = self.unique.keys().max_by_key(|name| rank(name)).cloned();
             self.unique.retain(|name, _| Some(name) != worst.as_ref());
         }
-        let hashes = properties.iter().filter_map(|(name, value)| {
-            let text = scalar_text(value.get().as_bytes()).filter(|text| !text.is_empty())?;
-            // A measured quantity is no id, even if no value occurs twice.
-            let is_measured = !value.get().starts_with('"') && text.parse::<i64>().is_err();
-            let mut hasher = DefaultHasher::new();
-            text.hash(&mut hasher);
-            (!is_measured).then(|| (name.clone(), hasher.finish()))
-        });
-        let hashes: BTreeMap<String, u64> = hashes.collect();
+
+        let hashes: BTreeMap<String, u64> = properties
+            .iter()
+            .filter_map(|(name, value)| {
+                let text = scalar_text(value.get().as_bytes()).filter(|text| !text.is_empty())?;
+                // A measured quantity is no id, even if no value occurs twice.
+                let is_measured = !value.get().starts_with('"') && text.parse::<i64>().is_err();
+                let mut hasher = DefaultHasher::new();
+                text.hash(&mut hasher);
+                (!is_measured).then(|| (name.clone(), hasher.finish()))
+            })
+            .collect();
+
         if self.features == 1 {
             self.unique = hashes
                 .into_iter()
@@ -136,23 +143,32 @@ impl Seen {
 fn rank(name: &str) -> (usize, usize) {
     let lower = name.to_lowercase();
     let words = words_of(name);
-    let is_last = |word: &&str| words.last().is_some_and(|it| it == word);
-    let is_first = |word: &&str| words.first().is_some_and(|it| it == word);
-    let row_number = ROW_NUMBERS.iter().position(|it| lower == *it);
-    let as_part = IDS.iter().position(|it| is_last(it) || is_first(it));
-    let as_ending = ID_ENDINGS.iter().position(|it| lower.ends_with(it));
+    let row_number = ROW_NUMBERS.iter().position(|&column| lower == column);
+    let id_as_word = IDS.iter().position(|id| {
+        words.last().is_some_and(|word| word == id) || words.first().is_some_and(|word| word == id)
+    });
+    let id_as_ending = ID_ENDINGS.iter().position(|ending| lower.ends_with(ending));
+
+    // The first tier that matches decides, and then the index in its list.
     let tiers = [
-        IDS.iter().position(|it| lower == *it),
-        as_part.or(as_ending).filter(|_| row_number.is_none()),
+        IDS.iter().position(|&id| lower == id),
+        if row_number.is_none() {
+            id_as_word.or(id_as_ending)
+        } else {
+            None
+        },
         row_number,
-        (lower.ends_with("id") && !NO_IDS.split(' ').any(|it| lower.ends_with(it))).then_some(0),
-        WORDS.iter().position(|it| lower == *it),
+        (lower.ends_with("id") && !NO_IDS.split(' ').any(|word| lower.ends_with(word)))
+            .then_some(0),
+        WORDS.iter().position(|&word| lower == word),
         WORDS
             .iter()
-            .position(|it| lower.ends_with(it) || lower.starts_with(it)),
+            .position(|word| lower.ends_with(word) || lower.starts_with(word)),
     ];
-    let best = (0..).zip(tiers).find_map(|(tier, at)| Some((tier, at?)));
-    best.unwrap_or((tiers.len(), 0))
+    (0..)
+        .zip(tiers)
+        .find_map(|(tier, index)| Some((tier, index?)))
+        .unwrap_or((tiers.len(), 0))
 }
 
 /// Splits a name such as `incident_id` or `UniqueId` into words in lower case.
@@ -166,9 +182,9 @@ fn words_of(name: &str) -> Vec<String> {
         follows_lower = letter.is_lowercase() || letter.is_numeric();
         spaced.push(letter);
     }
-    let words = spaced.split(|it: char| !it.is_alphanumeric());
-    words
-        .filter(|it| !it.is_empty())
+    spaced
+        .split(|letter: char| !letter.is_alphanumeric())
+        .filter(|word| !word.is_empty())
         .map(str::to_lowercase)
         .collect()
 }

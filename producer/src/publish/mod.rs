@@ -7,6 +7,9 @@
 //! If an event fails, the publisher sends no later event of the same feature in this run. Otherwise
 //! a repeated run could publish the old state after the newer one. Later events that were already
 //! in flight can still arrive. Only `version` then shows which event of the feature is newer.
+//! A feed is the exception: its sender gets the error, and can send the feature again.
+//!
+//! An event enters through `input.rs` or `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
 
 mod builder;
 mod delivery;
@@ -128,7 +131,9 @@ impl Publisher {
 
     /// Returns the counters of its [patches](PublisherBuilder::patches); `None` if it makes none.
     pub fn patch_counters(&self) -> Option<PatchCounters> {
-        self.patcher.as_ref().map(|it| it.counters.clone())
+        self.patcher
+            .as_ref()
+            .map(|patcher| patcher.counters.clone())
     }
 
     /// Returns what was changed or left out while the input was read. It can be read while the
@@ -180,12 +185,16 @@ impl Publisher {
     where
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
-        let (id_rule, version) = (&self.settings.id_rule, &self.settings.version_property);
-        let mut run = InputRun::new(id_rule.clone(), version.clone());
+        let mut run = InputRun::new(
+            self.settings.id_rule.clone(),
+            self.settings.version_property.clone(),
+        );
         run.is_stream = true;
         run.event_properties = self.event_properties.clone();
         let input = RunInput::Sources(Box::new(
-            sources.into_iter().map(move |it| it.in_run(run.clone())),
+            sources
+                .into_iter()
+                .map(move |source| source.in_run(run.clone())),
         ));
         self.run_input(input, shutdown).await
     }
@@ -218,8 +227,9 @@ impl Publisher {
             Some(history) => history,
             None => self.own_history(shutdown.clone()).await,
         };
+
         let (stop_patches, is_stopping) = watch::channel(false);
-        let drained = async {
+        let drain_deadline = async {
             shutdown.clone().await;
             tokio::time::sleep(PATCH_DRAIN).await;
             stop_patches.send_replace(true);
@@ -238,19 +248,21 @@ impl Publisher {
         };
         tokio::select! {
             () = Box::pin(publishing) => {}
-            () = drained => {}
+            () = drain_deadline => {}
         }
-        let (history, skipped, stopped) = run.end();
-        let is_stopped = stopped.is_some() || shutdown.peek().is_some();
+
+        let (history, skipped, stop_fault) = run.end();
+        let is_stopped = stop_fault.is_some() || shutdown.peek().is_some();
         let is_whole = !is_stopped && self.counters.failed.load(Ordering::Relaxed) == 0;
-        let longest = if is_stopped {
+        let timeout = if is_stopped {
             LAST_WRITE
         } else {
             self.settings.put_timeout
         };
-        if let Err(fault) = within(longest, history.end(&self.store, is_whole)).await {
+        if let Err(fault) = within(timeout, history.end(&self.store, is_whole)).await {
             telemetry::history_not_written(&self.settings.run, &fault);
         }
+
         self.counters.count_unfinished(skipped);
         let mut report = self
             .counters
@@ -258,7 +270,7 @@ impl Publisher {
         report.interrupted = shutdown.peek().is_some();
         report.id_properties = self.missing_ids.suggestions(&self.settings.id_rule);
         report.have_member_ids = self.missing_ids.have_member_ids();
-        stopped.map_or(Ok(report), Err)
+        stop_fault.map_or(Ok(report), Err)
     }
 
     /// Returns the history of a publisher that was given none. Without the stored history of a named
@@ -267,11 +279,11 @@ impl Publisher {
         let run = &*self.settings.run;
         if is_named(run) && self.gate.is_none() {
             let open = RunHistory::open(&self.store, run, self.clock.now());
-            let opened = tokio::select! {
-                opened = within(self.settings.put_timeout, open) => opened,
+            let result = tokio::select! {
+                result = within(self.settings.put_timeout, open) => result,
                 () = shutdown => Err(Fault::unavailable("the publisher was stopped")),
             };
-            match opened {
+            match result {
                 Ok((history, _)) => return history,
                 // The store may allow this publisher to write only bodies.
                 Err(fault) => telemetry::history_not_written(run, &fault),
@@ -281,11 +293,12 @@ impl Publisher {
     }
 }
 
-/// Waits for a request to the store, for at most `longest`.
+/// Waits for a request to the store, for at most `timeout`.
 async fn within<T>(
-    longest: Duration,
+    timeout: Duration,
     request: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
-    let answer = tokio::time::timeout(longest, request).await;
-    answer.unwrap_or_else(|_| Err(Fault::unavailable("the store does not answer")))
+    tokio::time::timeout(timeout, request)
+        .await
+        .unwrap_or_else(|_| Err(Fault::unavailable("the store does not answer")))
 }

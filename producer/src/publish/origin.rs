@@ -11,7 +11,7 @@ use super::PublishSettings;
 pub(super) struct EventOrigin<'a> {
     /// Time of an event that has none of its own.
     pub(super) now: Timestamp,
-    pub(super) given: Option<&'a EventMetadata>,
+    pub(super) sender_metadata: Option<&'a EventMetadata>,
     pub(super) properties: &'a EventProperties,
 }
 
@@ -20,7 +20,7 @@ impl EventOrigin<'_> {
     pub(super) fn at(now: Timestamp) -> Self {
         Self {
             now,
-            given: None,
+            sender_metadata: None,
             properties: &EventProperties {
                 id: None,
                 time: None,
@@ -29,8 +29,11 @@ impl EventOrigin<'_> {
     }
 
     /// Returns whether the source gives the event its id.
-    pub(super) fn is_named(self) -> bool {
-        self.properties.id.is_some() || self.given.is_some_and(|it| it.id.is_some())
+    pub(super) fn has_own_id(self) -> bool {
+        self.properties.id.is_some()
+            || self
+                .sender_metadata
+                .is_some_and(|metadata| metadata.id.is_some())
     }
 
     /// Returns what the source says about the event of a body.
@@ -40,16 +43,19 @@ impl EventOrigin<'_> {
         members: &MemberRanges,
         settings: &PublishSettings,
     ) -> Result<EventMetadata, String> {
-        let mut given = self.given.cloned().unwrap_or_default();
+        let mut metadata = self.sender_metadata.cloned().unwrap_or_default();
         let properties = members.properties.as_ref();
-        if given.version.is_none()
+        if metadata.version.is_none()
             && let Some(name) = &settings.version_property
         {
-            let cannot =
-                |cause| format!("cannot use the property {name:?} as the version: {cause}");
-            let version = self.properties.version(name, body, properties, self.now);
-            given.version = Some(version.map_err(cannot)?);
+            let version = self
+                .properties
+                .version(name, body, properties, self.now)
+                .map_err(|cause| {
+                    format!("cannot use the property {name:?} as the version: {cause}")
+                })?;
+            metadata.version = Some(version);
         }
-        self.properties.complete(given, body, properties)
+        self.properties.complete(metadata, body, properties)
     }
 }

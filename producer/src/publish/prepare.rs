@@ -41,12 +41,12 @@ impl PreparedRecord {
     fn encoded(
         mut self,
         chunks: BodyChunks,
-        place: SourceLocation,
+        location: SourceLocation,
         settings: &PublishSettings,
     ) -> Result<Self, ReadProblem> {
         if let Some(body) = self.body {
             let hashed = HashedBody { body, chunks };
-            self.body = Some(hashed.encode(&mut self.envelope, place, settings)?);
+            self.body = Some(hashed.encode(&mut self.envelope, location, settings)?);
         }
         Ok(self)
     }
@@ -96,11 +96,12 @@ pub(super) fn prepare_with_facts(
     if raw.bytes.len() < settings.inline_limit_bytes {
         // An inline record needs no cover: the consumer has the geometry itself.
         options.cover_bytes = 0;
-        let measured = measure(&raw.bytes, &options);
-        let (extent, members) = measured.map_err(|error| raw.problem(&error))?;
+        let (extent, members) =
+            measure(&raw.bytes, &options).map_err(|error| raw.problem(&error))?;
         let record = record(crs, raw, None, &extent, &members, origin, settings)?;
         return Ok((record, members, None));
     }
+
     let has_table = settings.zstd_level.is_some() && raw.bytes.len() >= chunk_table::BODY_BYTES;
     let chunk_bytes = if has_table {
         chunk_table::CHUNK_BYTES
@@ -154,14 +155,15 @@ fn record(
     origin: EventOrigin<'_>,
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
-    let wrong = |problem: String| ReadProblem::new(raw.place, problem);
+    let to_problem = |problem: String| ReadProblem::new(raw.place, problem);
     let feature_id = settings
         .id_rule
         .feature_id(&raw.bytes, members, raw.place.index)
-        .map_err(wrong)?;
+        .map_err(to_problem)?;
     let metadata = origin
         .metadata(&raw.bytes, members, settings)
-        .map_err(wrong)?;
+        .map_err(to_problem)?;
+
     let mut envelope = metadata.apply_to(Envelope {
         event_id: PENDING_ID.to_owned(),
         feature_id,
@@ -178,16 +180,16 @@ fn record(
         }),
         others: Default::default(),
     });
-    if let Some(bytes) =
-        inlineable(&raw.bytes).filter(|bytes| bytes.len() < settings.inline_limit_bytes)
+
+    if let Some(bytes) = inlineable(&raw.bytes)
+        && bytes.len() < settings.inline_limit_bytes
     {
         envelope.content = Content::Inline(InlineBody {
             member: InlineMember::of(extent.kind),
             bytes,
         });
-        let fits = |bytes| bytes <= settings.inline_limit_bytes;
-        if fits(raw.bytes.len() + INLINE_OVERHEAD_BYTES)
-            || fits(record_of(&envelope, settings.form).bytes())
+        if raw.bytes.len() + INLINE_OVERHEAD_BYTES <= settings.inline_limit_bytes
+            || record_of(&envelope, settings.form).bytes() <= settings.inline_limit_bytes
         {
             return Ok(PreparedRecord {
                 envelope,
@@ -196,10 +198,11 @@ fn record(
             });
         }
     }
+
     let body = hashed.unwrap_or_else(|| Body::new(raw.bytes.clone()));
     envelope.content = Content::Claim(body.claim());
     // With it, a later publisher sees changed properties without the body.
-    let properties = members.properties.clone().map(|at| &raw.bytes[at]);
+    let properties = members.properties.clone().map(|range| &raw.bytes[range]);
     envelope
         .others
         .insert(PROPERTIES_DIGEST.to_owned(), properties_digest(properties));
@@ -216,7 +219,7 @@ impl HashedBody {
     pub(super) fn encode(
         self,
         envelope: &mut Envelope,
-        place: SourceLocation,
+        location: SourceLocation,
         settings: &PublishSettings,
     ) -> Result<Body, ReadProblem> {
         let Self { body, chunks } = self;
@@ -230,14 +233,14 @@ impl HashedBody {
         };
         let body = body.map_err(|error| ReadProblem {
             is_failure: true,
-            ..ReadProblem::new(place, format!("cannot compress the body: {error}"))
+            ..ReadProblem::new(location, format!("cannot compress the body: {error}"))
         })?;
 
         let layout = |claim: ClaimCheck| claim.encoded.map(|form| form.chunks);
         if layout(claim_of(envelope, &body)) != layout(body.claim()) {
             envelope.content = Content::Claim(body.claim());
         }
-        fit(envelope, settings.form).map_err(|problem| ReadProblem::new(place, problem))?;
+        fit(envelope, settings.form).map_err(|problem| ReadProblem::new(location, problem))?;
         Ok(body)
     }
 }
@@ -253,22 +256,22 @@ pub(super) fn claim_of(envelope: &Envelope, body: &Body) -> ClaimCheck {
 
 /// Drops the optional members for which a record with a claim check has no room.
 pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), String> {
-    let most = limits::CLAIM_RECORD_BYTES;
+    let limit = limits::CLAIM_RECORD_BYTES;
     let others = std::mem::take(&mut envelope.others);
     // Without the cover, consumers use the bbox.
-    if record_of(envelope, form).bytes() >= most {
+    if record_of(envelope, form).bytes() >= limit {
         envelope.cells = None;
     }
     let bytes = record_of(envelope, form).bytes();
-    if bytes >= most {
+    if bytes >= limit {
         return Err(format!(
             "the record would have {bytes} bytes, but a record with a claim check must have less \
-             than {most}; hint: use a shorter id"
+             than {limit}; hint: use a shorter id"
         ));
     }
 
     envelope.others = others;
-    if record_of(envelope, form).bytes() >= most {
+    if record_of(envelope, form).bytes() >= limit {
         envelope.others.clear();
     }
     Ok(())
@@ -397,18 +400,22 @@ mod tests {
 
     #[test]
     fn invalid_bodies_are_reported_with_their_location() {
-        let ReadProblem { place, problem, .. } = prepare(
+        let ReadProblem {
+            place: location,
+            problem,
+            ..
+        } = prepare(
             &raw("{\n\"type\":\"Point\",\"coordinates\":[1,100]}"),
             THEN,
             &settings(),
         )
         .unwrap_err();
-        assert_eq!((place.line, place.column), (2, 31));
+        assert_eq!((location.line, location.column), (2, 31));
         assert!(problem.contains("latitude 100"));
         let without_id = raw(r#"{"type":"Point","coordinates":[1,2]}"#);
-        let found = prepare(&without_id, THEN, &settings()).unwrap_err();
+        let error = prepare(&without_id, THEN, &settings()).unwrap_err();
         assert!(
-            found
+            error
                 .problem
                 .contains("the feature has no id; hint: take the id")
         );

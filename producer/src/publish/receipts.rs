@@ -29,7 +29,7 @@ pub(super) struct FeedReply {
     pub(super) turn: Option<ReceiptTurn>,
 }
 
-/// Place of an event among the unanswered ones.
+/// Position of an event among the unanswered ones.
 pub(super) struct ReceiptTurn {
     /// Position of the event in its feed, from 0.
     pub(super) number: u64,
@@ -63,18 +63,22 @@ impl HeldReceipts {
         stop: Option<&Fault>,
         counters: &PublishCounters,
     ) {
-        // Each failed event counts as read.
+        // Each failed event must count as read, and a deletion has not been counted yet.
         add(&counters.read, u64::from(reply.deleted.is_some()));
         let kind = match problem.kind {
-            ProblemKind::Failed => stop.map_or(FaultKind::Unavailable, |it| it.kind),
+            ProblemKind::Failed => stop.map_or(FaultKind::Unavailable, |fault| fault.kind),
             ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
         };
         let detail = format!("cannot publish the event: {}", problem.problem);
         let refusal = Err(Fault::new(kind, detail));
-        // In the order of the input, no event after the one that ends the run is confirmed either.
-        match reply.turn.filter(|_| stop.is_none()) {
-            Some(turn) => self.advance(turn, reply.answer, refusal),
-            None => drop(reply.answer.send(refusal)),
+
+        // The event that ends the run never takes its turn, so no later event is confirmed.
+        if let Some(turn) = reply.turn
+            && stop.is_none()
+        {
+            self.advance(turn, reply.answer, refusal);
+        } else {
+            let _ = reply.answer.send(refusal);
         }
     }
 

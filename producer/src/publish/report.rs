@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use geoclaim_sources::read::{SourceLocation, at};
+use geoclaim_sources::read::{ReadProblem, SourceLocation, at};
 use serde::Serialize;
 
 /// Reason why a feature was not published.
@@ -36,6 +36,27 @@ pub enum ProblemKind {
 }
 
 impl Problem {
+    /// Describes invalid input.
+    pub(super) fn invalid(source: &str, location: SourceLocation, problem: String) -> Self {
+        Self {
+            source: source.to_owned(),
+            place: location,
+            problem,
+            kind: ProblemKind::Invalid,
+        }
+    }
+
+    /// Describes a body that cannot be read or prepared.
+    pub(super) fn of_body(source: &str, cause: ReadProblem, has_no_id: bool) -> Self {
+        let mut problem = Self::invalid(source, cause.place, cause.problem);
+        if cause.is_failure {
+            problem.kind = ProblemKind::Failed;
+        } else if has_no_id {
+            problem.kind = ProblemKind::NoId;
+        }
+        problem
+    }
+
     /// Returns the location as `source:line:column, byte N, feature N`.
     pub fn at(&self) -> String {
         at(&self.source, &self.place)

@@ -20,7 +20,7 @@ const SPOOLED_BODIES: u64 = 4_096;
 /// Share of a body in the memory budget.
 pub(super) enum BodyShare {
     Held(Reservation),
-    /// The request has its place in the queue of the budget.
+    /// The request already waits in the queue of the budget.
     Requested(BoxFuture<'static, Reservation>),
 }
 
@@ -77,13 +77,17 @@ impl BodyRoom {
     /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves room
     /// for further uploads, but not for a second one of its size.
     pub(super) fn new(settings: &PublishSettings, order: EventOrder) -> Arc<Self> {
-        let all = settings.in_flight_bytes;
+        let total_bytes = settings.in_flight_bytes;
         let (small, large, largest_share_bytes) = match order {
             EventOrder::Input => {
-                let shared = Budget::new(all);
+                let shared = Budget::new(total_bytes);
                 (shared.clone(), shared, u64::MAX)
             }
-            EventOrder::Feature => (Budget::new(all / 4), Budget::new(all - all / 4), all / 2),
+            EventOrder::Feature => (
+                Budget::new(total_bytes / 4),
+                Budget::new(total_bytes - total_bytes / 4),
+                total_bytes / 2,
+            ),
         };
         Arc::new(Self {
             order,
@@ -118,6 +122,7 @@ impl BodyRoom {
         if !self.may_spool(length) {
             return (BodyShare::Held(budget.take(bytes).await), None);
         }
+
         let budget = budget.clone();
         // The first poll must enter the queue of the budget, also if tokio wants this task to yield.
         let mut request =
@@ -133,11 +138,11 @@ impl BodyRoom {
     /// Returns a copy of a body in a file, or `None` if that cannot be written. The input must then wait
     /// for the share of the body. Blocks.
     pub(super) fn spooled(&self, body: &[u8], room: Reservation) -> Option<Bytes> {
-        let written = self.spool.begin().and_then(|mut file| {
+        let result = self.spool.begin().and_then(|mut file| {
             file.write(body)?;
             file.finish()
         });
-        match written {
+        match result {
             Ok(bytes) => Some(Bytes::from_owner(WaitingBytes { bytes, _room: room })),
             Err(error) => {
                 self.unwritable

@@ -108,20 +108,25 @@ impl PublishSettings {
             Err(Fault::configuration(format!("cannot publish: {why}")).about(setting))
         };
         if self.run.is_empty() {
-            let why = "the name of the run is empty; hint: choose one";
-            return cannot(why, Setting::Run);
+            return cannot(
+                "the name of the run is empty; hint: choose one",
+                Setting::Run,
+            );
         }
         if self.concurrency == 0 {
-            let why = "the concurrency is 0; hint: raise it";
-            return cannot(why, Setting::Concurrency);
+            return cannot("the concurrency is 0; hint: raise it", Setting::Concurrency);
         }
         if self.in_flight_bytes == 0 {
-            let why = "the memory budget is 0; hint: raise it";
-            return cannot(why, Setting::InFlightBytes);
+            return cannot(
+                "the memory budget is 0; hint: raise it",
+                Setting::InFlightBytes,
+            );
         }
         if self.body_bytes == 0 {
-            let why = "the maximum size of a body is 0; hint: raise it";
-            return cannot(why, Setting::BodyBytes);
+            return cannot(
+                "the maximum size of a body is 0; hint: raise it",
+                Setting::BodyBytes,
+            );
         }
         if self
             .zstd_level
@@ -133,6 +138,7 @@ impl PublishSettings {
                 encoding::LEVELS.end()
             )));
         }
+
         if self.inline_limit_bytes < limits::CLAIM_RECORD_BYTES {
             let detail = format!(
                 "cannot publish with an inline limit of {}: a record with a claim check needs {}; hint: raise it",
@@ -141,6 +147,7 @@ impl PublishSettings {
             );
             return Err(Fault::configuration(detail).about(Setting::InlineLimit));
         }
+
         self.timing.validate()?;
         if self.delivery() >= self.timing.publish_deadline {
             return Err(Fault::configuration(format!(
@@ -150,23 +157,22 @@ impl PublishSettings {
                 self.timing.publish_deadline.as_secs()
             )).about(Setting::PublishDeadline));
         }
-        match max_message_bytes {
-            Some(most)
-                if self
-                    .inline_limit_bytes
-                    .saturating_add(limits::RECORD_OVERHEAD_BYTES)
-                    > most =>
-            {
-                Err(Fault::configuration(format!(
-                    "cannot publish: the inline limit ({}) plus {} bytes of overhead exceeds the topic's \
-                     max.message.bytes ({most}); hint: raise max.message.bytes, or lower the inline limit to {}",
-                    self.inline_limit_bytes,
-                    limits::RECORD_OVERHEAD_BYTES,
-                    most.saturating_sub(limits::RECORD_OVERHEAD_BYTES),
-                )).about(Setting::InlineLimit))
-            }
-            _ => Ok(()),
+
+        if let Some(topic_limit) = max_message_bytes
+            && self
+                .inline_limit_bytes
+                .saturating_add(limits::RECORD_OVERHEAD_BYTES)
+                > topic_limit
+        {
+            return Err(Fault::configuration(format!(
+                "cannot publish: the inline limit ({}) plus {} bytes of overhead exceeds the topic's \
+                 max.message.bytes ({topic_limit}); hint: raise max.message.bytes, or lower the inline limit to {}",
+                self.inline_limit_bytes,
+                limits::RECORD_OVERHEAD_BYTES,
+                topic_limit.saturating_sub(limits::RECORD_OVERHEAD_BYTES),
+            )).about(Setting::InlineLimit));
         }
+        Ok(())
     }
 
     /// Returns the settings for storing bodies.
@@ -176,10 +182,10 @@ impl PublishSettings {
             .topic_retention
             .unwrap_or_default()
             .saturating_add(self.timing.slack());
-        let deadline = self.put_timeout;
+
         PutSettings {
             retry: self.retry,
-            deadline,
+            deadline: self.put_timeout,
             boundary,
             timing: self.timing,
             delivery: self.delivery(),

@@ -8,17 +8,16 @@ use std::{
 use ::metrics::{counter, histogram};
 use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
-    Body, ClaimCheck, Fault, FaultKind,
+    Body, ClaimCheck, Fault,
     clock::Stopwatch,
     envelope::Content,
     task::in_task,
     telemetry::{metrics, trace},
 };
-use geoclaim_sources::read::{ReadProblem, SourceLocation};
-use tracing::{Instrument as _, Span};
+use tracing::Instrument as _;
 
 use super::{
-    Problem, ProblemKind, Publisher,
+    Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     measure::{MeasuredItem, off_thread},
     prepare::{HashedBody, fit},
@@ -27,17 +26,6 @@ use super::{
 use crate::put::{PutOutcome, PutReceipt, Putter};
 
 impl Publisher {
-    /// Measures a body and, if it is not inline, stores it.
-    #[cfg(feature = "kafka")]
-    pub(super) async fn prepare(
-        &self,
-        item: super::input::InputItem,
-        putter: &Putter,
-    ) -> Result<PreparedEvent, UnpublishedEvent> {
-        let prepared = self.complete(self.begin(item), putter).await;
-        prepared.map(|event| *event).map_err(|event| *event)
-    }
-
     /// Measures a large body and, if a body is not inline, stores it. A small inline body is ready at
     /// once, because the future of the other steps has several KiB.
     pub(super) fn complete<'a>(
@@ -52,8 +40,8 @@ impl Publisher {
             MeasuredItem::Done(Ok((event, Some(body))), _) => {
                 Either::Right(Box::pin(self.store(event, *body, putter)))
             }
-            MeasuredItem::Due(due, _) => Either::Right(Box::pin(async move {
-                match self.measure_apart(due).await? {
+            MeasuredItem::Unmeasured(unmeasured, _) => Either::Right(Box::pin(async move {
+                match self.measure_off_thread(unmeasured).await? {
                     (event, Some(body)) => self.store(event, *body, putter).await,
                     (event, None) => Ok(event),
                 }
@@ -61,7 +49,8 @@ impl Publisher {
         }
     }
 
-    /// Does the same, but in a task if the publisher makes patches.
+    /// Does the same, but in a task if the publisher makes patches. The upload then continues while
+    /// the run waits for the patch of an earlier event.
     pub(super) fn complete_beside_patches<'a>(
         &'a self,
         item: MeasuredItem,
@@ -71,7 +60,8 @@ impl Publisher {
         if is_ready || self.patcher.is_none() {
             return self.complete(item, putter);
         }
-        let (publisher, putter) = (self.clone(), Arc::clone(putter));
+        let publisher = self.clone();
+        let putter = Arc::clone(putter);
         Either::Right(in_task(
             async move { publisher.complete(item, &putter).await },
         ))
@@ -89,16 +79,15 @@ impl Publisher {
         {
             let envelope = event.envelope.clone();
             // In a task, because the run does not poll this future while it waits for the gate.
-            let known = in_task(async move { gate.known_claim(envelope).await }).await;
-            let known = known.map_err(|fault| {
-                let id = Some(event.envelope.feature_id.clone());
-                let mut unready =
-                    self.unready(&event.source, event.place, fault.detail.clone(), id);
-                unready.stop = Some(fault);
-                unready
-            })?;
+            let known_claim = in_task(async move { gate.known_claim(envelope).await })
+                .await
+                .map_err(|fault| {
+                    let mut failure = event.failure(fault.detail.clone());
+                    failure.stop = Some(fault);
+                    failure
+                })?;
 
-            if let Some((claim, may_skip)) = known
+            if let Some((claim, may_skip)) = known_claim
                 && let Some(form) = claim.encoded
                 && ClaimCheck::new(claim.digest, claim.length) == hashed.body.claim()
                 && form.chunks.is_some() == hashed.chunks.is_some()
@@ -113,6 +102,7 @@ impl Publisher {
                 }
             }
         }
+
         self.encode_and_put(event, hashed, putter).await
     }
 
@@ -124,15 +114,14 @@ impl Publisher {
         putter: &Putter,
     ) -> Prepared {
         let settings = self.settings.clone();
-        let encode = move || {
-            (
-                hashed.encode(&mut event.envelope, event.place, &settings),
-                event,
-            )
-        };
-        let (body, mut event) = off_thread(encode).await;
-        let body =
-            body.map_err(|problem| self.unpublishable(&event.source, &event.span, problem, false))?;
+        let (body, mut event) = off_thread(move || {
+            let body = hashed.encode(&mut event.envelope, event.location, &settings);
+            (body, event)
+        })
+        .await;
+        let body = body.map_err(|problem| {
+            UnpublishedEvent::of_body(&event.source, &event.span, problem, false)
+        })?;
         if self.gate.as_ref().is_some_and(|gate| gate.is_closed()) {
             return Ok(event);
         }
@@ -142,96 +131,45 @@ impl Publisher {
         }
         let storing = trace::step(&event.span, "store body");
         match self.put(putter, &body).instrument(storing).await {
-            Ok(seen) => {
-                event.stored = Some(Box::new((body, seen)));
+            Ok(receipt) => {
+                event.stored = Some(Box::new((body, receipt)));
                 Ok(event)
             }
             Err(fault) => {
                 trace::fail(&event.span, &fault.detail);
-                let (source, id) = (&event.source, event.envelope.feature_id);
-                let unready = self.not_stored(source, event.place, id, fault, putter);
-                Err(Box::new(unready.await))
+                let failure = UnpublishedEvent::not_stored(
+                    &event.source,
+                    event.location,
+                    event.envelope.feature_id,
+                    fault,
+                    putter,
+                )
+                .await;
+                Err(Box::new(failure))
             }
         }
     }
 
     pub(super) async fn put(&self, putter: &Putter, body: &Body) -> Result<PutReceipt, Fault> {
         let started = Stopwatch::start();
-        let seen = putter.put(body).await?;
+        let receipt = putter.put(body).await?;
         histogram!(metrics::PUT_DURATION).record(started.elapsed());
-        match seen.put {
+
+        match receipt.put {
             PutOutcome::Written => {
+                let stored_bytes = body.claim().stored_length();
                 add(&self.counters.bodies_written, 1);
-                add(&self.counters.bytes_stored, body.claim().stored_length());
-                counter!(metrics::STORED_BYTES).increment(body.claim().stored_length());
+                add(&self.counters.bytes_stored, stored_bytes);
+                counter!(metrics::STORED_BYTES).increment(stored_bytes);
                 add(
                     &self.counters.bytes_saved,
-                    body.claim().length - body.claim().stored_length(),
+                    body.claim().length - stored_bytes,
                 );
             }
             PutOutcome::Repaired => add(&self.counters.bodies_repaired, 1),
             PutOutcome::Renewed => add(&self.counters.bodies_renewed, 1),
             PutOutcome::Present => {}
         }
-        Ok(seen)
-    }
-
-    pub(super) async fn not_stored(
-        &self,
-        source: &str,
-        place: SourceLocation,
-        feature_id: String,
-        fault: Fault,
-        putter: &Putter,
-    ) -> UnpublishedEvent {
-        let mut unready = self.unready(source, place, fault.detail.clone(), Some(feature_id));
-        // If only this body cannot be stored, the run continues. If the whole store has failed, it
-        // stops.
-        if fault.kind == FaultKind::Configuration || putter.is_out().await {
-            unready.stop = Some(fault);
-        }
-        unready
-    }
-
-    /// Returns the event of a body that cannot be read or prepared.
-    pub(super) fn unpublishable(
-        &self,
-        source: &str,
-        span: &Span,
-        problem: ReadProblem,
-        has_no_id: bool,
-    ) -> Box<UnpublishedEvent> {
-        trace::fail(span, &problem.problem);
-        let mut unready = self.unready(source, problem.place, problem.problem, None);
-        unready.problem.kind = match problem.is_failure {
-            true => ProblemKind::Failed,
-            false if has_no_id => ProblemKind::NoId,
-            false => ProblemKind::Invalid,
-        };
-        Box::new(unready)
-    }
-
-    pub(super) fn unready(
-        &self,
-        source: &str,
-        place: SourceLocation,
-        problem: String,
-        feature_id: Option<String>,
-    ) -> UnpublishedEvent {
-        let problem = Problem {
-            source: source.to_owned(),
-            place,
-            problem,
-            // The feature id is known as soon as the input is valid.
-            kind: match feature_id {
-                None => ProblemKind::Invalid,
-                Some(_) => ProblemKind::Failed,
-            },
-        };
-        UnpublishedEvent {
-            problem,
-            feature_id,
-            stop: None,
-        }
+        Ok(receipt)
     }
 }

@@ -16,14 +16,19 @@ use geoclaim_table::{Rows, description::TableDescription};
 
 pub use super::other_members::outline_of;
 use super::{
-    Problem, ProblemKind, PublishSettings, Source, missing_ids::MissingIds,
-    other_members::note_other_members, prepare::prepare_in,
+    Problem, PublishSettings, Source,
+    missing_ids::MissingIds,
+    other_members::note_other_members,
+    prepare::{prepare_in, record_of},
 };
 use crate::IdRule;
 pub use geoclaim_sources::table::{GeometryFacts, SourceKey, unfit_problem};
 
-/// Most bodies and bytes of a batch of GeoJSON.
-const BATCH: (usize, usize) = (4_096, 1 << 20);
+/// Maximum number of bodies in a batch of GeoJSON.
+const BATCH_BODIES: usize = 4_096;
+
+/// Size at which such a batch ends.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// What a source says about its rows.
 #[derive(Debug, Default)]
@@ -60,23 +65,18 @@ pub struct SourceFacts {
 
 impl SourceFacts {
     /// Returns the problem of an invalid row.
-    pub fn problem(&self, place: SourceLocation, problem: String) -> Problem {
-        Problem {
-            source: self.name.clone(),
-            place,
-            problem,
-            kind: ProblemKind::Invalid,
-        }
+    pub fn problem(&self, location: SourceLocation, problem: String) -> Problem {
+        Problem::invalid(&self.name, location, problem)
     }
 
     /// Returns the problem of the row with an index and an id.
     pub fn problem_of_row(&self, index: u64, id: &str, problem: &str) -> Problem {
-        let place = SourceLocation::in_table(index, self.has_all_rows);
-        let of_service = self.key.explain(place, problem);
-        self.problem(
-            place,
-            of_service.unwrap_or_else(|| format!("id {id:.80}: {problem}")),
-        )
+        let location = SourceLocation::in_table(index, self.has_all_rows);
+        let problem = self
+            .key
+            .explain(location, problem)
+            .unwrap_or_else(|| format!("id {id:.80}: {problem}"));
+        self.problem(location, problem)
     }
 }
 
@@ -117,9 +117,9 @@ impl TableReader {
 
     /// Returns what was changed or left out so far. Both kinds of copy get the bytes of a binary column.
     pub fn input_notes(&self) -> Vec<InputNote> {
-        let mut all = self.notes.all();
-        all.retain(|it| it.kind != NoteKind::BinaryColumn);
-        all
+        let mut notes = self.notes.all();
+        notes.retain(|note| note.kind != NoteKind::BinaryColumn);
+        notes
     }
 
     /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
@@ -139,6 +139,7 @@ impl TableReader {
         run.wants_batches = true;
         run.takes_any_system = true;
         run.earlier = Arc::new(earlier);
+
         for source in sources {
             let mut facts = SourceFacts {
                 name: source.name().to_owned(),
@@ -151,12 +152,11 @@ impl TableReader {
             };
             let source = source.in_own_crs().in_run(run.clone());
             let bodies = source.bodies(self.settings.read_options(), &self.notes);
+
             if let Some((table, (schema, has_types))) = bodies.table().zip(bodies.declared()) {
-                let is_left_out =
-                    |name: &&String| schema.columns.iter().all(|it| it.name != **name);
                 facts.left_out = table
                     .property_names()
-                    .filter(is_left_out)
+                    .filter(|name| schema.columns.iter().all(|column| column.name != **name))
                     .cloned()
                     .collect();
                 facts.key = table.key.clone();
@@ -170,6 +170,7 @@ impl TableReader {
                 facts.geometries = table.geometries.clone();
                 facts.has_all_rows = table.has_all_rows;
             }
+
             each_batch(bodies, &Arc::new(facts), &mut visit)?;
         }
         Ok(run.gone_columns())
@@ -190,37 +191,27 @@ impl TableReader {
         body: Result<InputBody, ReadProblem>,
         scan: impl Fn(&RawBody, BodyCrs) -> Result<(MemberRanges, T), ReadProblem>,
     ) -> Result<AcceptedBody<T>, Problem> {
-        let problem = |problem: ReadProblem, has_no_id: bool| Problem {
-            kind: match (problem.is_failure, has_no_id) {
-                (true, _) => ProblemKind::Failed,
-                (_, true) => ProblemKind::NoId,
-                _ => ProblemKind::Invalid,
-            },
-            ..source.problem(problem.place, problem.problem)
-        };
-        let mut body = body.map_err(|it| problem(it, false))?;
-        let accepted = body.accept(&self.notes, |raw, crs| {
-            let (members, scanned) = scan(raw, crs)?;
-            let id = source.key.rule_for(&self.settings.id_rule).feature_id(
-                &raw.bytes,
-                &members,
-                raw.place.index,
-            );
-            Ok((
-                id.map_err(|it| ReadProblem::new(raw.place, it))?,
-                members,
-                scanned,
-            ))
+        let mut body = body.map_err(|cause| Problem::of_body(&source.name, cause, false))?;
+        let (id, members, scanned) = body
+            .accept(&self.notes, |raw, crs| {
+                let (members, scanned) = scan(raw, crs)?;
+                let id = source
+                    .key
+                    .rule_for(&self.settings.id_rule)
+                    .feature_id(&raw.bytes, &members, raw.place.index)
+                    .map_err(|problem| ReadProblem::new(raw.place, problem))?;
+                Ok((id, members, scanned))
+            })
+            .map_err(|cause| {
+                let has_no_id =
+                    self.missing_ids
+                        .add_if_without_id(&body.raw, body.crs, &self.settings);
+                Problem::of_body(&source.name, cause, has_no_id)
+            })?;
+
+        note_other_members(&body.raw.bytes, &members, &self.notes, |name| {
+            body.keeps_member(name)
         });
-        let (id, members, scanned) = accepted.map_err(|it| {
-            problem(
-                it,
-                self.missing_ids
-                    .add_if_without_id(&body.raw, body.crs, &self.settings),
-            )
-        })?;
-        let is_kept = |name: &str| body.keeps_member(name);
-        note_other_members(&body.raw.bytes, &members, &self.notes, is_kept);
         Ok(AcceptedBody {
             id,
             members,
@@ -231,7 +222,9 @@ impl TableReader {
 
     /// Counts features without a geometry in the notes.
     pub fn note_without_geometry(&self, count: u64) {
-        (0..count).for_each(|_| self.notes.add(NoteKind::NoGeometry, ""));
+        for _ in 0..count {
+            self.notes.add(NoteKind::NoGeometry, "");
+        }
     }
 
     /// Counts a row of a table with an open ring in the notes.
@@ -259,7 +252,7 @@ impl TableReader {
 pub struct AcceptedBody<T> {
     /// Id of its feature.
     pub id: String,
-    /// Places of its members.
+    /// Byte ranges of its members.
     pub members: MemberRanges,
     /// What the caller has found in it.
     pub scanned: T,
@@ -272,28 +265,31 @@ fn each_batch(
     source: &Arc<SourceFacts>,
     visit: &mut impl FnMut(InputBatch) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let new = |first| InputBatch {
+    let batch_from = |first| InputBatch {
         source: Arc::clone(source),
         bytes: 0,
         first,
         rows: None,
         bodies: Vec::new(),
     };
-    let mut batch = new(0);
-    while let Some((rows, spelled)) = bodies.next_batch(batch.first) {
-        let next = new(batch.first + rows.len() as u64);
+
+    let mut batch = batch_from(0);
+    while let Some((rows, row_bodies)) = bodies.next_batch(batch.first) {
+        let next = batch_from(batch.first + rows.len() as u64);
         batch.rows = Some(rows);
-        batch.bodies = spelled;
+        batch.bodies = row_bodies;
         visit(std::mem::replace(&mut batch, next))?;
     }
+
     for body in &mut bodies {
-        batch.bytes += body.as_ref().map_or(0, |it| it.raw.bytes.len());
+        batch.bytes += body.as_ref().map_or(0, |body| body.raw.bytes.len());
         batch.bodies.push(body);
-        if batch.bodies.len() >= BATCH.0 || batch.bytes >= BATCH.1 {
-            let next = new(batch.first + batch.bodies.len() as u64);
+        if batch.bodies.len() >= BATCH_BODIES || batch.bytes >= BATCH_BYTES {
+            let next = batch_from(batch.first + batch.bodies.len() as u64);
             visit(std::mem::replace(&mut batch, next))?;
         }
     }
+
     source.id_copies.get_or_init(|| bodies.id_copies.names());
     visit(batch)
 }
@@ -308,26 +304,24 @@ pub fn prepare_feature(
     crs: BodyCrs,
     settings: &PublishSettings,
 ) -> Result<(Envelope, Option<Body>), String> {
-    let numbered = PublishSettings {
+    let index_settings = PublishSettings {
         id_rule: IdRule::Index,
         ..settings.clone()
     };
-    let place = SourceLocation::default();
-    let record = prepare_in(
-        crs,
-        &RawBody { bytes, place },
-        Timestamp::from_millis(0),
-        &numbered,
-    );
-    let record = record.map_err(|it| it.problem)?;
+    let raw = RawBody {
+        bytes,
+        place: SourceLocation::default(),
+    };
+    let record = prepare_in(crs, &raw, Timestamp::from_millis(0), &index_settings)
+        .map_err(|cause| cause.problem)?;
+
     let mut envelope = record.envelope;
     id.clone_into(&mut envelope.feature_id);
-    // With a long id, the record has no room for all.
-    let is_too_long = |it: &Envelope| {
-        super::prepare::record_of(it, settings.form).bytes() + 64
+    // With a long id, the record has no room for its optional members.
+    if record.body.is_some()
+        && record_of(&envelope, settings.form).bytes() + 64
             >= geoclaim_common::limits::CLAIM_RECORD_BYTES
-    };
-    if record.body.is_some() && is_too_long(&envelope) {
+    {
         envelope.cells = None;
         envelope.others.clear();
     }
@@ -340,5 +334,5 @@ pub fn record(
     envelope: &Envelope,
     settings: &PublishSettings,
 ) -> geoclaim_common::stream::OutgoingRecord {
-    super::prepare::record_of(envelope, settings.form)
+    record_of(envelope, settings.form)
 }

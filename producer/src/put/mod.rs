@@ -100,15 +100,13 @@ pub struct PutSettings {
 impl Default for PutSettings {
     fn default() -> Self {
         let timing = ProtocolTiming::default();
-        let deadline = Duration::from_secs(120);
-        let delivery = Duration::from_secs(120);
         Self {
             retry: RetrySettings::default(),
-            deadline,
+            deadline: Duration::from_secs(120),
             // No sweep has a shorter boundary.
             boundary: timing.slack(),
             timing,
-            delivery,
+            delivery: Duration::from_secs(120),
         }
     }
 }
@@ -119,9 +117,9 @@ pub struct Putter {
     store: Store,
     settings: PutSettings,
     clock: StoreClock,
-    agreement: RetentionCache,
+    retention: RetentionCache,
     /// Whether the last body already existed. Then the next one probably exists too.
-    meets_known: AtomicBool,
+    last_body_existed: AtomicBool,
     damaged: DamageMarks,
 }
 
@@ -136,7 +134,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 enum OwnWrite {
     /// The putter has not written the object.
-    Found,
+    Untouched,
     /// The putter created the object, or rewrote it when it was too young for a sweep. So no
     /// request to delete it can be in flight. Holds the time before the write.
     Wrote(Moment),
@@ -149,19 +147,18 @@ enum OwnWrite {
 struct PutAttempt<'a> {
     body: &'a Body,
     put: PutOutcome,
-    made: OwnWrite,
+    own_write: OwnWrite,
 }
 
 impl Putter {
     /// Creates a putter.
     pub fn new(store: Store, settings: PutSettings) -> Self {
-        let clock = StoreClock::new(store.clone());
         Self {
-            clock,
-            agreement: RetentionCache::new(settings.boundary, settings.timing, settings.delivery),
+            clock: StoreClock::new(store.clone()),
+            retention: RetentionCache::new(settings.boundary, settings.timing, settings.delivery),
             store,
             settings,
-            meets_known: AtomicBool::new(false),
+            last_body_existed: AtomicBool::new(false),
             damaged: DamageMarks::default(),
         }
     }
@@ -182,11 +179,12 @@ impl Putter {
         let mut attempt = PutAttempt {
             body,
             put: PutOutcome::Present,
-            made: OwnWrite::Found,
+            own_write: OwnWrite::Untouched,
         };
+
         loop {
             let fault = match self.attempt(&mut attempt).await {
-                Ok(Some(seen)) => return Ok(seen),
+                Ok(Some(receipt)) => return Ok(receipt),
                 Ok(None) => Fault::unavailable(format!(
                     "the store reports that {} exists, but does not find it",
                     body.claim().key()
@@ -194,6 +192,7 @@ impl Putter {
                 Err(fault) if fault.kind == FaultKind::Configuration => return Err(fault),
                 Err(fault) => fault,
             };
+
             failures += 1;
             let wait = pause(failures, retry);
             if started.elapsed() + wait > *deadline {
@@ -209,10 +208,12 @@ impl Putter {
     }
 
     /// Returns whether the store has an object of the declared size that is not marked as damaged.
-    /// That does not protect it from a sweep. After an error, a put must tell.
+    /// That does not protect it from a sweep. Returns `false` after an error, so that a put follows.
     pub(crate) async fn has(&self, claim: ClaimCheck) -> bool {
-        let found = self.store.head(&claim.key()).await;
-        found.is_ok_and(|meta| meta.size == claim.stored_length())
+        self.store
+            .head(&claim.key())
+            .await
+            .is_ok_and(|meta| meta.size == claim.stored_length())
             && !self.damaged.has(&self.store, claim).await
     }
 
@@ -233,36 +234,37 @@ impl Putter {
     /// Returns `None` if the object does not exist afterwards.
     async fn attempt(&self, attempt: &mut PutAttempt<'_>) -> Result<Option<PutReceipt>, Fault> {
         // Since the last attempt, other publishers or a sweep may have changed the object.
-        attempt.made = OwnWrite::Found;
-        let looks_first = attempt.body.claim().stored_length() >= limits::LOOK_FIRST_BYTES
-            || self.meets_known.load(Ordering::Relaxed);
-        let mut found = if looks_first {
+        attempt.own_write = OwnWrite::Untouched;
+        let sends_head_first = attempt.body.claim().stored_length() >= limits::LOOK_FIRST_BYTES
+            || self.last_body_existed.load(Ordering::Relaxed);
+        let mut object = if sends_head_first {
             self.head(attempt.body).await?
         } else {
             None
         };
-        if found.is_none() {
+        if object.is_none() {
             self.create(attempt).await?;
         }
+
         for _ in 0..MAX_CHECKS {
-            let found = match found.take() {
-                Some(found) => Some(found),
-                None => self.head(attempt.body).await?,
-            };
-            let Some((at, meta)) = found else {
+            if object.is_none() {
+                object = self.head(attempt.body).await?;
+            }
+            let Some((at, meta)) = object.take() else {
                 return Ok(None);
             };
-            let agreed = self.agreement.now(&self.store).await?;
-            if self.ensure_reliable(&meta, &agreed, attempt).await? {
-                self.meets_known
+            let rules = self.retention.now(&self.store).await?;
+            if self.ensure_reliable(&meta, &rules, attempt).await? {
+                self.last_body_existed
                     .store(attempt.put != PutOutcome::Written, Ordering::Relaxed);
                 return Ok(Some(PutReceipt {
                     put: attempt.put,
                     at,
-                    publish_deadline: agreed.publish_deadline,
+                    publish_deadline: rules.publish_deadline,
                 }));
             }
         }
+
         let key = attempt.body.claim().key();
         Err(Fault::unavailable(format!(
             "cannot rely on {key}: it changed during {MAX_CHECKS} checks in a row"
@@ -272,15 +274,18 @@ impl Putter {
     /// Creates the object. Returns no error if the object already exists.
     async fn create(&self, attempt: &mut PutAttempt<'_>) -> Result<(), Fault> {
         // Taken before the write, so that the object is never older than the putter assumes.
-        let sent = Moment::now();
+        let sent_at = Moment::now();
         match self.write(attempt.body, PutMode::Create).await {
-            Ok(()) => (attempt.made, attempt.put) = (OwnWrite::Wrote(sent), PutOutcome::Written),
+            Ok(()) => {
+                attempt.own_write = OwnWrite::Wrote(sent_at);
+                attempt.put = PutOutcome::Written;
+            }
             // The answer does not prove that the object exists. The caller checks it.
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}
             Err(error) => {
                 let fault = fault_of(&error);
                 // The create may have succeeded although its answer was lost. It may also have met
-                // an existing object of any age, so `made` stays `Found` and the settle time
+                // an existing object of any age, so `own_write` stays `Untouched` and the settle time
                 // applies.
                 if fault.kind != FaultKind::Unavailable
                     || self.head(attempt.body).await.ok().flatten().is_none()
@@ -298,59 +303,62 @@ impl Putter {
     async fn ensure_reliable(
         &self,
         meta: &ObjectMeta,
-        agreed: &RetentionRules,
+        rules: &RetentionRules,
         attempt: &mut PutAttempt<'_>,
     ) -> Result<bool, Fault> {
         let claim = attempt.body.claim();
         // An object that this putter has just written is not damaged.
-        let is_damaged =
-            matches!(attempt.made, OwnWrite::Found) && self.damaged.has(&self.store, claim).await;
+        let is_damaged = matches!(attempt.own_write, OwnWrite::Untouched)
+            && self.damaged.has(&self.store, claim).await;
         if is_damaged || (meta.size != claim.stored_length() && !self.is_intact(claim).await?) {
             telemetry::body_repaired(&claim.key(), meta.size, claim.stored_length());
             self.write(attempt.body, PutMode::Overwrite).await?;
             if is_damaged {
                 self.damaged.remove(&self.store, claim).await;
             }
-            (attempt.made, attempt.put) = (OwnWrite::Rewrote, PutOutcome::Repaired);
+            attempt.own_write = OwnWrite::Rewrote;
+            attempt.put = PutOutcome::Repaired;
             return Ok(false);
         }
+
         // No sweep has seen this object as old, and it stays young for another half boundary. So
         // there is no need to wait for the settle time.
-        if let OwnWrite::Wrote(at) = attempt.made
-            && at.elapsed() < agreed.half()
+        if let OwnWrite::Wrote(at) = attempt.own_write
+            && at.elapsed() < rules.renewal_age()
         {
             return Ok(true);
         }
-        let looked = Moment::now();
+
+        let checked_at = Moment::now();
         let now = self.clock.now().await?;
         let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
         let age = now.since(modified);
         // The clock of the store was ahead when it wrote the object. Its age stays 0 until then.
         let is_ahead = modified.since(now) > CLOCK_TOLERANCE;
+
         // A sweep may delete the body when it is older than the boundary. Rewrite it at half that
         // age, which leaves enough time to publish the record.
-        if age > agreed.half() || is_ahead {
-            let sent = Moment::now();
+        if age > rules.renewal_age() || is_ahead {
+            let sent_at = Moment::now();
             self.write(attempt.body, PutMode::Overwrite).await?;
             // If the old object was younger than the boundary until the end of the write, no sweep
             // has sent a request to delete it. Otherwise, the settle time applies.
-            let is_young = age + looked.elapsed() < agreed.boundary.saturating_sub(RESOLUTION);
-            attempt.made = if is_young {
-                OwnWrite::Wrote(sent)
+            let is_young = age + checked_at.elapsed() < rules.boundary.saturating_sub(RESOLUTION);
+            attempt.own_write = if is_young {
+                OwnWrite::Wrote(sent_at)
             } else {
                 OwnWrite::Rewrote
             };
-            attempt.put = if attempt.put == PutOutcome::Present {
-                PutOutcome::Renewed
-            } else {
-                attempt.put
-            };
+            if attempt.put == PutOutcome::Present {
+                attempt.put = PutOutcome::Renewed;
+            }
             return Ok(false);
         }
+
         // A sweep may have sent a request to delete the previous object under this key. Wait until
         // the request can no longer take effect, then check that the body is still there.
-        let settle = agreed.settle.saturating_add(RESOLUTION);
-        if agreed.settle > Duration::ZERO && age < settle {
+        let settle = rules.settle.saturating_add(RESOLUTION);
+        if rules.settle > Duration::ZERO && age < settle {
             tokio::time::sleep(settle.saturating_sub(age)).await;
             return Ok(false);
         }

@@ -13,12 +13,12 @@ const AT_ONCE: usize = 4;
 /// `geoclaim janitor` deletes it.
 pub(super) async fn write(store: &Store, body: &Body) -> object_store::Result<()> {
     let mut upload = store.put_multipart(&body.claim().key()).await?;
-    let sent = send(upload.as_mut(), body).await;
-    if sent.is_err() {
+    let result = send(upload.as_mut(), body).await;
+    if result.is_err() {
         // Return the error of the upload, not that of the abort.
         let _ = upload.abort().await;
     }
-    sent
+    result
 }
 
 async fn send(upload: &mut dyn MultipartUpload, body: &Body) -> object_store::Result<()> {

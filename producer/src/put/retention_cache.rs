@@ -24,7 +24,7 @@ pub(super) struct RetentionRules {
 
 impl RetentionRules {
     /// Returns the age above which a publisher rewrites a body before it relies on it.
-    pub(super) fn half(&self) -> Duration {
+    pub(super) fn renewal_age(&self) -> Duration {
         self.boundary / 2
     }
 }
@@ -35,7 +35,7 @@ impl RetentionRules {
 pub(super) struct RetentionCache {
     own: RetentionRules,
     delivery: Duration,
-    read: Mutex<Option<(RetentionRules, Moment)>>,
+    cached: Mutex<Option<(RetentionRules, Moment)>>,
 }
 
 impl RetentionCache {
@@ -49,7 +49,7 @@ impl RetentionCache {
         Self {
             own,
             delivery,
-            read: Mutex::default(),
+            cached: Mutex::default(),
         }
     }
 
@@ -61,19 +61,20 @@ impl RetentionCache {
     pub(super) async fn now(&self, store: &Store) -> Result<RetentionRules, Fault> {
         // Release the lock before the request. A task that waits for the lock blocks its thread,
         // and the task that holds the lock may need that thread to continue.
-        let read = *self.read.lock();
-        if let Some((agreed, since)) = read
-            && since.elapsed() < agreed.publish_deadline / 2
+        let cached = *self.cached.lock();
+        if let Some((rules, since)) = cached
+            && since.elapsed() < rules.publish_deadline / 2
         {
-            return Ok(agreed);
+            return Ok(rules);
         }
-        let before = Moment::now();
-        let agreed = match PublishedRetention::read(store).await? {
-            Some(announced) => self.with(&announced)?,
+
+        let read_at = Moment::now();
+        let rules = match PublishedRetention::read(store).await? {
+            Some(announced) => self.stricter_rules(&announced)?,
             None => self.own,
         };
-        *self.read.lock() = Some((agreed, before));
-        Ok(agreed)
+        *self.cached.lock() = Some((rules, read_at));
+        Ok(rules)
     }
 
     /// Returns the stricter limits of the publisher and the sweep, and the sweep's settle time.
@@ -81,7 +82,7 @@ impl RetentionCache {
     /// # Errors
     /// [`geoclaim_common::FaultKind::Configuration`] if the delivery of a record can take as long
     /// as the publish deadline. Then the publisher could not rely on any body.
-    fn with(&self, announced: &PublishedRetention) -> Result<RetentionRules, Fault> {
+    fn stricter_rules(&self, announced: &PublishedRetention) -> Result<RetentionRules, Fault> {
         let publish_deadline = self
             .own
             .publish_deadline
@@ -96,6 +97,7 @@ impl RetentionCache {
             ))
             .about(Setting::PublishDeadline));
         }
+
         Ok(RetentionRules {
             boundary: self.own.boundary.min(announced.boundary),
             settle: announced.timing.settle_time,

@@ -23,7 +23,7 @@ use crate::{Notice, StateProgress};
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
 /// can be a feed that runs for years.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How the input differs from the state of the topic. Counts the first event of each feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -65,17 +65,19 @@ pub(super) struct ChangeGate {
 struct GateState {
     /// `None` before the state is read, and while another thread uses it. Without the box, the
     /// future of each decision would have room for several copies.
-    known: Option<Box<KnownFeatures>>,
+    features: Option<Box<KnownFeatures>>,
     /// Whether the job knows all of the state. Only then is a feature left out.
-    is_sure: bool,
-    /// Time since the last look at the topic, and the time until the next.
-    look: (Stopwatch, Duration),
+    knows_whole_state: bool,
+    /// Time since the job last read the records of other publishers.
+    since_catch_up: Stopwatch,
+    catch_up_interval: Duration,
     first_hidden: Option<String>,
     event_ids: EventIds,
     /// Number of features that differ from the state under an event id that it knows, and the first one.
     reused_ids: Option<(u64, String)>,
-    /// Features of a whole dataset that it has several times with versions or event ids, which decide among them.
-    contested: HashSet<String>,
+    /// Features that occur several times in a whole dataset. Their versions or event ids decide which
+    /// occurrence wins, so the final comparison leaves them out.
+    repeated_features: HashSet<String>,
 }
 
 impl ChangeGate {
@@ -86,22 +88,23 @@ impl ChangeGate {
             notices,
             counts: Default::default(),
             inner: Mutex::new(GateState {
-                known: None,
-                is_sure: false,
-                look: (Stopwatch::start(), LOOK_INTERVAL),
+                features: None,
+                knows_whole_state: false,
+                since_catch_up: Stopwatch::start(),
+                catch_up_interval: CATCH_UP_INTERVAL,
                 first_hidden: None,
                 event_ids: EventIds::default(),
                 reused_ids: None,
-                contested: HashSet::new(),
+                repeated_features: HashSet::new(),
             }),
         }
     }
 
-    /// Reads the state, if the job compares with one. Returns whether that state is complete.
+    /// Reads the state, which is `None` unless the job compares with one. Returns whether it is complete.
     pub(super) async fn open(&self, state: Option<CurrentState>) -> Result<bool, Fault> {
         let GateMode { is_whole, .. } = self.mode;
         let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
-        let known = match state.filter(|_| self.mode.compares) {
+        let features = match state {
             None => KnownFeatures::empty(self.progress.spool())?,
             Some(state) => match state.clone().read(&self.progress, read).await {
                 // Without deletions, or when everything is sent, a job needs no snapshot.
@@ -110,15 +113,16 @@ impl ChangeGate {
                 {
                     state.without_snapshot().read(&self.progress, read).await?
                 }
-                known => known?,
+                features => features?,
             },
         };
+
         let mut inner = self.inner.lock().await;
-        let reader = known.reader();
+        let reader = features.reader();
         let is_complete = reader.is_none_or(|reader| reader.is_complete());
-        inner.is_sure = is_complete && reader.is_some();
-        inner.known = Some(Box::new(known));
-        inner.look.0 = Stopwatch::start();
+        inner.knows_whole_state = is_complete && reader.is_some();
+        inner.features = Some(Box::new(features));
+        inner.since_catch_up = Stopwatch::start();
         Ok(is_complete)
     }
 
@@ -145,21 +149,28 @@ impl ChangeGate {
     /// other publishers have changed meanwhile.
     pub(super) async fn confirm(&self, state: CurrentState) -> Result<(), Fault> {
         let (state, _pin) = state.pin().await?;
-        let later = state.read(&self.progress, StateReader::of_digests).await?;
-        let is_complete = later.is_complete();
+        let final_state = state.read(&self.progress, StateReader::of_digests).await?;
+        let is_complete = final_state.is_complete();
         let mut inner = self.inner.lock().await;
-        let own = std::mem::take(&mut inner.event_ids);
-        let contested = std::mem::take(&mut inner.contested);
+        let own_ids = std::mem::take(&mut inner.event_ids);
+        let repeated_features = std::mem::take(&mut inner.repeated_features);
         let is_exempt = move |entry: &StateEntry, is_later| {
-            (is_later && !own.has_made(&entry.event_id)) || contested.contains(&entry.feature_id)
+            (is_later && !own_ids.has_made(&entry.event_id))
+                || repeated_features.contains(&entry.feature_id)
         };
-        let tallies = inner.with_known(move |known, on| known.tallies(&later, is_exempt, on));
-        let [input, state] = tallies.await?;
+        let [input, state] = inner
+            .with_features(move |features, worker| {
+                features.tallies(&final_state, is_exempt, worker)
+            })
+            .await?;
+
         let why = if !is_complete {
             "the state of the topic is incomplete".to_owned()
         } else if input.features != state.features {
-            let (state, input) = (state.features, input.features);
-            format!("the state of the topic has {state} features, and the input {input}")
+            format!(
+                "the state of the topic has {} features, and the input {}",
+                state.features, input.features
+            )
         } else if input != state {
             "features in the state of the topic differ from those of the input".to_owned()
         } else {
@@ -173,15 +184,15 @@ impl ChangeGate {
 
     /// Frees the memory and the temporary files of the known features.
     pub(super) async fn close(&self) {
-        self.inner.lock().await.known = None;
+        self.inner.lock().await.features = None;
     }
 
     /// Runs `work` with the known features on another thread.
-    pub(super) async fn with_known<T: Send + 'static>(
+    pub(super) async fn with_features<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        self.inner.lock().await.with_known(work).await
+        self.inner.lock().await.with_features(work).await
     }
 
     /// Notes that the input has a feature, and returns what the state has of it now.
@@ -191,92 +202,111 @@ impl ChangeGate {
         id: &str,
         content: Option<i64>,
     ) -> Result<Encounter, Fault> {
-        if inner.known()?.lacks(id) {
+        if inner.features()?.lacks(id) {
             let id = id.to_owned();
-            inner.look_up(move |known, on| known.load(&id, on)).await?;
+            inner
+                .look_up(move |features, worker| features.load(&id, worker))
+                .await?;
         }
-        let is_old = !self.mode.is_whole && inner.look.0.elapsed() > inner.look.1;
-        if is_old && inner.is_sure {
-            let looking = Stopwatch::start();
-            // Without an answer, the writer decides whether the broker is gone.
-            if inner.with_known(KnownFeatures::catch_up).await != Ok(true) {
-                inner.is_sure = false;
+
+        let is_old =
+            !self.mode.is_whole && inner.since_catch_up.elapsed() > inner.catch_up_interval;
+        if is_old && inner.knows_whole_state {
+            let started = Stopwatch::start();
+            // After a failure, everything is sent. If the broker is gone, the writer reports that.
+            if inner.with_features(KnownFeatures::catch_up).await != Ok(true) {
+                inner.knows_whole_state = false;
             }
-            inner.look = (Stopwatch::start(), LOOK_INTERVAL.max(4 * looking.elapsed()));
+            inner.since_catch_up = Stopwatch::start();
+            inner.catch_up_interval = CATCH_UP_INTERVAL.max(4 * started.elapsed());
         }
-        inner.known()?.meet(id, content)
+        inner.features()?.meet(id, content)
     }
 
     async fn decide(
         &self,
         envelope: &mut Envelope,
-        stored: Option<&Bytes>,
+        stored_text: Option<&Bytes>,
         digest: Option<i64>,
     ) -> Result<GateDecision, Fault> {
         let inner = &mut *self.inner.lock().await;
         let id = &envelope.feature_id;
         let content = digest.or_else(|| content_of(envelope));
-        let met = self.meet(inner, id, content).await?;
-        let is_repeated = met.is_repeated;
+        let encounter = self.meet(inner, id, content).await?;
+        let is_repeated = encounter.is_repeated;
         if self.mode.keeps_ids {
             let is_needed = self
-                .needs_named(inner, envelope, stored, met, content)
+                .needs_named(inner, envelope, stored_text, encounter, content)
                 .await?;
             return Ok(GateDecision {
                 is_sent: is_needed && !self.mode.is_dry_run,
                 is_repeated,
             });
         }
-        let exists = !is_repeated && met.content.is_some();
-        let mut is_same = exists && met.content == content;
-        let needs_entry = match is_same {
-            true => self.mode.resends,
-            false => exists || envelope.version.is_some(),
+
+        let exists = !is_repeated && encounter.content.is_some();
+        let mut is_same = exists && encounter.content == content;
+        let needs_entry = if is_same {
+            self.mode.resends
+        } else {
+            exists || envelope.version.is_some()
         };
-        let before = match needs_entry {
-            true => inner.known()?.entry(&met)?,
-            false => None,
+        let entry = if needs_entry {
+            inner.features()?.entry(&encounter)?
+        } else {
+            None
         };
-        // What is sent in any case has its own bytes, and so is a change.
-        let may_stay = exists && inner.is_sure && !met.is_stale && !self.mode.resends;
-        if let Some(before) = before.as_ref().filter(|_| may_stay && !is_same) {
-            is_same = inner.is_equal(before, envelope, stored).await?;
+        // Different bytes can have equal values. That matters only if the event could be left out.
+        let may_skip =
+            exists && inner.knows_whole_state && !encounter.is_stale && !self.mode.resends;
+        if may_skip
+            && !is_same
+            && let Some(entry) = &entry
+        {
+            is_same = inner.is_equal(entry, envelope, stored_text).await?;
             if is_same {
-                inner.known()?.meet(id, met.content)?;
+                inner.features()?.meet(id, encounter.content)?;
             }
         }
-        let hides = |before: &StateEntry| before.versions().hides(envelope.version);
-        let is_hidden = !is_same && before.as_ref().is_some_and(hides);
+
+        let is_hidden = !is_same
+            && entry
+                .as_ref()
+                .is_some_and(|entry| entry.versions().hides(envelope.version));
         if is_repeated && envelope.version.is_some() && self.mode.is_whole {
-            inner.contested.insert(id.clone());
+            inner.repeated_features.insert(id.clone());
         } else if is_hidden {
-            inner.known()?.meet(id, met.content)?;
+            inner.features()?.meet(id, encounter.content)?;
         }
+
         if !is_repeated {
             let mut counts = self.counts.lock();
             if is_hidden {
                 counts.hidden += 1;
-            } else if is_same && !met.is_stale {
+                inner.first_hidden.get_or_insert_with(|| id.clone());
+            } else if is_same && !encounter.is_stale {
                 counts.unchanged += 1;
-            } else if met.content.is_some() {
+            } else if encounter.content.is_some() {
                 counts.changed += 1;
             } else {
                 counts.added += 1;
             }
-            if is_hidden && inner.first_hidden.is_none() {
-                inner.first_hidden = Some(envelope.feature_id.clone());
-            }
         }
-        let is_first = !met.is_stale && !is_repeated;
-        let is_known = inner.is_sure && is_first;
+
+        let is_first = !encounter.is_stale && !is_repeated;
+        let is_known = inner.knows_whole_state && is_first;
         // A copy that does not know the higher version would apply a hidden change.
         let is_needless = (is_first && is_hidden) || (is_known && is_same && !self.mode.resends);
         if !is_needless {
             // An id that follows from the content would repeat after the topic is restored from a
             // backup, and ledgers would ignore it.
-            envelope.event_id = match before.filter(|_| is_known && is_same) {
-                Some(before) => before.event_id,
-                None => inner.event_ids.take(),
+            envelope.event_id = if is_known
+                && is_same
+                && let Some(entry) = entry
+            {
+                entry.event_id
+            } else {
+                inner.event_ids.take()
             };
         }
         Ok(GateDecision {
@@ -287,28 +317,28 @@ impl ChangeGate {
 }
 
 impl GateState {
-    fn known(&mut self) -> Result<&mut KnownFeatures, Fault> {
-        self.known.as_deref_mut().ok_or_else(stopped)
+    fn features(&mut self) -> Result<&mut KnownFeatures, Fault> {
+        self.features.as_deref_mut().ok_or_else(stopped)
     }
 
-    /// Returns whether an event has the values of an entry. `stored` is its body, unless that is inline.
+    /// Returns whether an event has the values of an entry. `stored_text` is its body, unless that is inline.
     async fn is_equal(
         &mut self,
-        before: &StateEntry,
+        entry: &StateEntry,
         envelope: &Envelope,
-        stored: Option<&Bytes>,
+        stored_text: Option<&Bytes>,
     ) -> Result<bool, Fault> {
-        if let Some(is_equal) = before.has_values_of(envelope) {
+        if let Some(is_equal) = entry.has_values_of(envelope) {
             return Ok(is_equal);
         }
-        let body = match (&envelope.content, stored) {
+        let body = match (&envelope.content, stored_text) {
             (Content::Inline(inline), _) => inline.bytes.clone(),
             (_, Some(body)) => body.clone(),
             (_, None) => return Ok(false),
         };
-        let before = Box::new(before.clone());
+        let entry = Box::new(entry.clone());
         let envelope = Box::new(envelope.clone());
-        self.look_up(move |known, on| known.is_equal(&before, (&envelope, &body), on))
+        self.look_up(move |features, worker| features.is_equal(&entry, (&envelope, &body), worker))
             .await
     }
 
@@ -317,25 +347,27 @@ impl GateState {
         &mut self,
         work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        match self.with_known(work).await {
+        match self.with_features(work).await {
             // From now on, everything is sent.
             Err(fault) if fault.kind == FaultKind::Corrupt => {
-                self.is_sure = false;
+                self.knows_whole_state = false;
                 Ok(T::default())
             }
-            found => found,
+            result => result,
         }
     }
 
-    async fn with_known<T: Send + 'static>(
+    async fn with_features<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut KnownFeatures, &Worker) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let mut known = self.known.take().ok_or_else(stopped)?;
-        let work = move |worker: &Worker| Ok((work(&mut known, worker), known));
-        let (done, known) = Worker::run(&StateProgress::default(), work).await?;
-        self.known = Some(known);
-        done
+        let mut features = self.features.take().ok_or_else(stopped)?;
+        let (result, features) = Worker::run(&StateProgress::default(), move |worker| {
+            Ok((work(&mut features, worker), features))
+        })
+        .await?;
+        self.features = Some(features);
+        result
     }
 }
 
@@ -384,9 +416,9 @@ impl EventGate for ChangeGate {
         Box::pin(async move {
             let mut inner = self.inner.lock().await;
             let claim = inner
-                .look_up(move |known, on| known.stored_body(&event, true, on))
+                .look_up(move |features, worker| features.stored_body(&event, true, worker))
                 .await?;
-            Ok(claim.zip(Some(inner.is_sure && !self.mode.resends)))
+            Ok(claim.zip(Some(inner.knows_whole_state && !self.mode.resends)))
         })
     }
 

@@ -25,72 +25,83 @@ impl ChangeGate {
         &self,
         inner: &mut GateState,
         envelope: &mut Envelope,
-        stored: Option<&Bytes>,
-        met: Encounter,
+        stored_text: Option<&Bytes>,
+        encounter: Encounter,
         content: Option<i64>,
     ) -> Result<bool, Fault> {
         if self.mode.is_whole
-            && let Some(before) = inner.known()?.entry(&met)?
-            && let Some(event_id) = returning_id(&envelope.event_id, &before)
+            && let Some(entry) = inner.features()?.entry(&encounter)?
+            && let Some(event_id) = returning_id(&envelope.event_id, &entry)
         {
             envelope.event_id = event_id;
         }
+
         let id = &envelope.feature_id;
-        if met.is_repeated {
-            // The job has changed the history that it has read, so the consumers decide.
+        if encounter.is_repeated {
+            // The job's own earlier event has outdated the entry, so the consumers must decide.
             if self.mode.is_whole {
-                inner.contested.insert(id.clone());
+                inner.repeated_features.insert(id.clone());
             }
             return Ok(true);
         }
+
         let arrival = Arrival::new(&envelope.event_id, envelope.version);
-        let before = inner.known()?.entry(&met)?.filter(|_| !met.is_stale);
-        let ruling = before
-            .as_ref()
-            .map_or(Ruling::Wins, |it| it.history().judge(arrival));
-        let Some(before) = before.filter(|_| ruling != Ruling::Wins) else {
+        let entry = inner.features()?.entry(&encounter)?;
+        let ruling = match &entry {
+            Some(entry) if !encounter.is_stale => entry.history().judge(arrival),
+            _ => Ruling::Wins,
+        };
+        let (Some(entry), Ruling::Loses | Ruling::IsLast | Ruling::Repeats) = (entry, ruling)
+        else {
             let mut counts = self.counts.lock();
-            counts.changed += u64::from(met.content.is_some());
-            counts.added += u64::from(met.content.is_none());
+            counts.changed += u64::from(encounter.content.is_some());
+            counts.added += u64::from(encounter.content.is_none());
             return Ok(true);
         };
+
         // The feature stays as the state has it.
-        inner.known()?.meet(id, met.content)?;
-        let is_same = met.content == content
-            || (met.content.is_some() && inner.is_equal(&before, envelope, stored).await?);
+        inner.features()?.meet(id, encounter.content)?;
+        let is_same = encounter.content == content
+            || (encounter.content.is_some()
+                && inner.is_equal(&entry, envelope, stored_text).await?);
         if ruling == Ruling::Loses && !is_same {
             self.counts.lock().hidden += 1;
             inner.first_hidden.get_or_insert_with(|| id.clone());
             return Ok(false);
         }
+
         self.counts.lock().unchanged += 1;
         // The retry of an earlier event is usual, unless the input claims to be the current dataset.
         if !is_same && (ruling == Ruling::IsLast || self.mode.is_whole) {
             inner.reused_ids.get_or_insert_with(|| (0, id.clone())).0 += 1;
         }
-        Ok(!inner.is_sure || (is_same && self.mode.resends))
+        Ok(!inner.knows_whole_state || (is_same && self.mode.resends))
     }
 }
 
 /// Returns the id for a known event of a feature that is deleted, or has had no new event since its return.
-fn returning_id(event_id: &str, before: &StateEntry) -> Option<String> {
+fn returning_id(event_id: &str, entry: &StateEntry) -> Option<String> {
     let digest = |id: &str| Digest::of(id.as_bytes()).to_string();
-    let earlier = before.history().earlier;
-    let place_of = |id: &str| {
+    let earlier = entry.history().earlier;
+    let index_of = |id: &str| {
         let hash = event_hash(id);
-        earlier.chunks(hash.len()).position(|it| it == hash)
+        earlier
+            .chunks(hash.len())
+            .position(|earlier_hash| earlier_hash == hash)
     };
-    let place = place_of(event_id)?;
-    let deletion = if before.content.is_none() {
-        digest(&before.event_id)
+
+    let index = index_of(event_id)?;
+    let deletion = if entry.content.is_none() {
+        digest(&entry.event_id)
     } else {
-        let (returned, deletion) = before.event_id.rsplit_once(BACK)?;
+        let (returned_id, deletion) = entry.event_id.rsplit_once(BACK)?;
         // An event before the one that has returned stays a duplicate.
-        if Some(place) < place_of(returned) {
+        if Some(index) < index_of(returned_id) {
             return None;
         }
         deletion.to_owned()
     };
+
     let suffix = format!("{BACK}{deletion:.12}");
     if event_id.len() + suffix.len() > EVENT_ID_BYTES {
         return Some(digest(event_id) + &suffix);

@@ -52,14 +52,15 @@ pub(super) async fn read(
                 records.push(record);
             }
             Some(SourceItem::Failed(fault)) => return Err(fault),
-            None => return Ok(Some(records).filter(|records| !records.is_empty())),
+            None => return Ok((!records.is_empty()).then_some(records)),
         }
+
         if records.len() >= RECORDS || bytes >= BYTES {
             return Ok(Some(records));
         }
-        let left = LINGER.saturating_sub(reading.elapsed());
-        match tokio::time::timeout(left, source.next()).await {
-            Ok(found) => next = found,
+        let time_left = LINGER.saturating_sub(reading.elapsed());
+        match tokio::time::timeout(time_left, source.next()).await {
+            Ok(item) => next = item,
             Err(_) => return Ok(Some(records)),
         }
     }
@@ -67,7 +68,7 @@ pub(super) async fn read(
 
 /// Envelopes that are written in one transaction.
 #[derive(Default)]
-struct Pending {
+struct PendingTransaction {
     outgoing: Vec<OutgoingRecord>,
     stored: Vec<(Body, PutReceipt)>,
     problems: Vec<Problem>,
@@ -84,7 +85,6 @@ impl TopicRun {
         earlier: &mut EarlierRecords,
     ) -> Result<(), Fault> {
         let settings = &self.publisher.settings;
-        let concurrency = settings.concurrency;
         let mut interpreted = Vec::with_capacity(records.len());
         for record in records {
             let meaning = earlier
@@ -92,24 +92,27 @@ impl TopicRun {
                 .await?;
             interpreted.push((record, meaning));
         }
+
         // The records begin their patches in order: each when the one before has dropped its sender.
         let mut turn = oneshot::channel::<()>().1;
-        let convert = move |(record, meaning)| {
-            let (begun, next) = oneshot::channel();
-            let before = std::mem::replace(&mut turn, next);
-            async move {
-                let converted = self.events(record, meaning).await;
-                let _ = before.await;
-                let patched = self.with_patches(converted);
-                drop(begun);
-                patched.await
-            }
-        };
-        let mut converted = stream::iter(interpreted).map(convert).buffered(concurrency);
-        let mut pending = Pending::default();
-        while let Some(done) = converted.next().await {
-            let (ticket, mut events) = match done {
-                Ok(done) => done,
+        let mut conversions = stream::iter(interpreted)
+            .map(move |(record, meaning)| {
+                let (own_turn, next) = oneshot::channel();
+                let previous_turn = std::mem::replace(&mut turn, next);
+                async move {
+                    let converted = self.events(record, meaning).await;
+                    let _ = previous_turn.await;
+                    let patched = self.with_patches(converted);
+                    drop(own_turn);
+                    patched.await
+                }
+            })
+            .buffered(settings.concurrency);
+
+        let mut pending = PendingTransaction::default();
+        while let Some(result) = conversions.next().await {
+            let (ticket, mut events) = match result {
+                Ok(events) => events,
                 Err(fault) => {
                     // The next attempt begins with the record that failed.
                     self.commit(pending).await?;
@@ -120,11 +123,11 @@ impl TopicRun {
             if ticket.assignment().is_revoked() {
                 continue;
             }
+
             if let Some(patcher) = &self.publisher.patcher {
-                events
-                    .envelopes
-                    .iter_mut()
-                    .for_each(|it| patcher.finish(it));
+                for envelope in &mut events.envelopes {
+                    patcher.finish(envelope);
+                }
             }
             for envelope in &events.envelopes {
                 self.publisher.note_long_edges(envelope);
@@ -133,12 +136,13 @@ impl TopicRun {
             if !events.is_beyond_repair
                 && let Some(first) = events.problems.first_mut()
             {
-                self.way_back
-                    .call_once(|| first.problem = with_way_back(&first.problem));
+                self.reread_hint
+                    .call_once(|| first.problem = with_reread_hint(&first.problem));
             }
             pending.stored.extend(events.stored);
             pending.problems.extend(events.problems);
             pending.tickets.push(ticket);
+
             let bytes = pending.stored.iter().map(|(body, _)| body.claim().length);
             if bytes.sum::<u64>() >= settings.in_flight_bytes {
                 self.commit(std::mem::take(&mut pending)).await?;
@@ -148,27 +152,30 @@ impl TopicRun {
     }
 
     /// Writes envelopes and the offsets of their records in one transaction.
-    async fn commit(&self, mut pending: Pending) -> Result<(), Fault> {
+    async fn commit(&self, mut pending: PendingTransaction) -> Result<(), Fault> {
         let delivery = self.publisher.settings.delivery();
-        for (body, seen) in &mut pending.stored {
-            if !seen.lasts(delivery) {
-                *seen = self.publisher.put(&self.putter, body).await?;
+        for (body, receipt) in &mut pending.stored {
+            if !receipt.lasts(delivery) {
+                *receipt = self.publisher.put(&self.putter, body).await?;
             }
         }
+
         let count = pending.outgoing.len();
-        let written = self
+        if let Err(fault) = self
             .write(pending.outgoing, progress(&pending.tickets))
-            .await;
-        if written.is_err() {
+            .await
+        {
             // The broker may have committed the transaction. The source must not commit older
             // offsets.
-            let tickets = pending.tickets.iter();
-            tickets.for_each(|ticket| ticket.assignment().revoke());
+            for ticket in &pending.tickets {
+                ticket.assignment().revoke();
+            }
+            return Err(fault);
         }
-        written?;
-        for (body, seen) in &pending.stored {
+
+        for (body, receipt) in &pending.stored {
             // A sweep may have deleted the body before it could see the record.
-            if !seen.lasts(Duration::ZERO) {
+            if !receipt.lasts(Duration::ZERO) {
                 self.publisher.put(&self.putter, body).await?;
             }
         }
@@ -205,14 +212,17 @@ impl TopicRun {
     }
 }
 
-/// Adds to a problem that a corrected command alone does not get the record.
-fn with_way_back(problem: &str) -> String {
+/// Adds a hint on how to read a skipped record again. Its offset is committed, so it is not enough
+/// to repeat the command with other options.
+fn with_reread_hint(problem: &str) -> String {
     let (sentence, mut settings) = Setting::split(problem);
     settings.push(Setting::SourceGroup);
     let text = format!(
         "{sentence}; hint: this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
     );
-    settings.into_iter().fold(text, |text, it| it.after(text))
+    settings
+        .into_iter()
+        .fold(text, |text, setting| setting.after(text))
 }
 
 /// Returns how far a batch has read each partition.

@@ -43,18 +43,18 @@ pub(super) type RecordMeaning = Option<Result<ForeignChange, String>>;
 
 /// What the records of a partition have shown.
 #[derive(Default)]
-struct SeenRows {
+struct EarlierRows {
     /// Offset of Debezium's last deletion, by the digest of its key.
     deletions: BTreeMap<Digest, i64>,
     /// Digests of the names of geometry columns, with their tables.
     geometries: BTreeSet<Digest>,
     /// Digest of the column that has last given a geometry, by the digest of its table.
-    chosen: BTreeMap<Digest, Digest>,
+    geometry_column: BTreeMap<Digest, Digest>,
     /// Digests of the tables whose snapshot has no geometry, and of rows that were inserted without one.
-    unplaced: BTreeSet<Digest>,
+    without_geometry: BTreeSet<Digest>,
 }
 
-impl SeenRows {
+impl EarlierRows {
     fn add(&mut self, offset: i64, record: &ForeignRecord<'_>, row: Option<&RowOutline>) {
         let Some(row) = row else {
             // Another producer uses the key now, so the next tombstone is its own.
@@ -63,53 +63,65 @@ impl SeenRows {
             }
             return;
         };
+
         if row.operation == "d" {
             self.deletions.insert(key_digest(record), offset);
         }
         if self.deletions.len() > 2 * LOOK_BACK {
             self.deletions
-                .retain(|_, at| offset - *at <= LOOK_BACK as i64);
+                .retain(|_, deleted_at| offset - *deleted_at <= LOOK_BACK as i64);
         }
-        if self.chosen.len() < MAX_COLUMNS
+
+        if self.geometry_column.len() < MAX_COLUMNS
             && let Some(name) = &row.first_geometry
             && !self.lacks_geometry(record, row)
         {
-            self.chosen
+            self.geometry_column
                 .insert(table_digest(row), column_digest(row, name));
         }
-        if self.unplaced.len() < MAX_COLUMNS && row.first_geometry.is_none() {
-            self.unplaced.extend(match &*row.operation {
+        if self.without_geometry.len() < MAX_COLUMNS && row.first_geometry.is_none() {
+            self.without_geometry.extend(match &*row.operation {
                 "r" => Some(table_digest(row)),
                 "c" => Some(row_digest(record, row)),
                 _ => None,
             });
         }
+
         let room = MAX_COLUMNS.saturating_sub(self.geometries.len());
         let columns = row.geometries.iter().take(room);
         self.geometries
             .extend(columns.map(|name| column_digest(row, name)));
     }
 
+    /// Returns whether a column of the row's table has held a geometry.
+    fn is_geometry(&self, row: &RowOutline, column: &str) -> bool {
+        self.geometries.contains(&column_digest(row, column))
+    }
+
     /// Returns whether a row may lack the geometry column of its table.
     fn lacks_geometry(&self, record: &ForeignRecord<'_>, row: &RowOutline) -> bool {
         let table = table_digest(row);
-        let Some(chosen) = self.chosen.get(&table) else {
-            // The snapshot may be long gone, so an update must show that it removes nothing.
+        let Some(geometry_column) = self.geometry_column.get(&table) else {
+            // No known row of the table has a geometry, but its snapshot may have expired. So an update
+            // without one is trusted only if the table or the row is known to have had none.
             return row.operation == "u"
                 && row.first_geometry.is_none()
                 // The conversion refuses these, with the advice for a large column.
                 && row.doubtful.is_empty()
-                && !self.unplaced.contains(&table)
-                && !self.unplaced.contains(&row_digest(record, row));
+                && !self.without_geometry.contains(&table)
+                && !self.without_geometry.contains(&row_digest(record, row));
         };
+
         // A geometry under a new name is the renamed column.
-        let is_known = |name: &str| self.geometries.contains(&column_digest(row, name));
         !row.columns.is_empty()
             && row
                 .columns
                 .iter()
-                .all(|name| column_digest(row, name) != *chosen)
-            && row.first_geometry.as_deref().is_none_or(is_known)
+                .all(|name| column_digest(row, name) != *geometry_column)
+            && row
+                .first_geometry
+                .as_deref()
+                .is_none_or(|name| self.is_geometry(row, name))
     }
 }
 
@@ -130,32 +142,33 @@ fn column_digest(row: &RowOutline, name: &str) -> Digest {
 }
 
 /// Reads the records that a partition still has directly before an offset. Blocks.
-fn look_back(topic: &KafkaTopic, partition: i32, offset: i64) -> Result<SeenRows, Fault> {
+fn look_back(topic: &KafkaTopic, partition: i32, offset: i64) -> Result<EarlierRows, Fault> {
     let extent = topic_extent(topic.kafka(), topic.name())?;
     let start = extent
         .offsets
         .get(&partition)
-        .map_or(offset, |kept| kept.start);
+        .map_or(offset, |offsets| offsets.start);
     let ranges = [(partition, start.max(offset - LOOK_BACK as i64)..offset)].into();
-    let mut seen = SeenRows::default();
+
+    let mut earlier_rows = EarlierRows::default();
     read_ranges(topic.kafka(), topic.name(), &ranges, &mut |stored| {
         let record = ForeignRecord {
             key: stored.key.as_deref(),
             value: stored.value.as_ref(),
             headers: &stored.headers,
         };
-        seen.add(stored.offset, &record, outline_of(&record).as_ref());
+        earlier_rows.add(stored.offset, &record, outline_of(&record).as_ref());
         Ok(())
     })?;
-    Ok(seen)
+    Ok(earlier_rows)
 }
 
 /// Memory of one assignment of a partition.
 struct PartitionMemory {
     assignment: Arc<Assignment>,
-    /// Offset from which `seen` covers the records that lie within [`LOOK_BACK`].
+    /// Offset from which `earlier_rows` covers the records that lie within [`LOOK_BACK`].
     known_from: i64,
-    seen: SeenRows,
+    earlier_rows: EarlierRows,
 }
 
 /// Memory of the earlier records of all partitions.
@@ -174,17 +187,19 @@ impl EarlierRecords {
         if incoming.defect.is_some() || assignment.is_revoked() {
             return Ok(None);
         }
+
         let partition = incoming.ticket.partition();
         let offset = incoming.ticket.offset();
         let empty = || PartitionMemory {
             assignment: Arc::clone(assignment),
             known_from: offset,
-            seen: SeenRows::default(),
+            earlier_rows: EarlierRows::default(),
         };
         let memory = self.0.entry(partition).or_insert_with(empty);
         if !Arc::ptr_eq(&memory.assignment, assignment) {
             *memory = empty();
         }
+
         let record = ForeignRecord {
             key: incoming.key.as_deref(),
             value: incoming.value.as_ref(),
@@ -192,30 +207,36 @@ impl EarlierRecords {
         };
         let row = outline_of(&record);
         let is_tombstone = is_tombstone(&record);
-        let follows_deletion = |seen: &SeenRows| seen.deletions.contains_key(&key_digest(&record));
-        let needs_earlier = row.is_some() || is_tombstone && !follows_deletion(&memory.seen);
+        let follows_deletion =
+            |earlier_rows: &EarlierRows| earlier_rows.deletions.contains_key(&key_digest(&record));
+        let needs_earlier =
+            row.is_some() || (is_tombstone && !follows_deletion(&memory.earlier_rows));
         if needs_earlier && memory.known_from > (offset - LOOK_BACK as i64).max(0) {
             let topic = topic.clone();
-            memory.seen = blocking(move || look_back(&topic, partition, offset)).await?;
+            memory.earlier_rows = blocking(move || look_back(&topic, partition, offset)).await?;
             memory.known_from = 0;
         }
-        let seen = &mut memory.seen;
-        seen.add(offset, &record, row.as_ref());
+
+        let earlier_rows = &mut memory.earlier_rows;
+        earlier_rows.add(offset, &record, row.as_ref());
         if let Some(row) = &row {
-            let is_geometry = |name: &&String| seen.geometries.contains(&column_digest(row, name));
-            let lacking = row.doubtful.iter().find(is_geometry);
-            if let Some(name) = lacking {
+            if let Some(name) = row
+                .doubtful
+                .iter()
+                .find(|name| earlier_rows.is_geometry(row, name))
+            {
                 return Ok(Some(Err(lacking_column(name))));
             }
             // The conversion checks a named column.
             let is_absent = publisher.record_options.geometry_column.is_none()
-                && seen.lacks_geometry(&record, row);
+                && earlier_rows.lacks_geometry(&record, row);
             return Ok(is_absent.then(|| Err(Setting::GeometryColumns.after(NO_COLUMN))));
         }
+
         if !is_tombstone {
             return Ok(None);
         }
-        if follows_deletion(seen) {
+        if follows_deletion(earlier_rows) {
             return Ok(Some(Ok(ForeignChange::Nothing)));
         }
         let property = match &publisher.settings.id_rule {

@@ -19,7 +19,9 @@ use geoclaim_sources::read::{EventUnit, NoteKind, SourceLocation};
 use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
     IdRule, Source,
-    foreign::{ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert_with},
+    foreign::{
+        ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert_with, pointer::Pointer,
+    },
     publish::{
         Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
         prepare::record_of, report::add, room::BodyShare,
@@ -42,6 +44,14 @@ pub(super) struct RecordEvents {
     pub(super) is_beyond_repair: bool,
 }
 
+/// Reason why a record gives no events.
+enum ConversionError {
+    /// The record is reported and skipped.
+    Invalid(String),
+    /// Later records would fail too, so the batch ends.
+    Failed(Fault),
+}
+
 impl TopicRun {
     /// Converts a record to events, and stores their bodies.
     ///
@@ -56,6 +66,7 @@ impl TopicRun {
         let topic = self.input.topic.name();
         let source: Arc<str> = format!("{topic}[{partition}]@{offset}").into();
         let mut events = RecordEvents::default();
+
         let foreign = ForeignRecord {
             key: record.key.as_deref(),
             value: record.value.as_ref(),
@@ -77,80 +88,70 @@ impl TopicRun {
             }
             Ok(event)
         });
-        let taken = match prefixed {
+
+        let result = match prefixed {
             Ok(event) => {
-                let recorded = record.timestamp;
-                self.take(&source, event, recorded, &mut events).await?
+                self.add_envelopes(&source, event, record.timestamp, &mut events)
+                    .await
             }
-            Err(problem) => Err(problem),
+            Err(problem) => Err(ConversionError::Invalid(problem)),
         };
-        if let Err(problem) = taken {
-            add(&self.publisher.counters.read, 1);
-            events.problems.push(invalid(&source, problem));
+        match result {
+            Ok(()) => {}
+            Err(ConversionError::Invalid(problem)) => {
+                add(&self.publisher.counters.read, 1);
+                events.problems.push(invalid(&source, problem));
+            }
+            Err(ConversionError::Failed(fault)) => return Err(fault),
         }
         Ok((record.ticket, events))
     }
 
-    /// Adds the envelopes of an event. The inner error is a problem of the event.
-    async fn take(
+    /// Adds the envelopes of an event.
+    async fn add_envelopes(
         &self,
         source: &Arc<str>,
         mut event: ForeignEvent,
-        recorded: Option<Timestamp>,
+        record_time: Option<Timestamp>,
         events: &mut RecordEvents,
-    ) -> Result<Result<(), String>, Fault> {
+    ) -> Result<(), ConversionError> {
         // With the time, because a recreated topic uses the same offsets again.
-        let place = || format!("{source}@{}", recorded.map_or(0, Timestamp::as_millis));
-        let identity = event.id.clone().unwrap_or_else(place);
+        let identity = event
+            .id
+            .clone()
+            .unwrap_or_else(|| format!("{source}@{}", record_time.map_or(0, Timestamp::as_millis)));
         let change = match event.change.clone() {
             ForeignChange::DeletedFeature(feature, id) => match self.id_of(&feature).or(id) {
                 Some(id) => ForeignChange::Deleted(id),
-                None => return Ok(Err("the deleted feature has no id".to_owned())),
+                None => {
+                    return Err(ConversionError::Invalid(
+                        "the deleted feature has no id".to_owned(),
+                    ));
+                }
             },
             change => change,
         };
+
         let mut feature = match change {
-            ForeignChange::Nothing | ForeignChange::DeletedFeature(..) => return Ok(Ok(())),
+            ForeignChange::Nothing | ForeignChange::DeletedFeature(..) => return Ok(()),
             ForeignChange::Deleted(id) => {
                 let id = format!("{}{id}", events.prefix);
-                if let Err(fault) = check_id("the id of the feature", &id, FEATURE_ID_BYTES) {
-                    return Ok(Err(fault.detail));
-                }
+                check_feature_id(&id)?;
                 add(&self.publisher.counters.read, 1);
                 self.warn_if_unnamed(&event, &id);
                 let mut envelope = Envelope::deleted(&id, event_id(&identity, &id, 0));
                 complete(&mut envelope, &event, self.publisher.settings.form);
                 events.envelopes.push(envelope);
-                return Ok(Ok(()));
+                return Ok(());
             }
             ForeignChange::Feature(feature) => feature,
             ForeignChange::Elsewhere(pointer) => {
-                let allowed = &self.input.allowed_urls;
-                if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
-                    return Ok(Err(Setting::AllowedUrls.after(format!(
-                        "the feature is at {}, which is not allowed; hint: allow its folder",
-                        pointer.place()
-                    ))));
-                }
-                match self.fetch(&pointer, recorded).await {
-                    Ok(body) => body.into(),
-                    // Later records would have the same problem.
-                    Err(fault)
-                        if matches!(
-                            fault.kind,
-                            FaultKind::Unavailable | FaultKind::Configuration | FaultKind::Fenced
-                        ) =>
-                    {
-                        return Err(fault);
-                    }
-                    Err(fault) => return Ok(Err(fault.detail)),
-                }
+                self.fetch_if_allowed(&pointer, record_time).await?.into()
             }
         };
-        if let Some(id) = &feature.id
-            && let Err(fault) = check_id("the id of the feature", id, FEATURE_ID_BYTES)
-        {
-            return Ok(Err(fault.detail));
+
+        if let Some(id) = &feature.id {
+            check_feature_id(id)?;
         }
         if self.publisher.record_options.ignores_crs {
             feature.crs = None;
@@ -159,18 +160,45 @@ impl TopicRun {
             && let Err(cause) = reproject::named(&epsg.to_string())
         {
             events.is_beyond_repair = true;
-            return Ok(Err(
-                cause + "; hint: transform the column in the database, with ST_Transform"
+            return Err(ConversionError::Invalid(
+                cause + "; hint: transform the column in the database, with ST_Transform",
             ));
         }
+
         self.note_ignored_settings(&event, &feature);
         if self.publisher.event_properties.time.is_some() {
             // The property takes precedence.
             event.occurred_at = None;
         }
         self.measure(source, &identity, feature, &event, events)
-            .await?;
-        Ok(Ok(()))
+            .await
+            .map_err(ConversionError::Failed)
+    }
+
+    /// Downloads the body to which a record refers, unless it is outside the allowed folders.
+    async fn fetch_if_allowed(
+        &self,
+        pointer: &Pointer,
+        record_time: Option<Timestamp>,
+    ) -> Result<Bytes, ConversionError> {
+        let allowed = &self.input.allowed_urls;
+        if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
+            return Err(ConversionError::Invalid(Setting::AllowedUrls.after(
+                format!(
+                    "the feature is at {}, which is not allowed; hint: allow its folder",
+                    pointer.place()
+                ),
+            )));
+        }
+
+        self.fetch(pointer, record_time)
+            .await
+            .map_err(|fault| match fault.kind {
+                FaultKind::Unavailable | FaultKind::Configuration | FaultKind::Fenced => {
+                    ConversionError::Failed(fault)
+                }
+                _ => ConversionError::Invalid(fault.detail),
+            })
     }
 
     /// Notes the settings that have no effect on a record.
@@ -181,6 +209,7 @@ impl TopicRun {
             record_options,
             ..
         } = &self.publisher;
+
         if feature.id.is_some() && matches!(settings.id_rule, IdRule::Property(_)) {
             notes.add(NoteKind::IgnoredIdProperty, "");
         }
@@ -230,12 +259,12 @@ impl TopicRun {
         events: &mut RecordEvents,
     ) -> Result<(), Fault> {
         let publisher = self.for_feature(&feature);
-        let id = feature.id.clone();
         let budget = Budget::new(u64::MAX);
         let mut text = Source::of_record(source, feature.body);
         if publisher.record_options.ignores_crs {
             text = text.ignoring_crs();
         }
+
         let bodies = text.bodies(publisher.settings.read_options(), &publisher.notes);
         for (index, raw) in bodies.enumerate() {
             let item = match raw {
@@ -246,14 +275,19 @@ impl TopicRun {
                 source: Arc::clone(source),
                 item,
             };
-            match publisher.prepare(item, &self.putter).await {
-                Ok(PreparedEvent {
-                    mut envelope,
-                    is_named,
-                    stored,
-                    ..
-                }) => {
-                    if let Some(id) = &id {
+
+            match publisher
+                .complete(publisher.measure_if_small(item), &self.putter)
+                .await
+            {
+                Ok(prepared) => {
+                    let PreparedEvent {
+                        mut envelope,
+                        has_own_id,
+                        stored,
+                        ..
+                    } = *prepared;
+                    if let Some(id) = &feature.id {
                         envelope.feature_id.clone_from(id);
                     }
                     envelope.feature_id.insert_str(0, &events.prefix);
@@ -262,7 +296,8 @@ impl TopicRun {
                         events.problems.push(invalid(source, fault.detail));
                         continue;
                     }
-                    if !is_named {
+
+                    if !has_own_id {
                         envelope.event_id = event_id(identity, &envelope.feature_id, index);
                     }
                     complete(&mut envelope, event, self.publisher.settings.form);
@@ -270,13 +305,11 @@ impl TopicRun {
                     events.stored.extend(stored.map(|stored| *stored));
                 }
                 // The store has failed, and not this feature.
-                Err(unready) if unready.problem.kind == ProblemKind::Failed => {
-                    let fault = unready.stop;
-                    return Err(
-                        fault.unwrap_or_else(|| Fault::unavailable(unready.problem.problem))
-                    );
+                Err(failure) if failure.problem.kind == ProblemKind::Failed => {
+                    let detail = failure.problem.problem;
+                    return Err(failure.stop.unwrap_or_else(|| Fault::unavailable(detail)));
                 }
-                Err(unready) => events.problems.push(unready.problem),
+                Err(failure) => events.problems.push(failure.problem),
             }
         }
         Ok(())
@@ -287,17 +320,25 @@ impl TopicRun {
         &self,
         converted: Result<(Ticket, RecordEvents), Fault>,
     ) -> impl Future<Output = Result<(Ticket, RecordEvents), Fault>> + use<> {
-        let mut begun = Vec::new();
+        let mut patch_tasks = Vec::new();
         if let (Some(patcher), Ok((_, events))) = (&self.publisher.patcher, &converted) {
-            let claims = events.envelopes.iter().filter(|it| has_claim(it));
+            let claims = events
+                .envelopes
+                .iter()
+                .filter(|envelope| has_claim(envelope));
             for (envelope, (body, _)) in claims.zip(&events.stored) {
-                begun.push(patcher.begin(envelope, body, None, self.is_stopping.clone()));
+                patch_tasks.push(patcher.begin(envelope, body, None, self.is_stopping.clone()));
             }
         }
+
         async move {
             let (ticket, mut events) = converted?;
-            let claims = events.envelopes.iter_mut().filter(|it| has_claim(it));
-            for (envelope, patching) in Vec::from_iter(claims).into_iter().zip(begun) {
+            let claims: Vec<_> = events
+                .envelopes
+                .iter_mut()
+                .filter(|envelope| has_claim(envelope))
+                .collect();
+            for (envelope, patching) in claims.into_iter().zip(patch_tasks) {
                 if let Some(patch) = patching.await {
                     patch.write_to(envelope);
                 }
@@ -322,6 +363,11 @@ impl TopicRun {
     }
 }
 
+fn check_feature_id(id: &str) -> Result<(), ConversionError> {
+    check_id("the id of the feature", id, FEATURE_ID_BYTES)
+        .map_err(|fault| ConversionError::Invalid(fault.detail))
+}
+
 /// Describes records that the client cannot read.
 fn unreadable(fault: &Fault) -> String {
     let detail = &fault.detail;
@@ -336,12 +382,7 @@ fn unreadable(fault: &Fault) -> String {
 
 /// Returns the problem of a record.
 fn invalid(source: &str, problem: String) -> Problem {
-    Problem {
-        source: source.to_owned(),
-        place: SourceLocation::default(),
-        problem,
-        kind: ProblemKind::Invalid,
-    }
+    Problem::invalid(source, SourceLocation::default(), problem)
 }
 
 /// Returns the id of an event. It is the same when the source sends the event again.

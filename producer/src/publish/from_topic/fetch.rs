@@ -17,14 +17,14 @@ const RETRIES: u32 = 5;
 
 impl TopicRun {
     /// Downloads the body of a record, and repeats failed attempts like a consumer. A missing body
-    /// may appear soon after its record, whose time is `recorded`.
+    /// may appear soon after its record, whose time is `record_time`.
     ///
     /// # Errors
     /// Returns [`FaultKind::Fenced`] if the publisher stops, and else the last error.
     pub(super) async fn fetch(
         &self,
         pointer: &Pointer,
-        recorded: Option<Timestamp>,
+        record_time: Option<Timestamp>,
     ) -> Result<Bytes, Fault> {
         let settings = &self.publisher.settings;
         let started = Stopwatch::start();
@@ -35,18 +35,20 @@ impl TopicRun {
                 Err(fault) => fault,
             };
             failures += 1;
+            if fault.kind == FaultKind::Unavailable && failures > RETRIES {
+                // End the batch, so that the records before this one are published.
+                return Err(fault);
+            }
+
             // The time of the record may lie in the future.
-            let age = recorded.map_or(Duration::MAX, |time| self.publisher.clock.now().since(time));
+            let age =
+                record_time.map_or(Duration::MAX, |time| self.publisher.clock.now().since(time));
             let state = RetryState {
                 failures,
                 age: age.max(started.elapsed()),
             };
             match action_after(fault.kind, state, &settings.retry) {
-                // The batch then ends, so that the records before this one are published.
-                _ if fault.kind == FaultKind::Unavailable && failures > RETRIES => {
-                    return Err(fault);
-                }
-                FaultAction::Retry(pause) => self.rest(pause).await?,
+                FaultAction::Retry(pause) => self.sleep_unless_stopped(pause).await?,
                 FaultAction::RetryNow => {}
                 _ => return Err(fault),
             }
@@ -54,7 +56,7 @@ impl TopicRun {
     }
 
     /// Waits. Returns an error if the publisher stops meanwhile.
-    async fn rest(&self, pause: Duration) -> Result<(), Fault> {
+    async fn sleep_unless_stopped(&self, pause: Duration) -> Result<(), Fault> {
         let mut is_stopping = self.is_stopping.clone();
         tokio::select! {
             () = tokio::time::sleep(pause) => Ok(()),

@@ -41,7 +41,7 @@ use earlier::EarlierRecords;
 use recreation::InputWatch;
 
 /// Duration of an attempt after which the pauses between retries start again at the shortest one.
-const CALM: Duration = Duration::from_secs(60);
+const BACKOFF_RESET: Duration = Duration::from_secs(60);
 
 /// Topic with features of another system, and what may be fetched for its records.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ struct TopicRun {
     /// Warning that the topic has a deletion without an id among named events.
     unnamed_deletion: Once,
     /// Hint on how to read a skipped record again.
-    way_back: Once,
+    reread_hint: Once,
 }
 
 impl Publisher {
@@ -127,23 +127,24 @@ impl Publisher {
             putter: Arc::new(putter),
             is_stopping,
             unnamed_deletion: Once::new(),
-            way_back: Once::new(),
+            reread_hint: Once::new(),
         };
+
         let shutdown = shutdown.shared();
-        let stopping = async {
+        let mut stopping = pin!(async {
             shutdown.clone().await;
             stop.send_replace(true);
             std::future::pending::<Infallible>().await
-        };
-        let mut stopping = pin!(stopping);
+        });
+
         let mut failures = 0;
         loop {
             let attempt = Stopwatch::start();
-            let read = tokio::select! {
-                read = run.read_topic(shutdown.clone()) => read,
+            let result = tokio::select! {
+                result = run.read_topic(shutdown.clone()) => result,
                 never = &mut stopping => match never {},
             };
-            let fault = match read {
+            let fault = match result {
                 Ok(()) => break,
                 Err(fault) if fault.kind == FaultKind::Fenced && *run.is_stopping.borrow() => break,
                 Err(fault) if fault.kind == FaultKind::Unavailable => fault,
@@ -152,11 +153,14 @@ impl Publisher {
             if shutdown.peek().is_some() {
                 return Err(fault);
             }
-            if attempt.elapsed() > CALM {
+
+            if attempt.elapsed() > BACKOFF_RESET {
                 failures = 0;
             }
             failures += 1;
-            run.publisher.patcher.iter().for_each(|it| it.all_failed());
+            if let Some(patcher) = &run.publisher.patcher {
+                patcher.all_failed();
+            }
             telemetry::retried("publish the records of a topic", &fault, failures);
             let state = RetryState {
                 failures,
@@ -167,10 +171,10 @@ impl Publisher {
                 tokio::time::sleep(pause).await;
             }
         }
+
         let settings = &run.publisher.settings;
         let counters = &run.publisher.counters;
-        let report = counters.report(&settings.run, started.elapsed().as_secs_f64());
-        Ok(report)
+        Ok(counters.report(&settings.run, started.elapsed().as_secs_f64()))
     }
 }
 

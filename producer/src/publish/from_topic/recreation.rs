@@ -32,8 +32,10 @@ pub(super) struct InputWatch {
 }
 
 fn label_of(topic: &RecreationWatch) -> String {
-    let label = topic.id().map(|id| format!("{LABEL}{id:032x}"));
-    label.unwrap_or_default()
+    topic
+        .id()
+        .map(|id| format!("{LABEL}{id:032x}"))
+        .unwrap_or_default()
 }
 
 impl InputWatch {

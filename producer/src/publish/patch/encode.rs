@@ -31,6 +31,7 @@ pub(super) fn encode(base: &[u8], body: &[u8], limit: usize) -> io::Result<Optio
     ] {
         compressor.set_parameter(parameter)?;
     }
+
     // Long-distance matching does not index a loaded dictionary, only a prefix.
     let context = compressor.context_mut();
     context.ref_prefix(base).map_err(failed)?;

@@ -143,34 +143,44 @@ impl Patcher {
     ) -> BoxFuture<'static, Option<PatchCheck>> {
         let claim = claim_of(event, body);
         let last = self.last.lock().replace(&event.feature_id, claim);
-        let drafted = draft.filter(|it| it.last == last).map(|it| it.work);
-        let (patcher, event, body) = (Arc::clone(self), event.clone(), body.clone());
+        let draft_work = draft
+            .filter(|draft| draft.last == last)
+            .map(|draft| draft.work);
+        let patcher = Arc::clone(self);
+        let event = event.clone();
+        let body = body.clone();
+
         let work = async move {
             let storing = async {
-                let (patch, bytes) = match drafted {
+                let (patch, bytes) = match draft_work {
                     Some(work) => work.await.map_err(|_| NoPatch::Needless)?,
                     None => Arc::clone(&patcher).make(event.clone(), body, last).await,
                 }?;
                 // An existing patch may be damaged, or about to expire.
                 let key = patch.key(&claim.digest);
-                let put = patcher.store.put(&key, bytes.into()).await;
-                put.map_err(Fault::from)?;
+                patcher
+                    .store
+                    .put(&key, bytes.into())
+                    .await
+                    .map_err(Fault::from)?;
                 patcher.pause.note_success();
                 Ok(patch)
             };
-            let transfer = Duration::from_secs(claim.stored_length() / BYTES_PER_SECOND);
-            let longest = LONGEST_WAIT.min(LEAST_WAIT + transfer);
-            let stored = tokio::select! {
+
+            let transfer_time = Duration::from_secs(claim.stored_length() / BYTES_PER_SECOND);
+            let timeout = LONGEST_WAIT.min(LEAST_WAIT + transfer_time);
+            let result = tokio::select! {
                 biased;
-                _ = is_stopping.wait_for(|it| *it).map(drop) => Err(NoPatch::Needless),
-                stored = storing => stored,
-                () = tokio::time::sleep(longest) => {
-                    // Each has delayed an event, so concurrent ones count separately.
+                _ = is_stopping.wait_for(|is_stopping| *is_stopping).map(drop) => Err(NoPatch::Needless),
+                result = storing => result,
+                () = tokio::time::sleep(timeout) => {
+                    // Each timeout has delayed an event, so concurrent ones count separately.
                     patcher.pause.note_timeout(Duration::ZERO);
                     Err(too_slow())
                 }
             };
-            match stored {
+
+            match result {
                 Ok(patch) => return Some(patch),
                 Err(NoPatch::Needless) => {}
                 Err(NoPatch::TooLarge) => patcher.counters.too_large(),
@@ -228,14 +238,17 @@ impl Patcher {
         if self.pause.is_on() {
             return Err(too_slow());
         }
+
         let base = match (last, &self.bases) {
             (None, Some(bases)) => bases.base_of(event.clone()).await?,
             _ => last,
         };
         let claim = claim_of(&event, &body);
         // Anyone who can write to the topic can declare a length.
-        let is_useful = |it: &ClaimCheck| it.digest != claim.digest && it.length <= self.body_bytes;
-        let base = base.filter(is_useful).ok_or(NoPatch::Needless)?;
+        let base = base
+            .filter(|base| base.digest != claim.digest && base.length <= self.body_bytes)
+            .ok_or(NoPatch::Needless)?;
+
         let mut patch = PatchCheck {
             base_digest: base.digest,
             base_length: base.length,
@@ -246,27 +259,31 @@ impl Patcher {
         if !self.fits(&event) {
             return Err(NoPatch::TooLarge);
         }
+
         let budget = self.memory.all_bytes();
         let limit = claim.stored_length().div_ceil(4).min(budget);
         // The table of matches has at most a quarter of the size of the base. So the budget also
         // bounds the bases in files.
-        let encoder = base.length / 4 + limit + ENCODER_BYTES;
-        let with_base = encoder.saturating_add(base.length);
+        let encoder_bytes = base.length / 4 + limit + ENCODER_BYTES;
+        let with_base = encoder_bytes.saturating_add(base.length);
         let (destination, cost) = if with_base > budget || self.spool.takes(base.length) {
-            (BodyDestination::File(&self.spool), encoder)
+            (BodyDestination::File(&self.spool), encoder_bytes)
         } else {
             (BodyDestination::Memory, with_base)
         };
+
         let share = self.memory.take(cost).await;
-        let base = fetch(&self.store, base, destination).await?;
-        let base = base.ok_or(NoPatch::Needless)?;
-        let encoded = blocking(move || {
+        let base = fetch(&self.store, base, destination)
+            .await?
+            .ok_or(NoPatch::Needless)?;
+        let bytes = blocking(move || {
             let _share = share;
             let limit = usize::try_from(limit).unwrap_or(usize::MAX);
             encode::encode(base.bytes(), body.bytes(), limit)
                 .map_err(|error| Fault::unavailable(format!("cannot compress the patch: {error}")))
-        });
-        let bytes = encoded.await?.ok_or(NoPatch::TooLarge)?;
+        })
+        .await?
+        .ok_or(NoPatch::TooLarge)?;
         patch.length = bytes.len() as u64;
         Ok((patch, bytes.into()))
     }

@@ -23,16 +23,19 @@ pub(in crate::publish) fn with_patches<S: Stream<Item = ReleasedEvent>>(
         return events.left_stream();
     };
     let concurrency = publisher.settings.concurrency;
-    let begun = events.map(move |(event, reply)| (begin(&patcher, event, &is_stopping), reply));
+    let patching_events =
+        events.map(move |(event, reply)| (begin(&patcher, event, &is_stopping), reply));
     let patched = match publisher.order {
-        EventOrder::Input => begun
+        EventOrder::Input => patching_events
             .map(|(event, reply)| match event {
                 IdentifiedEvent::Ready(event) => ready((event, reply)).left_future(),
-                IdentifiedEvent::Pending(_, work) => work.map(|it| (it, reply)).right_future(),
+                IdentifiedEvent::Pending(_, work) => {
+                    work.map(|event| (event, reply)).right_future()
+                }
             })
             .buffered(concurrency)
             .left_stream(),
-        EventOrder::Feature => FeatureLanes::new(begun, concurrency).right_stream(),
+        EventOrder::Feature => FeatureLanes::new(patching_events, concurrency).right_stream(),
     };
     patched.right_stream()
 }
@@ -44,13 +47,14 @@ fn begin(
 ) -> IdentifiedEvent {
     let mut event = match event {
         Ok(event) => event,
-        unready => return IdentifiedEvent::Ready(unready),
+        failure => return IdentifiedEvent::Ready(failure),
     };
     let body = match (event.stored.as_deref(), &event.unchanged) {
         (Some((body, _)), _) => body,
         (_, Some(hashed)) => &hashed.body,
         _ => return IdentifiedEvent::Ready(Ok(event)),
     };
+
     let draft = event.draft.take().map(|draft| *draft);
     let patching = patcher.begin(&event.envelope, body, draft, is_stopping.clone());
     let id = event.envelope.feature_id.clone();
