@@ -405,7 +405,7 @@ fn progress(context: &EngineContext, batch: &[InFlightRecord]) -> Vec<PartitionP
             .collect::<HashSet<_>>()
     });
     for progress in partitions.values_mut() {
-        if let Some(first) = context.overtaken.first(&progress.assignment, |offset| {
+        if let Some(first) = context.delayed.first(&progress.assignment, |offset| {
             positions.contains(&(progress.partition, offset))
         }) {
             progress.next = progress.next.min(first);

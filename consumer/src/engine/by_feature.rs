@@ -123,7 +123,7 @@ impl FeatureQueues {
         let feature = record.feature.unwrap_or_else(|| hash(key));
 
         if let Some(queue) = self.queues.get_mut(&feature) {
-            self.context.overtaken.add(&record.in_flight.ticket);
+            self.context.delayed.add(&record.in_flight.ticket);
             self.waiting.insert(number);
             queue.push_back((number, record));
         } else if self.start(feature, number, record).await {
@@ -156,7 +156,7 @@ impl FeatureQueues {
 
         // Before any later record continues: a sink that commits offsets must not commit past this one.
         self.context
-            .overtaken
+            .delayed
             .add_offset(&running.assignment, running.offset);
         self.waiting.insert(number);
         let context = Arc::clone(&self.context);
@@ -220,7 +220,7 @@ impl FeatureQueues {
             assignment, offset, ..
         } = record;
         // The later records of a revoked partition are fenced anyway.
-        if self.context.overtaken.has(assignment, *offset)
+        if self.context.delayed.has(assignment, *offset)
             && !assignment.is_revoked()
             && !self.is_after_drop(assignment, *offset)
         {

@@ -186,7 +186,7 @@ impl EngineContext {
             is_listed: self.features.known().has(feature_id),
         };
 
-        while !ticket.is_fenced() && !self.overtaken.has_dropped_before(ticket) {
+        while !ticket.is_fenced() && !self.delayed.has_dropped_before(ticket) {
             match ordering.judge(&record, original)? {
                 Admission::Passes => return Ok(None),
                 Admission::Ends(outcome) => {
@@ -198,7 +198,7 @@ impl EngineContext {
             }
         }
 
-        self.overtaken.add(ticket);
+        self.delayed.add(ticket);
         Err(Fault::new(
             FaultKind::Fenced,
             "the partition is being revoked",

@@ -23,7 +23,7 @@ impl EngineContext {
         let assignment = Arc::clone(ticket.assignment());
         let offset = ticket.offset();
         ticket.end(outcome);
-        self.overtaken.remove(&assignment, offset);
+        self.delayed.remove(&assignment, offset);
     }
 
     /// Handles a fault after the last retry. [`action_after`] decides between a dead letter and a
@@ -46,7 +46,7 @@ impl EngineContext {
                 .map(|()| RecordResult::Ended),
             FaultAction::Drop => {
                 // A sink that commits offsets must not commit past this record.
-                self.overtaken.add(&in_flight.ticket);
+                self.delayed.add(&in_flight.ticket);
                 Ok(RecordResult::Ended)
             }
             FaultAction::Retry(_)

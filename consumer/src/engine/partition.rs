@@ -103,11 +103,9 @@ pub(super) async fn run(
             // The next owner would apply the earlier record after this one.
             RecordResult::PendingChange(change)
                 if !keeps_newest
-                    && context
-                        .overtaken
-                        .has_dropped_before(&change.in_flight.ticket) =>
+                    && context.delayed.has_dropped_before(&change.in_flight.ticket) =>
             {
-                context.overtaken.add(&change.in_flight.ticket);
+                context.delayed.add(&change.in_flight.ticket);
             }
             RecordResult::PendingChange(change) => {
                 // The receiver is dropped only when the consumer stops. The offset does not
@@ -119,7 +117,7 @@ pub(super) async fn run(
             RecordResult::DelayedRecord(record) => {
                 // Before any later record continues: a sink that commits offsets must not commit
                 // past this one.
-                context.overtaken.add(&record.request.in_flight.ticket);
+                context.delayed.add(&record.request.in_flight.ticket);
                 // Only the first waiting record is logged, so that an outage does not flood the log.
                 if waiting.is_empty() {
                     record.log_wait(context);

@@ -59,7 +59,7 @@ pub(super) struct EngineContext {
     pub(super) retry: RetrySettings,
     pub(super) counters: Arc<ConsumeCounters>,
     pub(super) order: ConsumeOrder,
-    pub(super) overtaken: DelayedOffsets,
+    pub(super) delayed: DelayedOffsets,
     pub(super) area_labels: AreaLabels,
     pub(super) applied_check: AppliedCheck,
     /// Whether the sink gets the offsets of each batch.

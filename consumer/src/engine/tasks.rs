@@ -66,7 +66,7 @@ impl ConsumerTasks {
             } else {
                 consumer.order
             },
-            overtaken: Default::default(),
+            delayed: Default::default(),
             area_labels: Default::default(),
             applied_check,
             reports_progress: consumer.reports_progress,

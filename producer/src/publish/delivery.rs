@@ -280,7 +280,7 @@ impl<'a> PublishRun<'a> {
             (None, _) => Ok(GateDecision {
                 is_sent: true,
                 // An event of a feed has its id, and a history would grow without end.
-                is_repeated: reply.is_none() && self.identify(envelope, has_own_id),
+                is_repeated: reply.is_none() && self.assign_event_id(envelope, has_own_id),
             }),
         };
         let decision = match decision {
@@ -371,7 +371,7 @@ impl<'a> PublishRun<'a> {
 
     /// Adds an event to the history, which sets its id unless the source has given it one. Returns
     /// whether its feature has occurred before.
-    fn identify(&mut self, envelope: &mut Envelope, has_own_id: bool) -> bool {
+    fn assign_event_id(&mut self, envelope: &mut Envelope, has_own_id: bool) -> bool {
         let own_id = std::mem::take(&mut envelope.event_id);
         let is_repeated = self.history.identify(envelope);
         if has_own_id {
