@@ -3,16 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Clock as _, Envelope, Fault, Setting,
-    clock::SystemClock,
-    envelope::EnvelopeForm,
-    store::Store,
-    stream::{EnvelopeWriter as _, OutgoingRecord},
+    Clock as _, Envelope, Fault, Setting, clock::SystemClock, envelope::EnvelopeForm, store::Store,
+    stream::EnvelopeWriter as _,
 };
 use geoclaim_producer::{
     EventMetadata, PublishReport,
     history::{read_feature_list, write_feature_list},
     identity::EventIds,
+    publish::record_of,
 };
 use geoclaim_shard::{
     Connection,
@@ -196,11 +194,7 @@ impl Deletions {
 
         let mut pending_writes = Vec::with_capacity(total);
         for envelope in deletions {
-            let record = OutgoingRecord {
-                key: Some(envelope.feature_id.clone().into()),
-                value: Some(envelope.encode_as(self.form).into()),
-                headers: Vec::new(),
-            };
+            let record = record_of(&envelope, self.form);
             pending_writes.push(self.writer.send(record).await);
         }
 

@@ -65,6 +65,8 @@ pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
 pub use patch::{PatchBases, PatchCounters, PatchReport};
+#[doc(hidden)]
+pub use prepare::record_of;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
 pub use settings::PublishSettings;

@@ -278,7 +278,7 @@ pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), Str
 }
 
 /// Returns the record of an envelope. Its key is the feature id.
-pub(super) fn record_of(envelope: &Envelope, form: EnvelopeForm) -> OutgoingRecord {
+pub fn record_of(envelope: &Envelope, form: EnvelopeForm) -> OutgoingRecord {
     OutgoingRecord {
         key: Some(Bytes::copy_from_slice(envelope.feature_id.as_bytes())),
         value: Some(envelope.encode_as(form).into()),

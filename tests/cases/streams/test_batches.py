@@ -30,6 +30,14 @@ def test_small_and_stored_events_of_a_feature_keep_their_order_across_batches(pr
     assert numbers == {f"ship-{ship}": list(range(ship, len(events), 3)) for ship in range(3)}
 
 
+@pytest.mark.kafka
+def test_a_deletion_as_a_cloud_event_has_the_header_of_its_binding(program):
+    world = RoutedTopic(program, {}).create()
+    program.run("publish", "--delete=ship", "--envelope=cloudevents")
+    [record] = [record for record in world.records(world.name) if record.key() == b"ship"]
+    assert dict(record.headers() or [])["content-type"].startswith(b"application/cloudevents+json")
+
+
 def test_a_snapshot_of_50_mb_has_at_most_300_parts(program):
     rows = [feature(f"f{number}", shapely.Point(number / 100, 1), text="x" * 20_000) for number in range(2_500)]
     (program.folder / "rows.geojsonl").write_text("\n".join(map(json.dumps, rows)))
