@@ -2,18 +2,26 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use geoclaim_geometry::wkb::{WkbError, to_geojson};
 use geoclaim_producer::foreign::{ForeignChange, ForeignRecord, convert};
 use serde_json::{Value, json, value::RawValue};
 
 /// Maximum bytes of GeoJSON for a byte of WKB. The longest number has 327 characters for 8 bytes.
 const MAX_GROWTH: usize = 42;
 
+/// The two positions of an arc become at most 128.
+const ARC_GROWTH: usize = 64;
+
 /// Runs the check on one input.
 pub fn check(wkb: &[u8]) {
     let Ok(body) = feature_of(wkb) else {
         return;
     };
-    assert!(body.len() <= 100 + MAX_GROWTH * wkb.len());
+    let growth = match to_geojson(wkb) {
+        Err(WkbError::Curve(_)) => MAX_GROWTH * ARC_GROWTH,
+        _ => MAX_GROWTH,
+    };
+    assert!(body.len() <= 100 + growth * wkb.len());
     // A raw value has no limit on its depth. A value has 128 levels: two for a collection.
     let text: &RawValue = serde_json::from_slice(&body).expect("the feature is JSON");
     match serde_json::from_str::<Value>(text.get()) {
