@@ -13,7 +13,7 @@ from store_proxy import StoreProxy
 pytestmark = pytest.mark.kafka
 
 SMALL, LARGE = shapely.box(0, 0, 4, 4), shapely.box(0, 0, 8, 4)
-RELOAD = "areas from"
+RELOAD = "loaded 1 area from"
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_an_edit_during_the_start_counts(world, job):
         return program.run("verify", *arguments[job][1:], code=(0, 1)).code == 0
 
     with EditingProxy(program, areas) as proxy, proxy.program.start(*arguments[job]) as run:
-        world.wait_until_said(run, f"loaded 1 {RELOAD}")
+        world.wait_until_said(run, RELOAD)
         wait_until(lambda: has_far(run), 0.5)
         run.process.terminate()
         assert run.end().said.count(RELOAD) == 1
@@ -82,4 +82,4 @@ def test_an_unchanged_file_is_not_reloaded(world):
         world.wait_until_said(run, "keeping the previous areas")
         run.process.terminate()
         said = run.end().said
-    assert (said.count(RELOAD), said.count("has no geometry")) == (1, 1), said
+    assert (said.count(RELOAD), said.count("cannot reload"), said.count("has no geometry")) == (0, 1, 1), said
