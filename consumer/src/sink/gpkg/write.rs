@@ -171,11 +171,10 @@ fn overrule_one(
 ) -> Result<Effect> {
     let (transaction, consumer) = (table.transaction(), &*settings.consumer);
     let wanted = WantedRow::of(change, change.version, &settings.spool)?;
-    let columns = table.columns();
     let stored = stored_row(
         transaction,
-        columns,
-        &compare::query(transaction, columns),
+        table.columns(),
+        table.compare_query(),
         &change.feature_id,
         wanted.row(),
         &settings.spool,
