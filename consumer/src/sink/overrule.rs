@@ -22,10 +22,10 @@ impl WriteMode {
             return Vec::new();
         }
 
-        let id = |place: &usize| &batch[*place].feature_id;
-        let mut places: Vec<usize> = (0..batch.len()).collect();
-        places.sort_by_key(id);
-        places
+        let id = |index: &usize| &batch[*index].feature_id;
+        let mut indexes: Vec<usize> = (0..batch.len()).collect();
+        indexes.sort_by_key(id);
+        indexes
             .chunk_by(|one, next| id(one) == id(next))
             .filter_map(|of_feature| match *of_feature {
                 [only] if batch[only].body_bytes() <= body_bytes => Some(only),

@@ -35,7 +35,7 @@ const EXCHANGED_ROWS: usize = 5 * STATEMENT_ROWS;
 
 struct NewRow<'a> {
     /// Index of its change.
-    place: usize,
+    index: usize,
     row: LayerRow<'a>,
     fixed: [ToSqlOutput<'a>; FIXED.len()],
     attributes: FeatureAttributes<'a>,
@@ -57,8 +57,8 @@ pub(super) fn add_new(
     if candidates.is_empty() || (mode == WriteMode::Apply && has_user_trigger(transaction)?) {
         return Ok(is_added);
     }
-    let places = new_places(transaction, consumer, batch, candidates)?;
-    if places.is_empty() {
+    let indexes = find_new(transaction, consumer, batch, candidates)?;
+    if indexes.is_empty() {
         return Ok(is_added);
     }
 
@@ -67,8 +67,8 @@ pub(super) fn add_new(
     let (give_back, used) = mpsc::channel();
     std::thread::scope(|scope| {
         let encode = move || {
-            for places in places.chunks(EXCHANGED_ROWS) {
-                let rows = places.iter().map(|place| encode(batch, *place, settings));
+            for indexes in indexes.chunks(EXCHANGED_ROWS) {
+                let rows = indexes.iter().map(|index| encode(batch, *index, settings));
                 let rows: Result<Vec<_>> = rows.filter_map(Result::transpose).collect();
                 if sender.send(rows).is_err() {
                     break;
@@ -85,10 +85,10 @@ pub(super) fn add_new(
                 let rows = rows?;
                 insert(table, &rows)?;
                 for rows in rows.chunks(STATEMENT_ROWS) {
-                    let changes = Vec::from_iter(rows.iter().map(|row| &batch[row.place]));
+                    let changes: Vec<_> = rows.iter().map(|row| &batch[row.index]).collect();
                     ledger::store_first(transaction, consumer, &changes, dataset, mode)?;
                 }
-                rows.iter().for_each(|row| is_added[row.place] = true);
+                rows.iter().for_each(|row| is_added[row.index] = true);
                 count += rows.len() as i64;
                 let _ = give_back.send(rows);
             }
@@ -116,7 +116,7 @@ fn has_user_trigger(transaction: LayerConnection<'_>) -> Result<bool> {
 }
 
 /// Returns the candidates that are states of new features.
-fn new_places(
+fn find_new(
     transaction: LayerConnection<'_>,
     consumer: &str,
     batch: &[Change],
@@ -134,31 +134,31 @@ fn new_places(
         transaction.query_row(LAST, [consumer], |row| Ok(row.try_into().ok()))?;
     let mut find = transaction.prepare_cached(FIND)?;
 
-    let mut places = Vec::new();
-    for place in candidates {
-        let change = &batch[place];
+    let mut indexes = Vec::new();
+    for index in candidates {
+        let change = &batch[index];
         let is_later = last.as_ref().is_some_and(|(feature, event)| {
             change.feature_id > *feature && change.event_id > *event
         });
         let key = [consumer, &change.event_id, &change.feature_id];
         if change.state().is_some() && (is_later || !find.exists(key)?) {
-            places.push(place);
+            indexes.push(index);
         }
     }
-    Ok(places)
+    Ok(indexes)
 }
 
 /// Returns the row of a change; `None` if the GeoPackage cannot store it.
 fn encode<'a>(
     batch: &'a [Change],
-    place: usize,
+    index: usize,
     settings: &WriteSettings,
 ) -> Result<Option<NewRow<'a>>> {
-    let change = &batch[place];
+    let change = &batch[index];
     Ok(
         match WantedRow::of(change, change.version, &settings.spool)? {
             WantedRow::Row(row) => Some(NewRow {
-                place,
+                index,
                 fixed: row.fixed(),
                 attributes: attributes(row.properties),
                 row,

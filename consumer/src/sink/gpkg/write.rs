@@ -55,9 +55,9 @@ pub(super) fn apply(
     let mut table = FeatureTable::open(connection, &columns, &settings.spool)?;
     let is_added = bulk::add_new(&mut table, settings, dataset, batch, mode)?;
     let mut effects = vec![Effect::Applied; batch.len()];
-    for (place, change) in batch.iter().enumerate() {
-        if !is_added[place] {
-            effects[place] = write_one(&mut table, settings, others, change, mode)?;
+    for (index, change) in batch.iter().enumerate() {
+        if !is_added[index] {
+            effects[index] = write_one(&mut table, settings, others, change, mode)?;
         }
     }
     *columns = table.close()?;

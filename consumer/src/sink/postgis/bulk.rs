@@ -34,7 +34,7 @@ pub(super) const BODY_BYTES: u64 = 512 << 10;
 
 /// Returns the candidates that have no row, no last change and no recorded event. Returns none if the sink
 /// is fenced, or if `COPY` cannot write the table.
-pub(super) async fn new_places(
+pub(super) async fn find_new(
     transaction: &Transaction<'_>,
     prepared: &PreparedStatements,
     settings: &BatchSettings<'_>,
@@ -60,7 +60,7 @@ pub(super) async fn new_places(
 
     let (features, events): (Vec<_>, Vec<_>) = candidates
         .iter()
-        .map(|place| (&batch[*place].feature_id, &batch[*place].event_id))
+        .map(|index| (&batch[*index].feature_id, &batch[*index].event_id))
         .unzip();
     // Without statistics, PostgreSQL would sort all rows to find the last id.
     transaction
@@ -80,9 +80,9 @@ pub(super) async fn new_places(
         return Ok(Vec::new());
     }
 
-    let places = candidates.iter().zip(are_new);
-    Ok(places
-        .filter_map(|(place, is_new)| is_new.then_some(*place))
+    let indexes = candidates.iter().zip(are_new);
+    Ok(indexes
+        .filter_map(|(index, is_new)| is_new.then_some(*index))
         .collect())
 }
 
@@ -116,11 +116,11 @@ fn names_of(columns: &AttributeColumns) -> String {
 }
 
 /// Returns the changes at these indexes. They share their bodies with the batch.
-pub(super) fn changes_at(batch: &[Change], places: &[usize]) -> Vec<Change> {
-    places.iter().map(|place| batch[*place].clone()).collect()
+pub(super) fn changes_at(batch: &[Change], indexes: &[usize]) -> Vec<Change> {
+    indexes.iter().map(|index| batch[*index].clone()).collect()
 }
 
-/// Writes the changes at the [`new_places`], and returns their effects.
+/// Writes the changes that [`find_new`] has chosen, and returns their effects.
 pub(super) async fn write(
     transaction: &Transaction<'_>,
     PreparedStatements {
@@ -131,7 +131,7 @@ pub(super) async fn write(
     }: &PreparedStatements,
     settings: &BatchSettings<'_>,
     batch: &[Change],
-    places: &[usize],
+    indexes: &[usize],
     mode: WriteMode,
 ) -> Result<Vec<Effect>, Box<dyn std::error::Error + Send + Sync>> {
     // `COPY` does not keep the order of the usual locks. It gives way before the server sees a deadlock.
@@ -162,7 +162,7 @@ pub(super) async fn write(
         ..CopyRows::default()
     };
     let mut sink = pin!(copy(&features).await?);
-    for part in places.chunks(PART_CHANGES) {
+    for part in indexes.chunks(PART_CHANGES) {
         rows.add(&changes_at(batch, part), settings, columns)?;
         sink.send(rows.features.take()).await?;
     }
@@ -211,12 +211,12 @@ impl CopyRows {
             &Default::default(),
             flaw,
         );
-        for (place, state) in decision.rows.values().filter_map(|row| row.state) {
-            let (to, change) = (&mut self.features, &part[place]);
+        for (index, state) in decision.rows.values().filter_map(|row| row.state) {
+            let (to, change) = (&mut self.features, &part[index]);
             to.texts([consumer, &change.feature_id, &change.event_id]);
             to.integer(change.version);
             to.instant(change.occurred_at);
-            add_state(to, state, encoded.wkb(place), columns);
+            add_state(to, state, encoded.wkb(index), columns);
             to.end_row();
         }
         let outcome_of = |key| decision.outcomes.get(&key).copied().unwrap_or(CLAIMED);

@@ -65,7 +65,7 @@ pub(super) async fn apply(
         index::defer(client, &prepared.tables).await?;
     }
     let transaction = client.transaction().await.map_err(fault_of)?;
-    let new = bulk::new_places(&transaction, prepared, applying, batch, candidates)
+    let new = bulk::find_new(&transaction, prepared, applying, batch, candidates)
         .await
         .map_err(fault_of)?;
     if new.is_empty() {
@@ -76,7 +76,7 @@ pub(super) async fn apply(
     // The others come first: a removal can free a value of a user's unique index.
     let copied: HashSet<&usize> = new.iter().collect();
     let others: Vec<usize> = (0..batch.len())
-        .filter(|place| !copied.contains(place))
+        .filter(|index| !copied.contains(index))
         .collect();
     let changes = bulk::changes_at(batch, &others);
     let mut written = lock_and_write(&transaction, prepared, applying, &changes, mode).await?;
@@ -86,8 +86,8 @@ pub(super) async fn apply(
     written.extend(added);
 
     let mut effects = vec![Effect::Applied; batch.len()];
-    for (place, effect) in others.into_iter().chain(new).zip(written) {
-        effects[place] = effect;
+    for (index, effect) in others.into_iter().chain(new).zip(written) {
+        effects[index] = effect;
     }
     commit(transaction, prepared, applying, batch, effects).await
 }
@@ -131,7 +131,7 @@ async fn lock_and_write(
                 pipelined!(pass, record_loaded, claim, enter, lock, foreign).map_err(fault_of)?;
             let written = encode(has_passed)?;
             let last_changes = last_changes(&locked).map_err(fault_of)?;
-            let flaw = |place| written.flaw(place);
+            let flaw = |index| written.flaw(index);
             (
                 decide(batch, on_left, recorded, last_changes, &foreign, flaw),
                 written,
@@ -146,7 +146,7 @@ async fn lock_and_write(
             compare::compare_values(transaction, prepared, consumer, &written, &mut stored)
                 .await
                 .map_err(fault_of)?;
-            let flaw = |place| written.flaw(place);
+            let flaw = |index| written.flaw(index);
             (
                 overrule(batch, on_left, &recorded, &stored, &foreign, flaw),
                 written,
