@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import os
 import signal
 import threading
@@ -62,6 +63,27 @@ def test_a_reset_after_a_kill_in_the_first_batch_skips_nothing(shard):
     shard.set_offsets(shard.offsets(LATEST))
     shard.run().says(FOREIGN)
     assert shard.rows() == shard.expected()
+
+
+@pytest.mark.parametrize(("is_commit_stored", "copies_labels"), [(False, False), (True, True)])
+def test_a_table_from_before_a_move_is_restored_after_a_kill(shard, is_commit_stored, copies_labels):
+    """Until the checkpoints have the first commit after the move, only a reset without labels shows the restore."""
+
+    def is_time_to_kill():
+        files = [it for it in shard.world.store.glob("topics/state/*") if "#" not in it.name]
+        stored = [json.loads(it.read_bytes() or "{}") for it in files]
+        moved = [it for it in stored if it.get("moves") and not it["earlier"]]
+        return len(moved) == len(offsets) and not (is_commit_stored and any(it["offset"]["adopted"] for it in moved))
+
+    shard.catch_up()
+    table, offsets = shard.table.read_bytes(), shard.offsets(copies_labels=copies_labels)
+    shard.area = "east"
+    with shard.member() as member:
+        member.kill_when(is_time_to_kill)
+
+    shard.table.write_bytes(table)
+    shard.set_offsets(offsets)
+    assert shard.catch_up() == 40
 
 
 def test_ten_restarts_and_rebalances_cause_no_resync(shard):

@@ -118,7 +118,10 @@ class HandlerHistory:
         self.stop(*self.members, how=how)
 
     def interrupt(self):
-        self.stop_all(self.random.choice([signal.SIGTERM, signal.SIGTERM, signal.SIGKILL]))
+        """Returns the signal that has ended the members."""
+        how = self.random.choice([signal.SIGTERM, signal.SIGTERM, signal.SIGKILL])
+        self.stop_all(how)
+        return how
 
     def wait_while_running(self, condition):
         def holds():
@@ -299,12 +302,15 @@ class HandlerHistory:
         """The table and its offsets come back from a backup. The border may have moved since."""
         self.check()
         offsets, table = self.offsets(COMMITTED), self.handlers.lines.read_bytes()
-        if self.random.random() < 0.7:
+        moves = self.random.random() < 0.7
+        if moves:
             self.choose_other_strip()
             self.select(0, 1)
         self.change()
         self.check()
-        self.interrupt()
+        if self.interrupt() == signal.SIGKILL and moves:
+            # As the runbook says: after a kill right after a move, the labels of the backup can hide the restore.
+            offsets = [(offset, "") for offset, _ in offsets]
         self.handlers.lines.write_bytes(table)
         self.set_offsets(offsets)
         self.start_both()

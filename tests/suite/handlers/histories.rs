@@ -164,10 +164,12 @@ impl GroupHistory {
     }
 
     /// Stops or kills two working members.
-    fn interrupt(&mut self) {
+    /// Returns the signal that has ended the members.
+    fn interrupt(&mut self) -> &'static str {
         self.service.wait_for_members(2);
         let signal = ["TERM", "TERM", "KILL"][self.source.random.below(3) as usize];
         self.stop_both(signal);
+        signal
     }
 
     fn reset_to(&mut self, offset_in: fn(&Range<i64>) -> i64) {
@@ -199,17 +201,19 @@ impl GroupHistory {
         self.check();
         let offsets = self.service.offsets();
         let table = std::fs::read(self.service.site.path("table")).unwrap();
-        if !self.source.random.one_in(3) {
+        let moves = !self.source.random.one_in(3);
+        if moves {
             self.choose_other_strip();
             self.service.select(0, self.strip);
             self.service.select(1, self.strip);
         }
         self.publish();
         self.check();
-        self.interrupt();
+        // As the runbook says: after a kill right after a move, the labels of the backup can hide the restore.
+        let must_drop_labels = self.interrupt() == "KILL" && moves;
+        let copies_labels = self.source.random.one_in(2) && !must_drop_labels;
         self.service.restore(&table);
-        self.service
-            .set_offsets(&offsets, self.source.random.one_in(2));
+        self.service.set_offsets(&offsets, copies_labels);
         self.start_both();
     }
 
