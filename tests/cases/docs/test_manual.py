@@ -62,16 +62,28 @@ def test_the_program_has_each_message_that_is_explained():
 
 def measured(label):
     """Returns the figure in the one row of the benchmarks that begins with the label."""
-    [figure] = re.findall(rf"^\| {re.escape(label)}[^|]*\| ([\d.]+)", page("docs/reference/benchmarks.md"), re.MULTILINE)
-    return float(figure)
+    [figure] = re.findall(rf"^\| {re.escape(label)}[^|]*\| ([\d.,]+)", page("docs/reference/benchmarks.md"), re.MULTILINE)
+    return float(figure.replace(",", ""))
 
 
 def test_the_speeds_of_the_readme_are_those_of_the_benchmarks_with_two_digits():
     tasks = ["write 1,000 bodies of 1 MiB", "read all of them", "read one in fifty"]
-    speeds = [measured(f"{it}, \N{MULTIPLICATION SIGN} the time of large-message-serde") for it in tasks]
-    speeds.append(measured("GeoParquet through Kafka into PostGIS"))
-    quoted = re.findall(r"\| ([\d.]+)[^|\n]*\|$", page("README.md"), re.MULTILINE)
-    assert [float(it) for it in quoted] == [float(f"{it:.2g}") for it in speeds]
+    labels = [
+        "countries published",
+        "countries read by a handler",
+        "delay of a feature of 4.6 MB",
+        "delay of a feature of 30 MB",
+        "events routed a second",
+        "a killed handler",
+        "one gets SIGKILL",
+        "peak resident memory of the publisher",
+        "peak resident memory of the handler",
+        *(f"{task}, \N{MULTIPLICATION SIGN} the time of large-message-serde" for task in tasks),
+        "GeoParquet through Kafka into PostGIS",
+    ]
+    last_cells = re.findall(r"\| (\d[^|\n]*)\|$", page("README.md"), re.MULTILINE)
+    quoted = re.findall(r"[\d.]+", " ".join(last_cells).replace(",", ""))
+    assert [float(figure) for figure in quoted] == [float(f"{measured(label):.2g}") for label in labels]
 
 
 def test_the_help_and_the_packages_open_like_the_readme(program):
