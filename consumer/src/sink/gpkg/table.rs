@@ -7,7 +7,6 @@ use rusqlite::{Result, params, params_from_iter};
 use super::{
     bounds,
     boxes::{Edges, joined},
-    compare,
     connection::LayerConnection,
     functions::{GEOMETRY, with_geometry},
     journal,
@@ -45,7 +44,7 @@ pub(super) struct FeatureTable<'t> {
     changed: Option<Option<Edges>>,
 }
 
-/// Statements that write or compare a row with all columns.
+/// Statements that write a row with all columns.
 struct RowStatements {
     /// `INSERT` up to its values.
     insert_start: String,
@@ -53,7 +52,6 @@ struct RowStatements {
     update: String,
     /// Updates a row only if it has the geometry already. This leaves the spatial index alone.
     update_attributes: String,
-    compare: String,
 }
 
 impl<'t> FeatureTable<'t> {
@@ -80,11 +78,6 @@ impl<'t> FeatureTable<'t> {
 
     pub(super) fn columns(&self) -> &AttributeColumns {
         &self.columns
-    }
-
-    /// Returns the [`compare::query`] of the current columns.
-    pub(super) fn compare_query(&self) -> &str {
-        &self.statements.compare
     }
 
     /// Records the changes in the list of layers. Returns the attribute columns after the transaction.
@@ -192,7 +185,6 @@ fn statements(connection: LayerConnection<'_>, columns: &AttributeColumns) -> Ro
             "UPDATE {features} SET {set} AND length(geom) = length({GEOMETRY}()) AND geom = {GEOMETRY}()"
         ),
         insert_start: start,
-        compare: compare::query(connection, columns),
     }
 }
 

@@ -171,10 +171,11 @@ fn overrule_one(
 ) -> Result<Effect> {
     let (transaction, consumer) = (table.transaction(), &*settings.consumer);
     let wanted = WantedRow::of(change, change.version, &settings.spool)?;
+    let columns = table.columns();
     let stored = stored_row(
         transaction,
-        table.columns(),
-        table.compare_query(),
+        columns,
+        &compare::query(transaction, columns),
         &change.feature_id,
         wanted.row(),
         &settings.spool,
