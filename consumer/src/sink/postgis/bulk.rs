@@ -80,8 +80,9 @@ pub(super) async fn find_new(
         return Ok(Vec::new());
     }
 
-    let indexes = candidates.iter().zip(are_new);
-    Ok(indexes
+    Ok(candidates
+        .iter()
+        .zip(are_new)
         .filter_map(|(index, is_new)| is_new.then_some(*index))
         .collect())
 }
@@ -212,7 +213,8 @@ impl CopyRows {
             flaw,
         );
         for (index, state) in decision.rows.values().filter_map(|row| row.state) {
-            let (to, change) = (&mut self.features, &part[index]);
+            let change = &part[index];
+            let to = &mut self.features;
             to.texts([consumer, &change.feature_id, &change.event_id]);
             to.integer(change.version);
             to.instant(change.occurred_at);
