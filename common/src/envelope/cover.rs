@@ -82,19 +82,26 @@ pub fn peek_body_bytes(value: &[u8]) -> Option<u64> {
 ///
 /// The consumer uses it to count the bytes of records that it discards without parsing.
 pub fn peek_stored_bytes(value: &[u8]) -> Option<u64> {
-    // The second is the name in a CloudEvent.
-    static NAMES: LazyLock<[Finder<'static>; 2]> =
-        LazyLock::new(|| [",\"body_encoded_bytes\":", ",\"encodedbytes\":"].map(Finder::new));
+    static IN_ENVELOPE: LazyLock<Finder<'static>> =
+        LazyLock::new(|| Finder::new(",\"body_encoded_bytes\":"));
+    static IN_CLOUD_EVENT: LazyLock<Finder<'static>> =
+        LazyLock::new(|| Finder::new(",\"encodedbytes\":"));
 
     let length = peek_body_bytes(value)?;
-    for name in &*NAMES {
-        if let Some(start) = name.find(value) {
-            let rest = &value[start + name.needle().len()..];
-            let digits = &rest[..memchr::memchr(b',', rest)?];
-            return std::str::from_utf8(digits).ok()?.parse().ok();
-        }
-    }
-    Some(length)
+    // The name of the last member tells the two forms apart.
+    let last_colon = memchr::memrchr(b':', value)?;
+    let name = if value[..last_colon].ends_with(b"\"databytes\"") {
+        &*IN_CLOUD_EVENT
+    } else {
+        &*IN_ENVELOPE
+    };
+
+    let Some(start) = name.find(value) else {
+        return Some(length);
+    };
+    let rest = &value[start + name.needle().len()..];
+    let digits = &rest[..memchr::memchr(b',', rest)?];
+    std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
 /// Returns the encoded cover of a bbox and the cells within it.
