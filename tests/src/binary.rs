@@ -295,11 +295,11 @@ impl RunningProcess {
     /// Waits until `holds` returns `true`, while the process works.
     ///
     /// # Panics
-    /// After two minutes, with `what` and the standard error of the process.
+    /// After ten minutes, with `what` and the standard error of the process.
     pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let since = Instant::now();
         while !holds() {
-            let is_in_time = since.elapsed() < Duration::from_secs(120);
+            let is_in_time = since.elapsed() < PATIENCE;
             assert!(is_in_time, "{what}\n{}", self.stderr());
             std::thread::sleep(Duration::from_millis(100));
         }

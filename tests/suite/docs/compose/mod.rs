@@ -22,7 +22,8 @@ fn assert_passes(mut process: RunningProcess) {
 
 #[track_caller]
 fn assert_has_swept(sweep: &RunningProcess, days: usize) {
-    let has_failed = || sweep.stderr().contains("error");
+    // A warning about a retried request can have the word, too.
+    let has_failed = || sweep.stderr().lines().any(|line| line.starts_with("error"));
     sweep.wait_until("the sweep ends", || {
         sweep.stdout().lines().count() == days || has_failed()
     });
