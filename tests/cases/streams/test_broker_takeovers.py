@@ -14,6 +14,7 @@ from counting_proxy import CountingProxy, LosingProxy
 from places import Bucket
 from program import PATIENCE, PROGRAM, Program, wait_until
 from regional import SHORT_SESSION, RoutedTopic, upsert
+from shard import Shard
 from store_proxy import StoreProxy
 from traffic import FEATURES, Traffic
 
@@ -30,6 +31,11 @@ WEST = {"west": shapely.box(0, 0, 4, 4)}
 @pytest.fixture
 def world(program):
     return RoutedTopic(program, WEST).create()
+
+
+def partition_counts(world):
+    group = world.admin().describe_consumer_groups([world.group])[world.group].result(PATIENCE)
+    return [len(member.assignment.topic_partitions) for member in group.members]
 
 
 def wait_for_members(world, count):
@@ -113,7 +119,11 @@ def in_bucket(program, areas):
     return world
 
 
-def requests_of_a_takeover(program, area_count):
+def requests_of_a_takeover(program, area_count, turns, limit=0):
+    """Returns the fewest requests of some takeovers, and stops at the first that is within the limit.
+
+    The router's regular looks at its topics, and their upkeep, fall into more takeovers the slower the machine is.
+    """
     areas = {f"r{number}": shapely.box(number, 0, number + 1, 1) for number in range(area_count)}
     world = in_bucket(program, areas)
     # Such a state begins with an epoch, so the regions can remember more than it does.
@@ -128,7 +138,7 @@ def requests_of_a_takeover(program, area_count):
         store.program.start(*world.unnamed_router(), broker.option) as survivor,
     ):
         world.wait_for(survivor)
-        for turn in range(3):
+        for turn in range(turns):
             with program.start(*world.unnamed_router()) as leaving:
                 wait_for_members(world, 2)
                 before = len(store.requests) + broker.count
@@ -138,14 +148,17 @@ def requests_of_a_takeover(program, area_count):
             world.wait_for(survivor)
             wait_until(lambda: time.monotonic() - store.requests[-1][0] > 0.5)
             counts.append(len(store.requests) + broker.count - before)
-    # A regular look at the topics can fall into one of the takeovers.
+            if counts[-1] <= limit:
+                break
     return min(counts)
 
 
 def test_a_takeover_makes_at_most_three_requests_for_each_area(program):
-    few, many = (requests_of_a_takeover(program, count) for count in [4, 44])
+    few = requests_of_a_takeover(program, 4, turns=3)
+    limit = few + 3 * 40
+    many = requests_of_a_takeover(program, 44, turns=12, limit=limit)
     print(f"{few} requests with 4 areas, and {many} with 44")
-    assert few > 0 and many - few <= 3 * 40
+    assert few > 0 and many <= limit
 
 
 class HoldingStore(StoreProxy):
@@ -163,10 +176,6 @@ class HoldingStore(StoreProxy):
 def test_a_router_goes_on_with_its_partitions_while_it_reads_for_the_gained_ones(program):
     world = in_bucket(program, WEST).create()
 
-    def assigned():
-        group = world.admin().describe_consumer_groups([world.group])[world.group].result(PATIENCE)
-        return [len(member.assignment.topic_partitions) for member in group.members]
-
     with HoldingStore(program) as store, store.program.start(*world.unnamed_router()) as survivor:
         with Traffic(world) as traffic:
             with program.start(*world.unnamed_router()) as leaving:
@@ -175,13 +184,38 @@ def test_a_router_goes_on_with_its_partitions_while_it_reads_for_the_gained_ones
                 store.is_open.clear()
                 leaving.process.terminate()
                 leaving.end()
-            wait_until(lambda: assigned() == [3], 0.1)
+            wait_until(lambda: partition_counts(world) == [3], 0.1)
             later = traffic.rounds + 10
             wait_until(lambda: any(it["event_id"].endswith(f"-{later}") for it in world.envelopes("west")), 0.5)
             assert any(at < end - 10 for _, at, end in world.positions()), "the gained partitions have not waited"
             store.is_open.set()
         world.wait_for(survivor)
     traffic.check_region()
+
+
+def test_a_stopped_handler_does_not_give_up_its_partitions_again_after_a_late_rebalance(program):
+    """A commit in the callback of a closing client races with the end of that client, and can abort the process."""
+    shard = Shard(program)
+
+    reading, writing = os.pipe()
+    with open(reading, "rb") as lines, open(writing, "wb") as pipe, shard.member("-vv", pipe=pipe) as slow:
+        pipe.close()
+        with shard.member() as other:
+            wait_for_members(shard.world, 2)
+            # The lines do not fit into the pipe, so the member stops polling long before it can end.
+            shard.put(range(3000), "west")
+            assert lines.readline()
+            wait_until(lambda: len(shard.lines()) > 500)
+            log_before = slow.output(1)
+            slow.process.terminate()
+            other.process.terminate()
+            other.end()
+        wait_until(lambda: partition_counts(shard.world) == [3] or slow.has_ended(), 0.1)
+        lines.read()
+        assert slow.process.wait(PATIENCE) == 0, slow.output(1)
+        assert "assigned" in log_before
+        assert "revoked" not in slow.output(1).removeprefix(log_before)
+    shard.catch_up()
 
 
 class StrictProxy(CountingProxy):

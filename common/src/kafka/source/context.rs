@@ -48,8 +48,8 @@ pub(super) struct GroupContext {
     pub(super) stop: Arc<AtomicBool>,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
-    /// Whether the source has ended. It then ignores new assignments.
-    is_leaving: AtomicBool,
+    /// Whether the source has ended. It then ignores rebalances.
+    is_closed: AtomicBool,
     /// Whether the coordinator has refused the session timeout.
     is_session_refused: AtomicBool,
     /// Whether the last statistics of the client had no address of a broker.
@@ -76,7 +76,7 @@ impl GroupContext {
             kafka,
             stop,
             end: SignalledEnd::default(),
-            is_leaving: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             is_session_refused: AtomicBool::new(false),
             has_no_broker: AtomicBool::new(false),
         }
@@ -260,6 +260,15 @@ impl GroupContext {
         self.resume(consumer, resume);
     }
 
+    /// Ends the source, which must have given up its partitions. Later rebalance callbacks do nothing.
+    ///
+    /// The client revokes the partitions again when it closes. If another rebalance was still in its queue, the client
+    /// does not wait for that callback, and a commit from there can abort the process (confluentinc/librdkafka#4792).
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+        self.state().close();
+    }
+
     /// Leaves the group as a member without partitions. If a rebalance is under way, waits for its end first,
     /// which only helps while the process lives.
     ///
@@ -270,7 +279,6 @@ impl GroupContext {
         if self.kafka.is_static() {
             return;
         }
-        self.is_leaving.store(true, Ordering::Relaxed);
         consumer.unsubscribe();
         let waiting = Stopwatch::start();
         while native::member_id(consumer).is_some()
@@ -346,7 +354,7 @@ impl ClientContext for GroupContext {
     /// logs this, with the facility `OFFSET`.
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         match (level, facility) {
-            (RDKafkaLogLevel::Warning, "OFFSET") if !self.is_leaving.load(Ordering::Relaxed) => {
+            (RDKafkaLogLevel::Warning, "OFFSET") if !self.is_closed.load(Ordering::Relaxed) => {
                 self.state().miss();
                 // A consumer that has read nothing yet can begin in the middle of a topic.
                 if !text.contains("(at offset 0 ") || self.state().prefilter.keeper().is_none() {
@@ -362,7 +370,7 @@ impl ClientContext for GroupContext {
 impl ConsumerContext for GroupContext {
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
-            _ if self.is_leaving.load(Ordering::Relaxed) => {}
+            _ if self.is_closed.load(Ordering::Relaxed) => {}
             Rebalance::Assign(assigned) => self.take_on(consumer, assigned),
             Rebalance::Revoke(partitions) => {
                 let partitions = ids(partitions);

@@ -93,7 +93,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     }
     let all: Vec<i32> = group.state().partitions();
     group.finish(consumer, &all);
-    group.state().close();
+    group.close();
     if all.is_empty() {
         group.leave(consumer);
     }
