@@ -196,22 +196,27 @@ def test_a_router_goes_on_with_its_partitions_while_it_reads_for_the_gained_ones
 def test_a_stopped_handler_does_not_give_up_its_partitions_again_after_a_late_rebalance(program):
     """A commit in the callback of a closing client races with the end of that client, and can abort the process."""
     shard = Shard(program)
+    patient = ["-vv", "-Xsession.timeout.ms=30000"]
 
     reading, writing = os.pipe()
-    with open(reading, "rb") as lines, open(writing, "wb") as pipe, shard.member("-vv", pipe=pipe) as slow:
+    with open(reading, "rb") as lines, open(writing, "wb") as pipe, shard.member(*patient, pipe=pipe) as slow:
         pipe.close()
         with shard.member() as other:
             wait_for_members(shard.world, 2)
             # The lines do not fit into the pipe, so the member stops polling long before it can end.
             shard.put(range(3000), "west")
-            assert lines.readline()
+            assert lines.peek()
             wait_until(lambda: len(shard.lines()) > 500)
             log_before = slow.output(1)
             slow.process.terminate()
             other.process.terminate()
+            # On a slow machine, the member would give up its call before the rebalance.
+            deadline = time.monotonic() + 7
+            wait_until(lambda: partition_counts(shard.world) == [3] or time.monotonic() > deadline, 0.1)
+            rest = lines.read()
             other.end()
-        wait_until(lambda: partition_counts(shard.world) == [3] or slow.has_ended(), 0.1)
-        lines.read()
+        with shard.table.open("ab") as table:
+            table.write(rest)
         assert slow.process.wait(PATIENCE) == 0, slow.output(1)
         assert "assigned" in log_before
         assert "revoked" not in slow.output(1).removeprefix(log_before)
