@@ -310,7 +310,9 @@ class RouterHistory:
                     assert not routers[member].has_ended()
                 return any(resyncs(it) > first.get(it, 0) for it in routers)
 
-            wait_until(has_resynced, 0.2)
+            # A resync that has nothing to send says nothing. That is rare, and a look at the copies is expensive.
+            overdue = time.monotonic() + 45
+            wait_until(lambda: has_resynced() or (time.monotonic() > overdue and self.has_right_copies()), 0.2)
             self.world.wait_for(*routers)
             # The other router can notice the repair some seconds later.
             wait_until(self.has_right_copies, 3)
