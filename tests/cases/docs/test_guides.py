@@ -1,4 +1,4 @@
-"""Runs the commands of the guides to datasets. Only addresses, ports and absolute paths are replaced."""
+"""Runs the commands of the guides. Only addresses, ports and absolute paths are replaced."""
 
 import contextlib
 import json
@@ -44,7 +44,7 @@ def test_offices_get_their_names_back_after_a_bad_night(program):
     assert diff.removesuffix("…\n") in printed
     assert "refused with status 1" in printed
     assert printed.count("compared with release 4") == 2, printed
-    for file, name in [("alps.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
+    for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
         assert list(GeoPackage(file).read("countries").by("name")) == [name]
 
 
@@ -217,3 +217,13 @@ def test_the_note_on_a_well_returns_after_a_rollback(program):
     printed = shell(program, "".join(blocks("concepts/own-values.md", "sh")))
     assert "set aside 1 of your own values" in printed and "pump leaks" in printed
     assert GeoPackage("office.gpkg").read("wells").values("note", "name") == {"Mill": None, "Farm": "pump leaks"}
+
+
+def test_the_readme_and_the_first_guides_work_one_after_another_in_one_shell(program):
+    [readme] = [block for block in blocks("../README.md", "sh") if "geoclaim publish" in block]
+    commands = readme + "".join(blocks("guides/first-stream.md", "sh") + blocks("guides/table-to-offices.md", "sh"))
+
+    printed = shell(program, commands.replace("https://maps.example.org/data", "store"))
+
+    assert printed.count("downloaded 1 body (342.2 kB)") == 2, printed
+    assert printed.count("compared with release 4") == 2, printed
