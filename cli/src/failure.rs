@@ -206,7 +206,7 @@ impl Failure {
             ));
         }
         let detail = format!(
-            "cannot {action}: it is not compiled in; hint: build geoclaim with the feature {feature}"
+            "cannot {action}: it is not compiled in; hint: build with the Cargo feature {feature}"
         );
         Fault::configuration(detail)
             .about(Setting::CargoFeatures)

@@ -160,6 +160,6 @@ impl DatasetSite {
 /// Returns the error of a build that cannot make downloads.
 #[cfg(not(feature = "parquet"))]
 pub(crate) fn without_downloads() -> Fault {
-    let detail = "cannot make a download: its writer is not compiled in; hint: build geoclaim with the feature parquet";
+    let detail = "cannot make a download: its writer is not compiled in; hint: build with the Cargo feature parquet";
     Fault::configuration(detail).about(crate::Setting::CargoFeatures)
 }

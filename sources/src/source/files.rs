@@ -108,7 +108,7 @@ fn database(input: &str, options: &FileOptions) -> Result<Source, Fault> {
     #[cfg(not(feature = "postgis"))]
     {
         drop(name);
-        let problem = "it is a database; hint: build geoclaim with the feature postgis";
+        let problem = "it is a database; hint: build with the Cargo feature postgis";
         Err(cannot(Setting::CargoFeatures.after(problem)))
     }
 }
@@ -344,6 +344,5 @@ fn is_geodatabase(path: &Path) -> bool {
 }
 
 pub(super) fn without_parquet() -> String {
-    Setting::CargoFeatures
-        .after("it is a Parquet file; hint: build geoclaim with the feature parquet")
+    Setting::CargoFeatures.after("it is a Parquet file; hint: build with the Cargo feature parquet")
 }

@@ -95,7 +95,7 @@ impl PullJob {
             .release
             .map_or(note.is_pinned, |it| it != ReleaseChoice::Latest);
         if note.clips() && cfg!(not(feature = "objects")) {
-            let detail = "cannot clip the features: it is not compiled in; hint: build geoclaim with the feature objects";
+            let detail = "cannot clip the features: it is not compiled in; hint: build with the Cargo feature objects";
             return Err(Fault::configuration(detail).about(Setting::CargoFeatures));
         }
         Ok(note)

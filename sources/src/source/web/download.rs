@@ -174,7 +174,7 @@ async fn fetch(
     _: Option<&Validators>,
 ) -> Result<Option<Fetched>, Fault> {
     let detail = format!(
-        "cannot read {}: it is a web address; hint: build geoclaim with the feature http",
+        "cannot read {}: it is a web address; hint: build with the Cargo feature http",
         address::shown(url.as_str())
     );
     Err(Fault::configuration(detail).about(Setting::CargoFeatures))
