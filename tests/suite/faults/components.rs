@@ -150,8 +150,8 @@ async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
     coordinate(MockCoordinator::Transaction("id".into()), 1);
     coordinate(MockCoordinator::Group("g".into()), 2);
     let mut settings = KafkaSettings::new(cluster.bootstrap_servers());
-    // The member must keep its partition for longer than the write waits.
-    settings.properties.set("session.timeout.ms", "45000");
+    // The member must keep its partition for longer than the writes wait.
+    settings.properties.set("session.timeout.ms", "300000");
     let input = KafkaWriter::open(&settings, "input", 1 << 20).unwrap();
     input.send(record(0)).await.acknowledged().await.unwrap();
 
@@ -176,13 +176,17 @@ async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
     };
     write(1).await.unwrap().unwrap().unwrap();
     cluster.broker_down(2).unwrap();
-    let fault = write(2)
-        .await
-        .expect("the write ends")
-        .unwrap()
-        .unwrap_err();
-    println!("{fault}");
-    assert_eq!(fault.kind, FaultKind::Unavailable);
+    // A write that meets the closing connection fails at once. Only the next one waits in vain.
+    for attempt in 1.. {
+        let written = write(2).await.expect("the write ends").unwrap();
+        let fault = written.unwrap_err();
+        println!("{fault}");
+        assert_eq!(fault.kind, FaultKind::Unavailable);
+        if fault.detail.contains("does not answer") {
+            break;
+        }
+        assert!(attempt < 3, "no write waits for the coordinator");
+    }
     coordinate(MockCoordinator::Group("g".into()), 1);
     write(3).await.expect("the write ends").unwrap().unwrap();
 }
