@@ -73,7 +73,11 @@ impl ListedGroup {
             }
             answer => answer.map_err(KafkaError::AdminOp),
         };
-        for (topic, partition, next) in ask(&client, TopicAccess::to("Describe", topic), request)? {
+        // An unanswered request ends only with its client.
+        let offsets = ask(&client, TopicAccess::to("Describe", topic), request)
+            .inspect_err(|_| settings.discard(&client))?;
+
+        for (topic, partition, next) in offsets {
             self.topics
                 .entry(topic)
                 .or_default()

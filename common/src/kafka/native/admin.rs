@@ -19,6 +19,9 @@ use rdkafka::{
 
 use super::milliseconds;
 
+/// Longest timeout that librdkafka accepts for a request.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(3_600);
+
 /// Object of librdkafka, with the function that destroys it.
 pub(super) struct NativeObject<T>(NonNull<T>, unsafe extern "C" fn(*mut T));
 
@@ -54,36 +57,64 @@ pub(super) fn check(error: RDKafkaRespErr) -> Result<(), Code> {
 
 /// Sends a request with `send`, and returns the event with a successful answer. A question names
 /// its `broker`. For a change, the client finds the controller or the leaders.
-pub(super) fn ask<C: ClientContext>(
+fn ask<C: ClientContext>(
     client: &Client<C>,
     operation: Operation,
     broker: Option<i32>,
     timeout: Duration,
     send: impl FnOnce(*const bindings::rd_kafka_AdminOptions_t, *mut bindings::rd_kafka_queue_t),
 ) -> Result<NativeObject<bindings::rd_kafka_event_t>, Code> {
+    send_and_wait(client, operation, broker, timeout, 2 * timeout, send)
+}
+
+/// Does the same with a question to the coordinator of a group. If no answer comes within `wait`,
+/// the caller must close the client, which ends the request.
+///
+/// The request itself must not time out. librdkafka would go on looking for the coordinator, and
+/// abort the process when it finds one (confluentinc/librdkafka#4605).
+pub(super) fn ask_coordinator<C: ClientContext>(
+    client: &Client<C>,
+    wait: Duration,
+    send: impl FnOnce(*const bindings::rd_kafka_AdminOptions_t, *mut bindings::rd_kafka_queue_t),
+) -> Result<NativeObject<bindings::rd_kafka_event_t>, Code> {
+    // Only the options for any operation take the operation timeout, which these requests ignore.
+    let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
+    send_and_wait(client, operation, None, LONGEST_TIMEOUT, wait, send)
+}
+
+/// Gives the request its `timeout`, and waits for its result for up to `wait`.
+fn send_and_wait<C: ClientContext>(
+    client: &Client<C>,
+    operation: Operation,
+    broker: Option<i32>,
+    timeout: Duration,
+    wait: Duration,
+    send: impl FnOnce(*const bindings::rd_kafka_AdminOptions_t, *mut bindings::rd_kafka_queue_t),
+) -> Result<NativeObject<bindings::rd_kafka_event_t>, Code> {
     let client = client.native_ptr();
     let mut problem: [c_char; 128] = [0; 128];
     let (text, length) = (problem.as_mut_ptr(), problem.len());
     // SAFETY: the client is alive for the whole call. Options, queue and event are ours. The request
-    // copies the options, and always puts one event into the queue, at the latest after its timeout.
+    // copies the options, and has its own reference to the queue, which drops a late event.
     unsafe {
         let options = bindings::rd_kafka_AdminOptions_new(client, operation);
         let options = NativeObject::new(options, bindings::rd_kafka_AdminOptions_destroy)
             .ok_or(Code::InvalidArgument)?;
-        let (options, wait) = (options.get(), milliseconds(timeout));
+        let options = options.get();
+        let timeout = milliseconds(timeout);
         check(bindings::rd_kafka_AdminOptions_set_request_timeout(
-            options, wait, text, length,
+            options, timeout, text, length,
         ))?;
         check(match broker {
             Some(id) => bindings::rd_kafka_AdminOptions_set_broker(options, id, text, length),
-            None => {
-                bindings::rd_kafka_AdminOptions_set_operation_timeout(options, wait, text, length)
-            }
+            None => bindings::rd_kafka_AdminOptions_set_operation_timeout(
+                options, timeout, text, length,
+            ),
         })?;
         let queue = bindings::rd_kafka_queue_new(client);
         let queue = NativeObject::new(queue, bindings::rd_kafka_queue_destroy).ok_or(Code::Fail)?;
         send(options, queue.get());
-        let event = bindings::rd_kafka_queue_poll(queue.get(), milliseconds(2 * timeout));
+        let event = bindings::rd_kafka_queue_poll(queue.get(), milliseconds(wait));
         let event = NativeObject::new(event, bindings::rd_kafka_event_destroy)
             .ok_or(Code::OperationTimedOut)?;
         check(bindings::rd_kafka_event_error(event.get())).map(|()| event)

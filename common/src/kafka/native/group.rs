@@ -1,16 +1,18 @@
 //! Asks the coordinator of a group for its members and its offsets. The binding can only ask all
 //! brokers for all members, and needs a client for the offsets of each group.
+//!
+//! After a timeout, the caller must close its client: see [`ask_coordinator`].
 
 use std::{collections::BTreeMap, ffi::CString, ptr, slice, time::Duration};
 
 use rdkafka::{
     ClientContext,
-    bindings::{self, rd_kafka_admin_op_t as Operation, rd_kafka_consumer_group_state_t as State},
+    bindings::{self, rd_kafka_consumer_group_state_t as State},
     client::Client,
     types::RDKafkaErrorCode as Code,
 };
 
-use super::admin::{NativeObject, ask, check, copy, items};
+use super::admin::{NativeObject, ask_coordinator, check, copy, items};
 
 /// Returns the partitions of a topic that each member has, by its id, or `None` while the group rebalances.
 pub(in crate::kafka) fn group_members<C: ClientContext>(
@@ -20,12 +22,10 @@ pub(in crate::kafka) fn group_members<C: ClientContext>(
     timeout: Duration,
 ) -> Result<Option<BTreeMap<String, Vec<i32>>>, Code> {
     let name = CString::new(group).map_err(|_| Code::InvalidGroupId)?;
-    // Only the options for any operation take a timeout that this request has no use for.
-    let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
     // SAFETY: the request copies the name. The event is the answer to this request, and owns
     // everything that is read from it.
     unsafe {
-        let event = ask(client, operation, None, timeout, |options, queue| {
+        let event = ask_coordinator(client, timeout, |options, queue| {
             let names = &mut name.as_ptr();
             bindings::rd_kafka_DescribeConsumerGroups(
                 client.native_ptr(),
@@ -72,7 +72,6 @@ pub(in crate::kafka) fn group_offsets<C: ClientContext>(
     timeout: Duration,
 ) -> Result<Vec<(String, i32, i64)>, Code> {
     let name = CString::new(group).map_err(|_| Code::InvalidGroupId)?;
-    let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
     // SAFETY: the question copies the name, and the request copies the question. The event is the
     // answer to this request, and owns everything that is read from it.
     unsafe {
@@ -82,7 +81,7 @@ pub(in crate::kafka) fn group_offsets<C: ClientContext>(
             bindings::rd_kafka_ListConsumerGroupOffsets_destroy,
         )
         .ok_or(Code::Fail)?;
-        let event = ask(client, operation, None, timeout, |options, queue| {
+        let event = ask_coordinator(client, timeout, |options, queue| {
             bindings::rd_kafka_ListConsumerGroupOffsets(
                 client.native_ptr(),
                 &mut question.get(),

@@ -16,8 +16,9 @@ use crate::{
     Fault,
     clock::Stopwatch,
     kafka::{
+        KafkaSettings,
         client::{PATIENCE, gone, is_absent},
-        contact::ONE_BROKER,
+        contact::{ONE_BROKER, question_client},
         native,
         offsets::partition_count,
     },
@@ -31,6 +32,8 @@ const SECOND_ROUND: Duration = Duration::from_secs(4);
 
 /// What a member knows about the owners of all partitions.
 pub(super) struct OwnerCheck {
+    /// Settings that keep one client for all questions.
+    kafka: KafkaSettings,
     /// Number of the first assignment of this client. Each later one comes from a rebalance.
     first: u64,
     /// Number of the last assignment after which each partition has had an owner.
@@ -44,6 +47,7 @@ pub(super) struct OwnerCheck {
 impl OwnerCheck {
     pub(super) fn new(group: &GroupContext) -> Self {
         Self {
+            kafka: group.kafka.for_job(),
             first: group.membership.assignments() + 1,
             confirmed: None,
             answered: Stopwatch::start(),
@@ -111,7 +115,9 @@ impl OwnerCheck {
         };
 
         self.confirmed = None;
-        let mut members = match native::group_members(consumer.client(), &name, topic, ONE_BROKER) {
+        // An unanswered request ends only with its client, so the member's own one cannot send it.
+        let client = question_client(&self.kafka)?;
+        let mut members = match native::group_members(client.client(), &name, topic, ONE_BROKER) {
             Ok(Some(members)) => members,
             Ok(None) => return Ok(()),
             // An embedded broker cannot tell.
@@ -119,7 +125,10 @@ impl OwnerCheck {
                 self.confirmed = Some(group.membership.assignments());
                 return Ok(());
             }
-            Err(code) => return Err(cannot(&code.to_string())),
+            Err(code) => {
+                self.kafka.discard(&client);
+                return Err(cannot(&code.to_string()));
+            }
         };
         // The partitions of this member count only once it has begun to read them.
         let own = native::member_id(consumer).and_then(|id| members.remove(&id));
