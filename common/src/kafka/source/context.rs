@@ -16,6 +16,7 @@ use rdkafka::{
     error::{KafkaError, KafkaResult},
     types::RDKafkaErrorCode as Code,
 };
+use tokio::sync::mpsc;
 
 use super::{membership::Membership, partitions::PartitionTable, start};
 use crate::{
@@ -48,7 +49,7 @@ pub(super) struct GroupContext {
     pub(super) stop: Arc<AtomicBool>,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
-    /// Whether the source has ended. It then ignores rebalances.
+    /// Whether the work of the client has ended. It then ignores rebalances.
     is_closed: AtomicBool,
     /// Whether the coordinator has refused the session timeout.
     is_session_refused: AtomicBool,
@@ -86,10 +87,18 @@ impl GroupContext {
         self.state.lock()
     }
 
-    /// Returns the settings for a second attempt, if the coordinator has refused the default session.
-    pub(super) fn second_attempt(&self) -> Option<KafkaSettings> {
+    /// Returns the settings for a new client, if that can cure the failure of this one.
+    pub(super) fn settings_to_rejoin(
+        &self,
+        consumer: &BaseConsumer<Self>,
+    ) -> Option<KafkaSettings> {
         if self.is_session_refused.load(Ordering::Relaxed) {
-            self.kafka.with_long_session()
+            let kafka = self.kafka.with_long_session()?;
+            tracing::info!("the brokers refuse a short session; joining the group with a long one");
+            Some(kafka)
+        } else if has_fenced_itself(consumer) {
+            tracing::warn!("the session in the group has timed out; joining the group again");
+            Some(self.kafka.clone())
         } else {
             None
         }
@@ -260,13 +269,14 @@ impl GroupContext {
         self.resume(consumer, resume);
     }
 
-    /// Ends the source, which must have given up its partitions. Later rebalance callbacks do nothing.
+    /// Ends the work of this client, which must have given up its partitions. Later rebalance callbacks do nothing.
+    /// Returns the channel to the consumer: dropping it ends the source.
     ///
     /// The client revokes the partitions again when it closes. If another rebalance was still in its queue, the client
     /// does not wait for that callback, and a commit from there can abort the process (confluentinc/librdkafka#4792).
-    pub(super) fn close(&self) {
+    pub(super) fn close(&self) -> Option<mpsc::UnboundedSender<SourceItem>> {
         self.is_closed.store(true, Ordering::Relaxed);
-        self.state().close();
+        self.state().close()
     }
 
     /// Leaves the group as a member without partitions. If a rebalance is under way, waits for its end first,
@@ -386,6 +396,16 @@ impl ConsumerContext for GroupContext {
             Rebalance::Error(error) => telemetry::minor_failure("rebalance", error),
         }
     }
+}
+
+/// Returns whether the broker has fenced a static member for a request without a member id.
+///
+/// librdkafka drops that id when its session times out, but still sends heartbeats and commits. A
+/// coordinator that was away itself still has the member, and takes them for those of a duplicate
+/// (confluentinc/librdkafka#3437). A working member that another process replaces keeps its id.
+fn has_fenced_itself(consumer: &BaseConsumer<GroupContext>) -> bool {
+    let fatal = consumer.client().fatal_error();
+    matches!(fatal, Some((Code::FencedInstanceId, _))) && native::member_id(consumer).is_none()
 }
 
 fn ids(partitions: &TopicPartitionList) -> Vec<i32> {

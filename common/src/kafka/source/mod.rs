@@ -55,26 +55,21 @@ fn open(topic: &KafkaTopic, prefilter: Arc<dyn Prefilter>) -> Result<PolledSourc
     topic.kafka().validate()?;
     let (events, received) = mpsc::unbounded_channel();
     let stop = Arc::default();
-    let first = join(topic, topic.kafka(), &prefilter, events, &stop)?;
+    let mut client = join(topic, topic.kafka(), &prefilter, events, &stop)?;
 
     let topic = topic.clone();
     PolledSource::start_with(Arc::clone(&stop), received, move |_| {
-        poll_loop::poll_until_ended(&first, &stop);
-        let Some(kafka) = first.context().second_attempt() else {
-            return;
-        };
-        let Some(events) = first.context().state().close() else {
-            return;
-        };
-        drop(first);
-
-        tracing::info!("the brokers refuse a short session; joining the group with a long one");
-        match join(&topic, &kafka, &prefilter, events.clone(), &stop) {
-            Ok(second) => {
-                drop(events);
-                poll_loop::poll_until_ended(&second, &stop);
-            }
-            Err(fault) => drop(events.send(SourceItem::Failed(fault))),
+        while let Some(kafka) = poll_loop::poll_until_ended(&client, &stop)
+            && let Some(events) = client.context().close()
+        {
+            drop(client);
+            client = match join(&topic, &kafka, &prefilter, events.clone(), &stop) {
+                Ok(next) => next,
+                Err(fault) => {
+                    let _ = events.send(SourceItem::Failed(fault));
+                    return;
+                }
+            };
         }
     })
 }

@@ -15,6 +15,7 @@ use crate::{
     Fault,
     clock::Stopwatch,
     kafka::{
+        KafkaSettings,
         client::{PollResult, poll},
         fault::TopicAccess,
     },
@@ -36,9 +37,13 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 const BURST: usize = 1_000;
 const BURST_BYTES: usize = 1 << 20;
 
-/// Polls until the source is stopped, reaches its end, or fails. Then drains and commits. Leaves
-/// the channel open for a [second attempt](GroupContext::second_attempt).
-pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &AtomicBool) {
+/// Polls until the source is stopped, reaches its end, or fails. Then drains and commits.
+///
+/// Returns the settings for a new client if that can cure the failure. The channel then stays open.
+pub(super) fn poll_until_ended(
+    consumer: &BaseConsumer<GroupContext>,
+    stop: &AtomicBool,
+) -> Option<KafkaSettings> {
     let group: &GroupContext = consumer.context();
     let until_end = group.state().settings.end == SourceEnd::EndOfTopic;
     let linger = group.state().settings.end_linger;
@@ -84,8 +89,13 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
             confirmed = Stopwatch::start();
         }
         if let Err(fault) = polled {
-            if group.second_attempt().is_some() {
-                return;
+            if let Some(kafka) = group.settings_to_rejoin(consumer) {
+                // After a fatal error, the client drops its partitions without a callback.
+                let remaining = group.state().partitions();
+                if !remaining.is_empty() {
+                    group.hand_over(consumer, &remaining);
+                }
+                return Some(kafka);
             }
             group.state().send(SourceItem::Failed(fault));
             break;
@@ -97,6 +107,7 @@ pub(super) fn poll_until_ended(consumer: &BaseConsumer<GroupContext>, stop: &Ato
     if all.is_empty() {
         group.leave(consumer);
     }
+    None
 }
 
 /// Polls up to one burst of records and filters them. Only the first poll waits.

@@ -527,6 +527,11 @@ impl TransactionalWriter {
                     .about(Setting::TransactionalId)
                     .about(Setting::SourceTransactionalId)
             }
+            // The offsets are those of a lost session. If another process has the same
+            // `group.instance.id`, the source reports that.
+            KafkaError::Transaction(cause) if cause.code() == Code::FencedInstanceId => {
+                Fault::unavailable(format!("cannot {what}: the session in the group has ended"))
+            }
             _ => Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)),
         }
     }
