@@ -74,7 +74,7 @@ pub(crate) fn rows_of_features(features: &[RegionFeature]) -> Rows {
                     0
                 },
             geometry: feature.wkb.as_deref(),
-            bbox: feature.place.or(feature.bounds).map(widened),
+            bbox: feature.wgs84_bbox.or(feature.bounds).map(widened),
             ..RowHead::default()
         });
         properties.append_option(feature.properties.as_deref());

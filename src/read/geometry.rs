@@ -43,7 +43,10 @@ pub(super) enum Verdict {
 
 impl Verdict {
     pub(super) fn of_feature(feature: RegionFeature) -> Self {
-        Self::Reshaped(feature.wkb, feature.place.or(feature.bounds).map(widened))
+        Self::Reshaped(
+            feature.wkb,
+            feature.wgs84_bbox.or(feature.bounds).map(widened),
+        )
     }
 }
 

@@ -25,8 +25,8 @@ impl Assignment {
         self.ending.load(Ordering::Acquire) || self.is_revoked()
     }
 
-    /// Marks the assignment as revoked. The partition has a new owner, so work in flight must be
-    /// dropped.
+    /// Marks the assignment as revoked. The partition goes to another member, so work in flight
+    /// must be dropped.
     pub fn revoke(&self) {
         self.revoked.store(true, Ordering::Release);
     }

@@ -10,6 +10,8 @@
 //! A feed is the exception: its sender gets the error, and can send the feature again.
 //!
 //! An event enters through `input.rs` or `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
+//! For a feed, and with [`EventOrder::Feature`], `identify.rs` starts the measuring of a large body,
+//! and the storing.
 
 mod builder;
 mod delivery;

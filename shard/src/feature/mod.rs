@@ -52,9 +52,9 @@ pub struct RegionFeature {
     /// Whether the GeoJSON has the id as a number.
     #[doc(hidden)]
     pub has_number_id: bool,
-    /// Box in WGS 84, if the geometry is in another system. Only a sorter needs it.
+    /// Bounding box in WGS 84, if the geometry is in another CRS. Only a sorter needs it.
     #[doc(hidden)]
-    pub place: Option<[f64; 4]>,
+    pub wgs84_bbox: Option<[f64; 4]>,
 }
 
 /// Returns whether the member `id` of a body has an id as a number.
@@ -110,7 +110,7 @@ impl RegionFeature {
             properties: state.properties().map(str::to_owned),
             wkb,
             bounds: bounds.flatten(),
-            place: system.and(state.extent.bbox).map(|bbox| bbox.to_array()),
+            wgs84_bbox: system.and(state.extent.bbox).map(|bbox| bbox.to_array()),
             has_number_id: is_number(id, id_member),
         })
     }
@@ -135,7 +135,7 @@ impl RegionFeature {
             properties: None,
             wkb: None,
             bounds: None,
-            place: None,
+            wgs84_bbox: None,
             has_number_id: false,
         }
     }

@@ -80,7 +80,7 @@ pub(super) struct OrderState {
     rebalanced: Option<Stopwatch>,
 }
 
-/// Questions, which change nothing.
+/// The constructor, queries, and the helpers of the events below.
 impl OrderState {
     /// `work` wakes the task that takes partitions over, and reads what records wait for.
     pub(super) fn new(work: Arc<Notify>, has_warned: Arc<AtomicBool>) -> Self {

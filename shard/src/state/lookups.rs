@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_judged_and_fresh_records_are_left_out() {
+    fn a_record_is_left_out_only_if_it_is_judged_or_has_a_later_generated_id_and_no_version() {
         let mut scope = LookupScope::default();
         assert!(!scope.leaves_out(&[]));
         scope.checked.judged.insert(0, 5);

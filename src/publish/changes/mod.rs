@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use crate::{Notice, StateProgress};
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
-/// can be a feed that runs for years.
+/// can read a pipe for years.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How the input differs from the state of the topic. Counts the first event of each feature.
@@ -43,7 +43,7 @@ pub struct ChangeCounts {
 /// What a job does with the state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GateMode {
-    /// Whether the input is compared with the state. A feed is not.
+    /// Whether the input is compared with the state. If not, no event counts as unchanged.
     pub(super) compares: bool,
     /// Whether the input is the whole dataset.
     pub(super) is_whole: bool,
@@ -394,7 +394,7 @@ impl EventGate for ChangeGate {
     fn digest(&self, envelope: &Envelope) -> Option<i64> {
         match envelope.content {
             Content::Inline(_) if self.mode.compares => content_of(envelope),
-            // A feed only notes that it has had the feature.
+            // Without a comparison, the gate only notes that the input has had the feature.
             Content::Inline(_) => Some(0),
             // A claim check can still change.
             _ => None,

@@ -90,7 +90,7 @@ impl GroupContext {
         for id in partitions {
             // A process that wakes from a pause notices its loss within a session timeout.
             let lost_since = is_lost.then(|| begun.elapsed() + self.kafka.session_timeout());
-            state.revoke(*id, lost_since);
+            state.release(*id, lost_since);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Kafka source: a member of a consumer group, polled on its own thread.
 //!
 //! The polling thread filters records in the receive buffer, and sends the others to the consumer
-//! with a ticket. It never waits for long: it pauses partitions that have too many records in
-//! flight.
+//! with a ticket. It waits long for the consumer only in a rebalance or at a stop. Otherwise it
+//! pauses partitions that have too many records in flight.
 //!
 //! The thread stores offsets only up to the watermark, so a committed offset never passes an
 //! unfinished record. The client commits the stored offsets, and only forward.

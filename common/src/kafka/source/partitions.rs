@@ -108,7 +108,7 @@ impl PartitionTable {
 
     /// Removes a partition. After a lost session, `lost_since` is the time for which another
     /// member can have had it.
-    pub(super) fn revoke(&mut self, partition: i32, lost_since: Option<Duration>) {
+    pub(super) fn release(&mut self, partition: i32, lost_since: Option<Duration>) {
         self.last_assignment = None;
         if self.partitions.remove(&partition).is_none() {
             return;
