@@ -402,7 +402,8 @@ impl ConsumerContext for GroupContext {
 ///
 /// librdkafka drops that id when its session times out, but still sends heartbeats and commits. A
 /// coordinator that was away itself still has the member, and takes them for those of a duplicate
-/// (confluentinc/librdkafka#3437). A working member that another process replaces keeps its id.
+/// (confluentinc/librdkafka#3437). A member that another process replaces keeps its id for a
+/// session timeout, so it normally sees that error first.
 fn has_fenced_itself(consumer: &BaseConsumer<GroupContext>) -> bool {
     let fatal = consumer.client().fatal_error();
     matches!(fatal, Some((Code::FencedInstanceId, _))) && native::member_id(consumer).is_none()
