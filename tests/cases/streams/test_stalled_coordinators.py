@@ -87,7 +87,7 @@ def test_a_static_handler_joins_again_after_each_stall(world):
             proxy.hold(OFFSET_COMMIT, HEARTBEAT, JOIN_GROUP)
             time.sleep(STALL_SECONDS)
             proxy.release()
-        stop_after_one_more_event(world, run)
+        stop_after_one_more_event(world, run).says("joining the group again")
     # An event whose commit has failed comes again.
     assert list(dict.fromkeys(events_of(run))) == ["before", "first", "second", "after"]
 
