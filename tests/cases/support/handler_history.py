@@ -242,6 +242,12 @@ class HandlerHistory:
         def files():
             return {it for it in (self.world.store / "state" / self.world.name).rglob("*") if it.is_file()}
 
+        # A member that has just joined still reads an older snapshot, and a sweep gives it a day for that.
+        if self.members:
+            self.wait_for_members()
+            self.change()
+            self.check()
+
         older = files()
         self.world.program.run("snapshot")
         if files() != older:
