@@ -73,6 +73,18 @@ def test_a_static_handler_that_returns_to_fewer_partitions_ends(shard):
     shard.run(*STATIC, code=1).says(BEGIN_ANEW)
 
 
+def test_a_static_handler_that_returns_to_fewer_partitions_also_ends_after_a_rebalance(shard):
+    add_partitions(shard.world)
+    shard.catch_up(*STATIC)
+    shard.world.recreate_topic(shard.world.name)
+    shard.world.renew_producer()
+    publish_whole(shard)
+    with shard.member("--until-end", "-v", *STATIC) as returned:
+        shard.world.wait_until_said(returned, "assigned")
+        with shard.member():
+            returned.end(1).says("joining it again", BEGIN_ANEW)
+
+
 def test_each_group_is_incomplete_until_a_recreated_source_is_published_whole(shard):
     shard.program.run("snapshot")
     shard.catch_up()

@@ -63,8 +63,16 @@ impl OwnerCheck {
     }
 
     /// Returns whether the member can have got its partitions back without a rebalance.
-    fn may_be_outdated(&self, group: &GroupContext) -> bool {
+    fn may_have_returned(&self, group: &GroupContext) -> bool {
         group.kafka.is_static() && group.membership.assignments() == self.first
+    }
+
+    /// Returns whether the member has yet to compare such partitions with the topic. A later
+    /// rebalance does not spare it that: librdkafka lets a member keep a partition that is gone.
+    fn may_be_outdated(&self, group: &GroupContext) -> bool {
+        group.kafka.is_static()
+            && group.membership.assignments() >= self.first
+            && self.confirmed.is_none()
     }
 
     /// Asks the brokers, if this member is in doubt. Blocks.
@@ -139,10 +147,11 @@ impl OwnerCheck {
 
         let mut existing = 0..partition_count(consumer, topic)? as i32;
         let has_only_existing = reading.iter().all(|id| existing.contains(id));
+        let needs_rebalance = !has_only_existing || self.may_have_returned(group);
         let since_assignment = group.state().since_assignment();
         if has_only_existing && existing.all(|id| owned.contains(&id)) {
             self.confirmed = Some(group.membership.assignments());
-        } else if self.may_be_outdated(group) && since_assignment > Some(SECOND_ROUND) {
+        } else if needs_rebalance && since_assignment > Some(SECOND_ROUND) {
             tracing::warn!(
                 "the topic has other partitions than the group {name} reads; joining it again"
             );
