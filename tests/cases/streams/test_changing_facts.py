@@ -46,6 +46,14 @@ def add_partitions(world):
     world.renew_producer()
 
 
+def shrink_topic_while_static_handler_is_away(shard):
+    add_partitions(shard.world)
+    shard.catch_up(*STATIC)
+    shard.world.recreate_topic(shard.world.name)
+    shard.world.renew_producer()
+    publish_whole(shard)
+
+
 def test_a_static_handler_that_returns_reads_added_partitions(shard):
     shard.catch_up(*STATIC)
     add_partitions(shard.world)
@@ -65,20 +73,12 @@ def test_a_static_router_that_returns_reads_added_partitions(shard):
 
 
 def test_a_static_handler_that_returns_to_fewer_partitions_ends(shard):
-    add_partitions(shard.world)
-    shard.catch_up(*STATIC)
-    shard.world.recreate_topic(shard.world.name)
-    shard.world.renew_producer()
-    publish_whole(shard)
+    shrink_topic_while_static_handler_is_away(shard)
     shard.run(*STATIC, code=1).says(BEGIN_ANEW)
 
 
 def test_a_static_handler_that_returns_to_fewer_partitions_also_ends_after_a_rebalance(shard):
-    add_partitions(shard.world)
-    shard.catch_up(*STATIC)
-    shard.world.recreate_topic(shard.world.name)
-    shard.world.renew_producer()
-    publish_whole(shard)
+    shrink_topic_while_static_handler_is_away(shard)
     with shard.member("--until-end", "-v", *STATIC) as returned:
         shard.world.wait_until_said(returned, "assigned")
         with shard.member():
