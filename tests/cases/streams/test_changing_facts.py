@@ -85,6 +85,21 @@ def test_a_static_handler_that_returns_to_fewer_partitions_also_ends_after_a_reb
             returned.end(1).says("joining it again", BEGIN_ANEW)
 
 
+def test_a_running_static_handler_says_that_its_topic_is_recreated_with_fewer_partitions(shard):
+    add_partitions(shard.world)
+    with shard.member(*STATIC) as member:
+        wait_until(lambda: shard.rows() == shard.expected(), 0.2)
+        # A member that sees its topic missing may exit with 2.
+        member.process.send_signal(signal.SIGSTOP)
+        shard.world.recreate_topic(shard.world.name)
+        shard.world.renew_producer()
+        publish_whole(shard)
+        member.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: member.has_ended() or BEGIN_ANEW in member.output(1), 0.2)
+        member.process.terminate()
+        member.end(1).says(BEGIN_ANEW)
+
+
 def test_each_group_is_incomplete_until_a_recreated_source_is_published_whole(shard):
     shard.program.run("snapshot")
     shard.catch_up()

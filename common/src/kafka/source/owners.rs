@@ -36,7 +36,8 @@ pub(super) struct OwnerCheck {
     kafka: KafkaSettings,
     /// Number of the first assignment of this client. Each later one comes from a rebalance.
     first: u64,
-    /// Number of the last assignment after which each partition has had an owner.
+    /// Number of the assignment that the last check has found right: each partition had an owner,
+    /// and this member held none that is gone. `None` while no check has, or the last one has not.
     confirmed: Option<u64>,
     /// Time since the coordinator has last answered, or has not been needed.
     answered: Stopwatch,
@@ -67,7 +68,7 @@ impl OwnerCheck {
         group.kafka.is_static() && group.membership.assignments() == self.first
     }
 
-    /// Returns whether the member has yet to compare such partitions with the topic. A later
+    /// Returns whether a static member still needs a check that finds its assignment right. A
     /// rebalance does not spare it that: librdkafka lets a member keep a partition that is gone.
     fn may_be_outdated(&self, group: &GroupContext) -> bool {
         group.kafka.is_static()
