@@ -5,6 +5,9 @@
 
 pub use geoclaim_geometry::limits::*;
 
+/// Kafka's default for `max.message.bytes`, used when the broker does not report the setting.
+pub const DEFAULT_MESSAGE_BYTES: usize = 1_048_588;
+
 /// Default maximum size of a record that contains its body, in bytes as the broker counts them.
 pub const INLINE_RECORD_BYTES: usize = 262_144;
 

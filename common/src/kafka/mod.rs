@@ -51,6 +51,7 @@ mod trim;
 mod unreadable;
 mod writer;
 
+pub use crate::limits::DEFAULT_MESSAGE_BYTES;
 pub use bounds::{PartitionBounds, bounds};
 pub use embedded::EmbeddedBroker;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
@@ -72,7 +73,7 @@ pub use replay::{begin_at, commit_offsets};
 pub use settings::KafkaSettings;
 pub use source::Membership;
 pub use tail::{read_record, tail_topic};
-pub use topic::{DEFAULT_MESSAGE_BYTES, KafkaTopic};
+pub use topic::KafkaTopic;
 pub use topics::{
     Cleanup, NewTopic, TimestampType, TopicFacts, ensure_replicated_topic, ensure_topic,
     facts_of_existing, own_settings_of_topic, settings_of_topic, topic_facts,

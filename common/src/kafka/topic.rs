@@ -5,11 +5,9 @@ use std::time::Duration;
 use super::{InputTopic, KafkaSettings, KafkaWriter, Membership, TopicFacts, topic_facts};
 use crate::{
     Fault,
+    limits::DEFAULT_MESSAGE_BYTES,
     stream::{SourceEnd, SourceSettings},
 };
-
-/// Kafka's default for `max.message.bytes`, used when the broker does not report the setting.
-pub const DEFAULT_MESSAGE_BYTES: usize = 1_048_588;
 
 /// A topic of a Kafka cluster.
 ///

@@ -3,6 +3,7 @@
 use std::{
     f64::consts::TAU,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    sync::LazyLock,
 };
 
 use geoclaim::Source;
@@ -16,16 +17,23 @@ const RADIUS: f64 = 6.0;
 /// Number of positions along its coast.
 const POSITIONS: u32 = 200_000;
 
+/// The demo reads its input three times.
+static FEATURE: LazyLock<String> = LazyLock::new(feature);
+
 /// Returns an input with this one feature.
 pub(super) fn source() -> Source {
+    Source::bytes("synthetic island", FEATURE.as_bytes())
+}
+
+/// Returns the island as GeoJSON.
+fn feature() -> String {
     let positions: Vec<String> = (0..=POSITIONS)
         .map(|index| position(index % POSITIONS))
         .collect();
-    let feature = format!(
+    format!(
         r#"{{"type":"Feature","id":"synthetic-island","properties":{{"name":"Synthetic island"}},"geometry":{{"type":"Polygon","coordinates":[[{}]]}}}}"#,
         positions.join(",")
-    );
-    Source::bytes("synthetic island", feature)
+    )
 }
 
 /// Returns a position of the coast as GeoJSON. Each has its own angle from the centre, so the ring

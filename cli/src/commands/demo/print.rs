@@ -2,7 +2,7 @@
 
 use geoclaim::{
     Spool,
-    common::encoding,
+    common::{encoding, limits::DEFAULT_MESSAGE_BYTES},
     consumer::{ConsumeReport, areas::Area},
     geometry::geojson::BodyCrs,
     producer::PublishReport,
@@ -12,7 +12,7 @@ use geoclaim_map::{FeatureResult, MapFeature};
 use super::{
     DemoArgs,
     directory::{GEOPACKAGE, MAP, PULLED},
-    survey::Survey,
+    survey::{NamedBody, Survey},
 };
 use crate::output::{self, bytes, shell_word, strong};
 
@@ -24,9 +24,6 @@ const MORE: usize = 16;
 
 /// Maximum number of areas that are listed.
 const MAX_AREAS: usize = 12;
-
-/// Default of `message.max.bytes` in the brokers of Kafka.
-const KAFKA_MESSAGE_BYTES: u64 = 1_048_588;
 
 /// Returns the heading of the map.
 pub(super) fn heading(publish: &PublishReport, consume: &ConsumeReport) -> String {
@@ -70,15 +67,15 @@ pub(super) fn lead(publish: &PublishReport, consume: &ConsumeReport, survey: &Su
 
 /// Returns a sentence about the largest feature, if no Kafka message could take it.
 fn too_large(survey: &Survey) -> Option<String> {
-    let (name, body) = &survey.largest;
+    let NamedBody { name, body } = &survey.largest;
     let compressed = encoding::compress(body, encoding::LEVEL, &Spool::default()).ok()?;
-    if compressed.len() as u64 <= KAFKA_MESSAGE_BYTES {
+    if compressed.len() <= DEFAULT_MESSAGE_BYTES {
         return None;
     }
     Some(format!(
         "{} is too large for Kafka's default limit of {}:\nit has {}, and still {} when it is compressed.",
         shortened(&output::printable(name), 24),
-        bytes(KAFKA_MESSAGE_BYTES),
+        bytes(DEFAULT_MESSAGE_BYTES as u64),
         bytes(body.len() as u64),
         bytes(compressed.len() as u64)
     ))

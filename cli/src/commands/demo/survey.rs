@@ -123,8 +123,15 @@ pub(super) struct Survey {
     pub(super) has_ids: bool,
     /// CRS of the sources.
     pub(super) crs: BodyCrs,
-    /// Name and GeoJSON of the largest feature.
-    pub(super) largest: (String, Bytes),
+    /// The feature with the most bytes.
+    pub(super) largest: NamedBody,
+}
+
+/// Name and GeoJSON of a feature.
+#[derive(Default)]
+pub(super) struct NamedBody {
+    pub(super) name: String,
+    pub(super) body: Bytes,
 }
 
 /// Reads the sources again, and combines each feature with its result.
@@ -155,7 +162,7 @@ fn survey_all(
     let mut others = Vec::new();
     let mut left_out = 0;
     let mut has_ids = true;
-    let mut largest = (String::new(), Bytes::new());
+    let mut largest = NamedBody::default();
     let read_options = ReadOptions {
         crs,
         ..ReadOptions::default()
@@ -179,8 +186,11 @@ fn survey_all(
             };
 
             has_ids &= has_id;
-            if body.raw.bytes.len() > largest.1.len() {
-                largest = (feature.name.clone(), body.raw.bytes.clone());
+            if body.raw.bytes.len() > largest.body.len() {
+                largest = NamedBody {
+                    name: feature.name.clone(),
+                    body: body.raw.bytes.clone(),
+                };
             }
             let list = match feature.result {
                 FeatureResult::Inside => &mut inside,
