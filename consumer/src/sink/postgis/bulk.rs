@@ -253,7 +253,8 @@ impl CopyRows {
         }
 
         for change in part {
-            let (event_id, feature_id) = (&*change.event_id, &*change.feature_id);
+            let event_id = &*change.event_id;
+            let feature_id = &*change.feature_id;
             let outcome = outcome_of((event_id, feature_id));
             // The removal of a new feature removes nothing, so the ledger does not get it. Neither
             // does it get an applied event for which `loaded_at` stands.
