@@ -173,6 +173,39 @@ fn notifications_of_wis2_are_verified() {
 }
 
 #[test]
+fn packed_content_of_wis2_is_whole_or_refused() {
+    use base64::{Engine as _, prelude::BASE64_STANDARD};
+    use std::io::Write as _;
+
+    let message = |content: &str| {
+        let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        packer.write_all(content.as_bytes()).unwrap();
+        let value = BASE64_STANDARD.encode(packer.finish().unwrap());
+        format!(
+            r#"{{"type":"Feature","conformsTo":["wis2-notification-message"],"geometry":null,"properties":{{"data_id":"d1","content":{{"encoding":"gzip","value":"{value}"}}}}}}"#
+        )
+    };
+    let point_with_length = |length: usize| {
+        let padding = " ".repeat(length - POINT.len());
+        POINT.replacen('{', &format!("{{{padding}"), 1)
+    };
+
+    let longest = point_with_length(1 << 20);
+    assert!(body(&event("", &message(&longest))) == longest);
+
+    let too_long = Bytes::from(message(&point_with_length((1 << 20) + 1)));
+    let record = ForeignRecord {
+        key: None,
+        value: Some(&too_long),
+        headers: &[],
+    };
+    assert_eq!(
+        convert(&record).unwrap_err(),
+        "cannot unpack the content: it has more than 1048576 bytes"
+    );
+}
+
+#[test]
 fn claim_checks_of_other_libraries_are_found() {
     let digest = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
     let kaf_s3 = format!(

@@ -88,9 +88,14 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
             let mut unpacked = Vec::new();
             let packed = decode()?;
             flate2::read::MultiGzDecoder::new(&*packed)
-                .take(CONTENT_BYTES)
+                .take(CONTENT_BYTES + 1)
                 .read_to_end(&mut unpacked)
                 .map_err(|error| format!("cannot unpack the content: {error}"))?;
+            if unpacked.len() as u64 > CONTENT_BYTES {
+                return Err(format!(
+                    "cannot unpack the content: it has more than {CONTENT_BYTES} bytes"
+                ));
+            }
             unpacked
         }
         Some(other) => return Err(format!("unknown encoding {other:?} of the content")),
