@@ -118,7 +118,8 @@ impl FeatureQuestion {
         }
 
         let topic = source.connection.topic_name();
-        let message = format!("in topic {topic}; hint: to ask about a copy, give --sink");
+        let message =
+            format!("in topic {topic}; hint: for a copy, give --sink; for a handler, read its log");
         Ok(FeatureVerdict::new("in_topic", message))
     }
 

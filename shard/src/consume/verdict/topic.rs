@@ -163,7 +163,7 @@ impl TopicFeature {
         let outside = |message| Ok(Some(FeatureVerdict::new("outside_areas", message)));
         let Some(envelope) = &self.envelope else {
             return outside(
-                "outside the areas by its envelope, which has no bbox that meets one; the geometry was not read",
+                "outside the areas according to its envelope; the geometry was not read",
             );
         };
 
