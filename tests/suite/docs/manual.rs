@@ -49,7 +49,7 @@ fn the_commands_of_the_readme_work() {
     let commands = blocks[1..]
         .concat()
         .replace("--duration 30s", "--duration 1s")
-        .replace("8080", &ports::free(1).unwrap()[0].to_string());
+        .replace("8085", &ports::free(1).unwrap()[0].to_string());
     assert!(commands.contains("--duration 1s --check"));
     let verify = "geoclaim verify --local feed --aoi=-72,-35,-70,-32 --sink chile.gpkg";
     let read_live = "\ngeoclaim consume --local live --aoi=7,46,8,47 --sink stdout: --until-end";
