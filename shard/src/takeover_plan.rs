@@ -1,9 +1,18 @@
 //! Decides whether a member continues an assigned partition from its offset, or first resyncs from
 //! the state. Handlers and the router both ask here. Makes no request, and reads no clock.
 //!
-//! A new cause of a resync is a field of [`AssignmentFacts`] and a case of [`plan`]. Set it in
-//! `order/acquire.rs` and `route/takeover.rs`. A handler chooses the features to resync by its
-//! checkpoint, not by the plan. `docs/internals/takeovers.md` lists the steps.
+//! To add a cause for a resync:
+//!
+//! 1. Add a field to [`AssignmentFacts`], a case to [`plan`], and a row to `CAUSES` in the test.
+//! 2. Set the field for handlers in `plan_takeover` (`order/acquire.rs`), and for the router in
+//!    `route/takeover.rs`. Both use the default of a field that they omit, so the compiler does not
+//!    remind you.
+//! 3. Put the work into the handler's checkpoint. The plan starts a resync, but `order/resync.rs`
+//!    chooses the features by `failed`, `earlier` and `missed_from`. For `ResyncFrom`,
+//!    `plan_takeover` already sets `missed_from`. If the sink can have features of an unknown
+//!    selection, also call `move_from`, as for `lacks_lists`.
+//! 4. If the cause has its own field in the checkpoint, clear that in `plan_takeover` or in
+//!    `resynced` (`order/partition.rs`).
 
 use std::ops::Range;
 
