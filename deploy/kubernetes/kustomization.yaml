@@ -27,4 +27,4 @@ configMapGenerator:
 images:
   - name: geoclaim
     newName: registry.example.com/geoclaim
-    newTag: "0.1.4"
+    newTag: "0.1.5"
