@@ -20,3 +20,9 @@ pub mod table;
 mod wkb;
 
 pub use metadata::{EventMetadata, EventProperties};
+
+/// What the other crates of geoclaim need of this one.
+#[doc(hidden)]
+pub mod plumbing {
+    pub use crate::metadata::trace_headers;
+}

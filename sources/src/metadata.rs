@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits};
+use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits, stream::Header};
 use geoclaim_geometry::geojson::scalar_text;
 
 use crate::{
@@ -32,6 +32,12 @@ pub struct EventMetadata {
     /// Valid id that the sender has given to the feature. The body must have no other one.
     #[doc(hidden)]
     pub feature_id: Option<String>,
+    trace_headers: Vec<Header>,
+}
+
+/// Returns the trace context of the sender of an event.
+pub fn trace_headers(metadata: &mut EventMetadata) -> &mut Vec<Header> {
+    &mut metadata.trace_headers
 }
 
 impl EventMetadata {
@@ -42,6 +48,7 @@ impl EventMetadata {
             version: None,
             occurred_at: None,
             feature_id: None,
+            trace_headers: Vec::new(),
         }
     }
 
