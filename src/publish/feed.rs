@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
-use geoclaim_common::{Budget, Fault, FaultKind, clock::Stopwatch};
-use geoclaim_producer::publish::feed::{FeedContent, FeedEvent};
+use geoclaim_common::{
+    Budget, Fault, FaultKind, clock::Stopwatch, telemetry::trace::plumbing::current_headers,
+};
+use geoclaim_producer::publish::feed::{FeedContent, FeedEvent, plumbing::trace_headers};
 use geoclaim_shard::{Connection, plumbing::id_of};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +21,9 @@ const QUEUED_EVENTS: usize = 1_024;
 
 /// Size of these events together, in bytes. A larger event waits alone.
 const QUEUED_BYTES: u64 = 8 << 20;
+
+/// The byte order mark of UTF-8. A record cannot hold it, so even a small body with it would need the store.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Sends the events of a live feed to its job. Made by [`Connection::feed`](crate::Connection::feed).
 ///
@@ -73,6 +78,10 @@ impl PublishJob {
 
     /// Sets the time after which an event of an [independent](Self::independent) feed fails. It counts from the
     /// call of the sender, and includes all waits. Default: 25 s.
+    ///
+    /// A large event that still waits behind other uploads fails after four fifths of it. An upload that has begun
+    /// goes on, so that the repeat of its event finds the body. The Kafka client gives a record up after the same
+    /// time, at most 120 s, unless the connection sets `message.timeout.ms`.
     pub fn event_timeout(mut self, timeout: Duration) -> Self {
         self.event_timeout = Some(timeout);
         self
@@ -159,11 +168,21 @@ impl FeedSender {
 
     pub(super) async fn queue(
         &self,
-        content: FeedContent,
-        metadata: EventMetadata,
+        mut content: FeedContent,
+        mut metadata: EventMetadata,
     ) -> Result<FeedReceipt, Fault> {
         let arrived = self.arrived.unwrap_or_else(Stopwatch::start);
         metadata.validate()?;
+        let trace = trace_headers(&mut metadata);
+        if trace.is_empty() {
+            *trace = current_headers();
+        }
+        if let FeedContent::Body(bytes) | FeedContent::Spooled(bytes) = &mut content
+            && bytes.starts_with(BYTE_ORDER_MARK)
+        {
+            *bytes = bytes.slice(BYTE_ORDER_MARK.len()..);
+        }
+
         let room = tokio::select! {
             room = self.room.take(content.length()) => room,
             () = self.closed() => return Err(ended("send")),

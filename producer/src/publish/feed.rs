@@ -18,7 +18,7 @@ use futures_util::{
 };
 use geoclaim_common::{
     Envelope, Fault, Setting, budget::Reservation, clock::Stopwatch, task::in_task,
-    telemetry::trace,
+    telemetry::trace::plumbing::publish_in_trace,
 };
 use geoclaim_sources::{
     EventMetadata,
@@ -38,6 +38,12 @@ use super::{
     room::{BodyRoom, BodyShare},
 };
 use crate::{history::forget_deleted, put::Putter};
+
+/// What the sender of a feed needs besides.
+#[doc(hidden)]
+pub mod plumbing {
+    pub use geoclaim_sources::plumbing::trace_headers;
+}
 
 /// Name of the source in messages.
 pub(super) const SOURCE: &str = "feed";
@@ -293,11 +299,12 @@ impl Publisher {
     fn deletion(
         self: &Arc<Self>,
         id: String,
-        metadata: EventMetadata,
+        mut metadata: EventMetadata,
         location: SourceLocation,
         share: Reservation,
         has_histories: bool,
     ) -> IdentifiedEvent {
+        let span = publish_in_trace(SOURCE, plumbing::trace_headers(&mut metadata));
         let event = Box::new(PreparedEvent {
             source: SOURCE.into(),
             location,
@@ -312,7 +319,7 @@ impl Publisher {
             unchanged: None,
             draft: None,
             share,
-            span: trace::publish(SOURCE),
+            span,
         });
         if !has_histories {
             return IdentifiedEvent::Ready(Ok(event));

@@ -5,6 +5,9 @@
 //!
 //! An event keeps its turn until the writer has its record, or until it has failed and will never be sent. The
 //! writer keeps the order from there on. So a failed event never follows a later one of its feature.
+//!
+//! An upload that has begun outlives its event, without the turn and without a record. So under overload, the line
+//! to the store still carries bodies that the repeats of their events find there.
 
 use std::{
     collections::HashMap,
@@ -25,16 +28,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::{
     Problem, ProblemKind, Publisher,
-    event::{Prepared, UnpublishedEvent},
-    feed::{FeedEvent, FeedInput, SOURCE},
+    event::{Prepared, PreparedEvent, UnpublishedEvent},
+    feed::{AdmittedContent, FeedEvent, FeedInput, SOURCE},
     identify::IdentifiedEvent,
     patch::{LONGEST_WAIT, stage::begin_patch},
     receipts::FeedReply,
     record::deliver,
     report::add,
-    room::BodyRoom,
+    room::{BodyRoom, BodyShare},
 };
-use crate::put::Putter;
+use crate::put::{Putter, waits::UploadWaits};
 
 /// Whether the body of a published event is in the store.
 type FeedOutcome = Result<bool, Box<UnpublishedEvent>>;
@@ -57,6 +60,13 @@ struct FeedAdmission {
     turns: FeatureTurns,
     ids: EventIds,
     count: u64,
+}
+
+/// Event whose feature is known.
+enum FeedPreparation {
+    Ready(Box<PreparedEvent>),
+    /// Work that measures and stores a large body. It ends with `None` if it has waited for too long.
+    Upload(BoxFuture<'static, Option<Prepared>>),
 }
 
 /// Time that an event has, and what its failure is reported with.
@@ -118,17 +128,44 @@ impl IndependentFeed {
         })
     }
 
-    /// Runs `preparing`, which measures and stores a large body. Then waits for the turn of the event, sends its
-    /// record, and waits for the acknowledgement.
+    /// Waits for an upload. If the time of its event ends first, the upload goes on with its memory and its
+    /// place, for at most the timeout of a put, and not after the end of the feed.
+    async fn await_upload(
+        &self,
+        mut upload: BoxFuture<'static, Option<Prepared>>,
+        deadline: &Deadline,
+    ) -> Prepared {
+        let awaited = "its body to be stored";
+        match deadline.limit(awaited, &mut upload).await {
+            Ok(event) => event.unwrap_or_else(|| Err(deadline.failure(awaited))),
+            Err(failure) => {
+                let upload = tokio::time::timeout(self.publisher.settings.put_timeout, upload);
+                let mut is_stopping = self.is_stopping.clone();
+                tokio::spawn(async move {
+                    tokio::select! {
+                        _ = upload => {}
+                        _ = is_stopping.changed() => {}
+                    }
+                });
+                Err(failure)
+            }
+        }
+    }
+
+    /// Stores a large body. Then waits for the turn of the event, sends its record, and waits for the
+    /// acknowledgement.
     async fn publish(
         self: Arc<Self>,
-        preparing: impl Future<Output = Prepared>,
+        preparation: FeedPreparation,
         turn: QueuedPermit,
         event_id: String,
         deadline: Deadline,
     ) -> FeedOutcome {
         let publisher = &self.publisher;
-        let mut event = deadline.limit("its body to be stored", preparing).await??;
+        let mut event = match preparation {
+            FeedPreparation::Ready(event) => event,
+            FeedPreparation::Upload(upload) => self.await_upload(upload, &deadline).await?,
+        };
         if !event.has_own_id {
             event.envelope.event_id = event_id;
         }
@@ -152,6 +189,8 @@ impl IndependentFeed {
         let event = deadline.limit("the store", renewing).await??;
 
         let is_stored = event.stored.is_some();
+        let feature_id = event.envelope.feature_id.clone();
+        let event_id = event.envelope.event_id.clone();
         let (record, stored, sent) = publisher.record_of_event(*event);
         let pending = deadline
             .limit("the topic", publisher.writer.send(record))
@@ -162,7 +201,9 @@ impl IndependentFeed {
         let putter = Arc::clone(&self.putter);
         let mut delivery = Box::pin(async move {
             let outcome = deliver(pending, putter, stored).await;
-            sent.finish(outcome, false)
+            sent.finish(outcome, false).inspect(|()| {
+                tracing::info!(feature_id, event_id, is_stored, "event published");
+            })
         });
         match deadline.limit("the topic", &mut delivery).await {
             Ok(outcome) => outcome.map(|()| is_stored),
@@ -191,6 +232,9 @@ impl FeedAdmission {
         self.count += 1;
         let reply = FeedReply::new(event.answer, event.content.is_deletion(), &self.deleted);
 
+        let waits = UploadWaits::new(event.arrived, feed.timeout);
+        let putter = Arc::new(feed.putter.for_event(Arc::clone(&waits)));
+
         let identifying = async {
             let admitting = event.content.admitted(Arc::clone(&self.room));
             let content = deadline.limit("memory", admitting).await.inspect_err(|_| {
@@ -201,27 +245,33 @@ impl FeedAdmission {
             // The event is in the publisher's memory budget now, and frees its room in the queue.
             drop(event.room);
             let identifying = feed.publisher.identify_content(
-                content,
+                with_limited_wait(content, &waits),
                 event.metadata,
                 deadline.location,
-                &feed.putter,
+                &putter,
                 self.has_histories,
             );
             deadline.limit("memory", identifying).await
         };
 
-        let (feature_id, preparing) = match identifying.await {
+        let (feature_id, preparation) = match identifying.await {
             Ok(IdentifiedEvent::Ready(Ok(event))) => {
                 let id = event.envelope.feature_id.clone();
-                (id, Either::Left(ready(Ok(event))))
+                (id, FeedPreparation::Ready(event))
             }
             Ok(IdentifiedEvent::Pending(id, work)) => {
-                let upload = queue_for(Arc::clone(&self.uploads));
-                let preparing = async move {
-                    let _upload = upload.await;
+                let place = Arc::clone(&waits).in_queue(queue_for(Arc::clone(&self.uploads)));
+                let work = async move {
+                    let _place = place.await;
                     work.await
                 };
-                (id, Either::Right(preparing))
+                let upload = async move {
+                    tokio::select! {
+                        event = work => Some(event),
+                        () = waits.given_up() => None,
+                    }
+                };
+                (id, FeedPreparation::Upload(Box::pin(upload)))
             }
             Ok(IdentifiedEvent::Ready(Err(failure))) | Err(failure) => {
                 return Either::Left(ready((Err(failure), reply)));
@@ -230,9 +280,18 @@ impl FeedAdmission {
 
         let turn = self.turns.queue(&feature_id);
         deadline.feature_id = Some(feature_id);
-        let publishing = in_task(feed.publish(preparing, turn, self.ids.take(), deadline));
+        let publishing = in_task(feed.publish(preparation, turn, self.ids.take(), deadline));
         Either::Right(publishing.map(|outcome| (stop_only_for_settings(outcome), reply)))
     }
+}
+
+/// Lets a body that waits for its memory give up like one that waits for its place among the uploads.
+fn with_limited_wait(content: AdmittedContent, waits: &Arc<UploadWaits>) -> AdmittedContent {
+    let AdmittedContent::Body(bytes, BodyShare::Requested(request)) = content else {
+        return content;
+    };
+    let request = Arc::clone(waits).in_queue(request);
+    AdmittedContent::Body(bytes, BodyShare::Requested(Box::pin(request)))
 }
 
 /// Lets only a wrong setting stop the run.
@@ -262,12 +321,16 @@ impl Deadline {
         {
             return Ok(output);
         }
+        Err(self.failure(awaited))
+    }
 
+    fn failure(&self, awaited: &str) -> Box<UnpublishedEvent> {
+        let waited = Duration::from_millis(self.arrived.elapsed().as_millis() as u64);
         let problem = format!(
             "after {:?}, it still waits for {awaited}; hint: repeat it under the same event id",
-            self.timeout
+            self.timeout.min(waited)
         );
-        Err(Box::new(UnpublishedEvent {
+        Box::new(UnpublishedEvent {
             problem: Problem {
                 source: SOURCE.to_owned(),
                 place: self.location,
@@ -276,7 +339,7 @@ impl Deadline {
             },
             feature_id: self.feature_id.clone(),
             stop: None,
-        }))
+        })
     }
 }
 

@@ -29,9 +29,13 @@
 mod damage_marks;
 mod multipart;
 mod retention_cache;
+pub(crate) mod waits;
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -49,6 +53,7 @@ use geoclaim_common::{
 };
 use object_store::{Error, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload};
 use retention_cache::{RetentionCache, RetentionRules};
+use waits::{BodyLocks, UploadWaits};
 
 /// Result of a successful put. In each case, a HEAD request has found the body with the right
 /// size, or a fetch has verified it.
@@ -116,11 +121,20 @@ impl Default for PutSettings {
 pub struct Putter {
     store: Store,
     settings: PutSettings,
+    shared: Arc<SharedPutState>,
+    /// `Some` if it serves one event of an independent feed.
+    waits: Option<Arc<UploadWaits>>,
+}
+
+/// What a putter shares with those that it makes for single events.
+#[derive(Debug)]
+struct SharedPutState {
     clock: StoreClock,
     retention: RetentionCache,
     /// Whether the last body already existed. Then the next one probably exists too.
     last_body_existed: AtomicBool,
     damaged: DamageMarks,
+    locks: BodyLocks,
 }
 
 /// Maximum number of checks of a body in one attempt. Normally, three are enough: one before and
@@ -153,13 +167,38 @@ struct PutAttempt<'a> {
 impl Putter {
     /// Creates a putter.
     pub fn new(store: Store, settings: PutSettings) -> Self {
-        Self {
+        let shared = Arc::new(SharedPutState {
             clock: StoreClock::new(store.clone()),
             retention: RetentionCache::new(settings.boundary, settings.timing, settings.delivery),
-            store,
-            settings,
             last_body_existed: AtomicBool::new(false),
             damaged: DamageMarks::default(),
+            locks: BodyLocks::default(),
+        });
+        Self {
+            store,
+            settings,
+            shared,
+            waits: None,
+        }
+    }
+
+    /// Returns a putter for one event that has a timeout. Any such event can be the repeat of a failed one, so it
+    /// waits for a running upload of its body, and then asks whether the store has that.
+    pub(crate) fn for_event(&self, waits: Arc<UploadWaits>) -> Self {
+        Self {
+            store: Arc::clone(&self.store),
+            settings: self.settings,
+            shared: Arc::clone(&self.shared),
+            waits: Some(waits),
+        }
+    }
+
+    /// Sleeps, within the time of the event if there is one.
+    async fn sleep(&self, time: Duration) {
+        let sleep = tokio::time::sleep(time);
+        match &self.waits {
+            Some(waits) => waits.in_time(sleep).await,
+            None => sleep.await,
         }
     }
 
@@ -174,6 +213,14 @@ impl Putter {
         let PutSettings {
             deadline, retry, ..
         } = &self.settings;
+        let _lock = match &self.waits {
+            Some(waits) => {
+                let lock = self.shared.locks.of(body.claim());
+                Some(waits.in_time(lock.lock_owned()).await)
+            }
+            None => None,
+        };
+
         let started = Stopwatch::start();
         let mut failures = 0;
         let mut attempt = PutAttempt {
@@ -203,7 +250,7 @@ impl Putter {
                 )));
             }
             telemetry::retried("put", &fault, failures);
-            tokio::time::sleep(wait).await;
+            self.sleep(wait).await;
         }
     }
 
@@ -214,7 +261,7 @@ impl Putter {
             .head(&claim.key())
             .await
             .is_ok_and(|meta| meta.size == claim.stored_length())
-            && !self.damaged.has(&self.store, claim).await
+            && !self.shared.damaged.has(&self.store, claim).await
     }
 
     /// Returns whether the store as a whole has failed, and not only the put of one body. A full
@@ -237,7 +284,8 @@ impl Putter {
         attempt.own_write = OwnWrite::Untouched;
         // A HEAD request first saves the upload of a body that is large, or likely to exist.
         let sends_head_first = attempt.body.claim().stored_length() >= limits::LOOK_FIRST_BYTES
-            || self.last_body_existed.load(Ordering::Relaxed);
+            || self.waits.is_some()
+            || self.shared.last_body_existed.load(Ordering::Relaxed);
         let mut object = if sends_head_first {
             self.head(attempt.body).await?
         } else {
@@ -254,9 +302,10 @@ impl Putter {
             let Some((at, meta)) = object.take() else {
                 return Ok(None);
             };
-            let rules = self.retention.now(&self.store).await?;
+            let rules = self.shared.retention.now(&self.store).await?;
             if self.ensure_reliable(&meta, &rules, attempt).await? {
-                self.last_body_existed
+                self.shared
+                    .last_body_existed
                     .store(attempt.put != PutOutcome::Written, Ordering::Relaxed);
                 return Ok(Some(PutReceipt {
                     put: attempt.put,
@@ -310,12 +359,12 @@ impl Putter {
         let claim = attempt.body.claim();
         // An object that this putter has just written is not damaged.
         let is_damaged = matches!(attempt.own_write, OwnWrite::Untouched)
-            && self.damaged.has(&self.store, claim).await;
+            && self.shared.damaged.has(&self.store, claim).await;
         if is_damaged || (meta.size != claim.stored_length() && !self.is_intact(claim).await?) {
             telemetry::body_repaired(&claim.key(), meta.size, claim.stored_length());
             self.write(attempt.body, PutMode::Overwrite).await?;
             if is_damaged {
-                self.damaged.remove(&self.store, claim).await;
+                self.shared.damaged.remove(&self.store, claim).await;
             }
             attempt.own_write = OwnWrite::Rewrote;
             attempt.put = PutOutcome::Repaired;
@@ -331,7 +380,7 @@ impl Putter {
         }
 
         let checked_at = Moment::now();
-        let now = self.clock.now().await?;
+        let now = self.shared.clock.now().await?;
         let modified = Timestamp::from_millis(meta.last_modified.timestamp_millis());
         let age = now.since(modified);
         // The clock of the store was ahead when it wrote the object. Its age stays 0 until then.
@@ -360,7 +409,7 @@ impl Putter {
         // the request can no longer take effect, then check that the body is still there.
         let settle = rules.settle.saturating_add(RESOLUTION);
         if rules.settle > Duration::ZERO && age < settle {
-            tokio::time::sleep(settle.saturating_sub(age)).await;
+            self.sleep(settle.saturating_sub(age)).await;
             return Ok(false);
         }
         Ok(true)
