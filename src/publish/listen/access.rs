@@ -40,6 +40,15 @@ impl ListenAccess {
         Ok(Self::Token(Digest::of(token)))
     }
 
+    /// Returns the access for the first line of a text that is not empty, and that for each further one.
+    pub(super) fn of_lines(text: &[u8]) -> Result<(Self, Vec<Self>), Fault> {
+        let mut lines = text
+            .split(|byte| *byte == b'\n')
+            .filter(|line| !line.trim_ascii().is_empty());
+        let first = Self::token(lines.next().unwrap_or_default())?;
+        Ok((first, lines.map(Self::token).collect::<Result<_, _>>()?))
+    }
+
     pub(super) fn check_address(self, address: SocketAddr) -> Result<(), Fault> {
         if matches!(self, Self::ThisMachine) && !address.ip().is_loopback() {
             return Err(Fault::configuration(format!(

@@ -3,10 +3,14 @@
 //! No caller waits here for room that another one holds, so a slow one cannot starve the others. A small body is
 //! received into memory while its share has room. Each other body goes into a file, and takes room only for the bytes
 //! that have come. It waits for memory in the feed, when it is whole.
+//!
+//! A compressed body is received in the same way, and then decoded twice: to learn its length, and into room of that
+//! length. So one that exceeds the limit takes neither memory nor the spool.
 
-use std::io;
+use std::io::{self, Read as _};
 
 use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
 use geoclaim_common::{Budget, Fault, Spool, budget::Reservation, task::blocking};
 use geoclaim_producer::{PublishSettings, publish::feed::FeedContent};
 use http_body_util::BodyExt as _;
@@ -20,10 +24,20 @@ use super::refusal::RequestRefusal;
 /// Room that a file takes from the spool at a time, in bytes.
 const FILE_STEP_BYTES: u64 = 256 << 10;
 
+/// The `Content-Encoding` of a body.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BodyEncoding {
+    Plain,
+    Gzip,
+}
+
 /// Room for the bodies of all open requests.
+#[derive(Clone)]
 pub(super) struct BodyReceiver {
     memory: Budget,
     files: Budget,
+    /// For the compressed files that are being decoded, whose pages are in memory meanwhile.
+    decoding: Budget,
     spool: Spool,
     /// Most bytes of a body in memory.
     small_bytes: u64,
@@ -62,22 +76,86 @@ impl BodyReceiver {
         Self {
             memory: Budget::new(settings.in_flight_bytes / 4),
             files: Budget::new(settings.spool.max_bytes.max(largest_file)),
+            decoding: Budget::new(settings.in_flight_bytes / 4),
             spool: settings.spool.clone(),
             small_bytes: settings.inline_limit_bytes as u64,
             max_bytes: settings.body_bytes,
         }
     }
 
-    /// Receives a whole body: into memory if it is small and there is room, and otherwise into a
-    /// file. Refuses one that exceeds the limit.
-    pub(super) async fn receive(&self, body: &mut Incoming) -> Result<FeedContent, RequestRefusal> {
+    /// Receives and decodes a whole body. Refuses one that exceeds the limit, before or after decoding.
+    pub(super) async fn receive(
+        &self,
+        body: &mut Incoming,
+        encoding: BodyEncoding,
+    ) -> Result<FeedContent, RequestRefusal> {
+        let (compressed, share) = match (encoding, self.receive_as_sent(body).await?) {
+            (BodyEncoding::Gzip, FeedContent::Body(bytes)) => (bytes, None),
+            (BodyEncoding::Gzip, FeedContent::Spooled(bytes)) => {
+                let share = self.decoding.take(bytes.len() as u64).await;
+                (bytes, Some(share))
+            }
+            (_, content) => return Ok(content),
+        };
+
+        let receiver = self.clone();
+        on_disk(move || {
+            let _share = share;
+            Ok(receiver.decode(&compressed))
+        })
+        .await?
+    }
+
+    /// Decodes gzip into memory or into a file, as if the result had been sent. Blocks.
+    fn decode(&self, compressed: &[u8]) -> Result<FeedContent, RequestRefusal> {
+        let damaged = |error| {
+            RequestRefusal::bad_request(format!(
+                "cannot decode the body as gzip: {error}; hint: send it whole, or leave out the header Content-Encoding"
+            ))
+        };
+        let decoder = || MultiGzDecoder::new(compressed).take(self.max_bytes.saturating_add(1));
+        let length = io::copy(&mut decoder(), &mut io::sink()).map_err(damaged)?;
+        check_length(length, self.max_bytes)?;
+
+        if length <= self.small_bytes
+            && let Some(share) = self.memory.try_take(length)
+        {
+            let mut text = Vec::with_capacity(length as usize);
+            decoder().read_to_end(&mut text).map_err(damaged)?;
+            let bytes = ReceivedBody::holding(text.into(), vec![share]);
+            return Ok(FeedContent::Body(bytes));
+        }
+
+        let room = self.room_in_spool(length.max(FILE_STEP_BYTES))?;
+        let spooled = self.spool.begin().and_then(|mut file| {
+            io::copy(&mut decoder(), &mut file)?;
+            file.finish()
+        });
+        let bytes = spooled.map_err(|error| RequestRefusal::unavailable(error.to_string()))?;
+        Ok(FeedContent::Spooled(ReceivedBody::holding(
+            bytes,
+            vec![room],
+        )))
+    }
+
+    /// Does not wait, because bodies that waited with a part of the room could all wait for each other.
+    fn room_in_spool(&self, bytes: u64) -> Result<Reservation, RequestRefusal> {
+        self.files.try_take(bytes).ok_or_else(|| {
+            RequestRefusal::unavailable(
+                "cannot receive the body: the spool is full; hint: repeat the request",
+            )
+        })
+    }
+
+    /// Receives a whole body: into memory if it is small and there is room, and otherwise into a file.
+    async fn receive_as_sent(&self, body: &mut Incoming) -> Result<FeedContent, RequestRefusal> {
         let declared = body.size_hint().exact();
         let mut body = LimitedBody {
             body,
             length: 0,
             max_bytes: self.max_bytes,
         };
-        body.check_length(declared.unwrap_or_default())?;
+        check_length(declared.unwrap_or_default(), self.max_bytes)?;
 
         let expected = declared.unwrap_or(self.small_bytes);
         let mut start = Vec::new();
@@ -109,12 +187,7 @@ impl BodyReceiver {
         let mut next_piece = Some(start);
         while let Some(piece) = next_piece {
             while (room.len() as u64) < body.length.div_ceil(FILE_STEP_BYTES) {
-                // Bodies that waited here with a part of the room could all wait for each other.
-                room.push(self.files.try_take(FILE_STEP_BYTES).ok_or_else(|| {
-                    RequestRefusal::unavailable(
-                        "cannot receive the body: the spool is full; hint: repeat the request",
-                    )
-                })?);
+                room.push(self.room_in_spool(FILE_STEP_BYTES)?);
             }
             file = on_disk(move || file.write(&piece).map(|()| file)).await?;
             next_piece = body.next_piece().await?;
@@ -139,20 +212,19 @@ impl LimitedBody<'_> {
         // The other kind of a frame has trailers.
         let piece = frame.into_data().unwrap_or_default();
         self.length += piece.len() as u64;
-        self.check_length(self.length)?;
+        check_length(self.length, self.max_bytes)?;
         Ok(Some(piece))
     }
+}
 
-    fn check_length(&self, length: u64) -> Result<(), RequestRefusal> {
-        if length <= self.max_bytes {
-            return Ok(());
-        }
-        let detail = format!(
-            "cannot receive the body: it has more than {} bytes; hint: raise --max-body of the listener",
-            self.max_bytes
-        );
-        Err(RequestRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, detail))
+fn check_length(length: u64, max_bytes: u64) -> Result<(), RequestRefusal> {
+    if length <= max_bytes {
+        return Ok(());
     }
+    let detail = format!(
+        "cannot receive the body: it has more than {max_bytes} bytes; hint: raise --max-body of the listener"
+    );
+    Err(RequestRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, detail))
 }
 
 /// Uses the spool on a thread that may block, so that a slow disk delays no small body.

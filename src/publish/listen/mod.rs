@@ -2,16 +2,20 @@
 //!
 //! The listener adds no queue, order or retry. `access.rs` says who may call, `request.rs` reads the event from the
 //! head of a request, `body.rs` receives its feature, and `refusal.rs` writes each response other than 204.
+//! `log.rs` logs those, and `leaving.rs` sees to it that this also happens if the caller has left.
 
 mod access;
 mod body;
+mod leaving;
+mod log;
 mod refusal;
 mod request;
 
 use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry::metrics::PUBLISHED};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
+use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_producer::{PublishSettings, publish::feed::FeedContent};
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
@@ -33,6 +37,8 @@ use tokio::{
 use super::FeedSender;
 pub use access::ListenAccess;
 use body::BodyReceiver;
+use leaving::{ReceiptWait, UnqueuedEvent};
+use log::RefusalLog;
 use refusal::RequestRefusal;
 use request::RequestedEvent;
 
@@ -42,8 +48,12 @@ const MAX_CONNECTIONS: usize = 4_096;
 /// Maximum size of the buffer of a connection, in bytes. It must hold the head of a request.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Longest wait for the head of the next request, unless the timeout is shorter.
-const LONGEST_IDLE: Duration = Duration::from_secs(60);
+/// Shortest wait for the head of the next request. Load balancers keep an idle connection for 60 s, and answer 502
+/// if it closes just as they use it.
+const SHORTEST_IDLE: Duration = Duration::from_secs(75);
+
+/// Longest such wait. Between both, it is three times the timeout.
+const LONGEST_IDLE: Duration = Duration::from_secs(3_600);
 
 /// Time for which the rest of a refused body is discarded. Many clients read no response before they have sent all.
 const DISCARD_TIME: Duration = Duration::from_secs(10);
@@ -60,6 +70,7 @@ pub struct FeedListener {
     socket: TcpListener,
     address: SocketAddr,
     access: ListenAccess,
+    other_tokens: Vec<ListenAccess>,
     with_options: fn(&str) -> String,
 }
 
@@ -67,9 +78,14 @@ pub struct FeedListener {
 struct FeedService {
     feed: FeedSender,
     access: ListenAccess,
+    other_tokens: Vec<ListenAccess>,
     with_options: fn(&str) -> String,
     bodies: BodyReceiver,
+    crs: BodyCrs,
     timeout: Duration,
+    log: Arc<RefusalLog>,
+    /// Changes at a stop. Its sender thereby also sees when nothing uses the service any more.
+    stopped: watch::Receiver<()>,
 }
 
 impl FeedListener {
@@ -94,7 +110,25 @@ impl FeedListener {
             address: socket.local_addr().map_err(cannot)?,
             socket,
             access,
+            other_tokens: Vec::new(),
             with_options,
+        })
+    }
+
+    /// Opens the port like [`bind`](Self::bind), for the callers that send one of the tokens. Each line of `tokens`
+    /// that is not empty is one.
+    ///
+    /// # Errors
+    /// The errors of [`bind`](Self::bind) and of [`ListenAccess::token`].
+    pub async fn bind_with_tokens(
+        address: SocketAddr,
+        tokens: &[u8],
+        with_options: fn(&str) -> String,
+    ) -> Result<Self, Fault> {
+        let (access, other_tokens) = ListenAccess::of_lines(tokens)?;
+        Ok(Self {
+            other_tokens,
+            ..Self::bind(address, access, with_options).await?
         })
     }
 
@@ -112,34 +146,45 @@ impl FeedListener {
         event_timeout: Duration,
         shutdown: impl Future<Output = ()>,
     ) {
+        let (running, stopped) = watch::channel(());
+        let log = Arc::new(RefusalLog::default());
         let service = Arc::new(FeedService {
             feed,
             access: self.access,
+            other_tokens: self.other_tokens,
             with_options: self.with_options,
             bodies: BodyReceiver::new(settings),
+            crs: settings.measure.scan.crs,
             timeout: event_timeout,
+            log: Arc::clone(&log),
+            stopped,
         });
-        let (running, stopped) = watch::channel(());
+        let mut summaries = pin!(log.summarise_regularly());
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
         loop {
             tokio::select! {
                 () = &mut shutdown => break,
                 () = service.feed.closed() => break,
+                () = &mut summaries => {}
                 Some(_) = connections.join_next() => {}
                 accepted = self.socket.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                     Ok((stream, _)) => {
-                        connections.spawn(Arc::clone(&service).serve_connection(stream, stopped.clone()));
+                        connections.spawn(Arc::clone(&service).serve_connection(stream));
                     }
                     Err(_) => tokio::time::sleep(AFTER_ERROR).await,
                 },
             }
         }
 
-        // Closing the socket refuses new callers, and dropping the sender stops each connection.
-        drop((self.socket, running));
-        let all_closed = async { while connections.join_next().await.is_some() {} };
-        let _ = timeout(event_timeout.saturating_add(2 * RESPONSE_TIME), all_closed).await;
+        // Closing the socket refuses new callers. The connections and the waits for receipts hold the service.
+        drop((self.socket, service));
+        running.send_replace(());
+        tokio::select! {
+            _ = timeout(event_timeout.saturating_add(2 * RESPONSE_TIME), running.closed()) => {}
+            () = summaries => {}
+        }
+        log.summarise();
     }
 }
 
@@ -148,17 +193,15 @@ impl FeedService {
     ///
     /// Hyper drops a request when its caller closes the connection. So one that its caller has given up does not
     /// enter the feed after the next change of its feature.
-    async fn serve_connection(
-        self: Arc<Self>,
-        stream: TcpStream,
-        mut stopped: watch::Receiver<()>,
-    ) {
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
+        let mut stopped = self.stopped.clone();
         let has_request = Notify::new();
         let service = service_fn(async |request| {
             has_request.notify_one();
             Ok::<_, Infallible>(self.respond(request).await)
         });
-        let idle_time = self.timeout.min(LONGEST_IDLE);
+        let idle_time = self.timeout.saturating_mul(3);
+        let idle_time = idle_time.clamp(SHORTEST_IDLE, LONGEST_IDLE);
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -186,7 +229,7 @@ impl FeedService {
     }
 
     /// Publishes the event of a request. Responds with 204 once it is durable, or with the refusal.
-    async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn respond(self: &Arc<Self>, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let (head, mut body) = request.into_parts();
         let Err(refusal) = self.publish(&head, &mut body).await else {
             let mut response = Response::default();
@@ -206,28 +249,31 @@ impl FeedService {
     }
 
     /// Returns when the event of a request is durable. Logs and counts a refusal.
-    async fn publish(&self, head: &Parts, body: &mut Incoming) -> Result<(), RequestRefusal> {
+    async fn publish(
+        self: &Arc<Self>,
+        head: &Parts,
+        body: &mut Incoming,
+    ) -> Result<(), RequestRefusal> {
         let arrived = Stopwatch::start();
+        let log = &*self.log;
         let event = self
-            .access
-            .check(&head.headers)
-            .and_then(|()| RequestedEvent::of(head))
-            .inspect_err(|refusal| report(refusal, None))?;
-        let id = &event.feature_id;
+            .check_access(head)
+            .and_then(|()| RequestedEvent::of(head, self.crs))
+            .inspect_err(|refusal| log.report(refusal, None))?;
 
         // The feed gets only a whole body, so a caller that disconnects has published all or nothing.
-        let received = timeout(self.timeout, self.bodies.receive(body))
+        let received = timeout(self.timeout, self.bodies.receive(body, event.encoding))
             .await
             .unwrap_or_else(|_| Err(RequestRefusal::too_slow(self.timeout)))
-            .inspect_err(|refusal| report(refusal, Some(id)))?;
+            .inspect_err(|refusal| log.report(refusal, Some(&event)))?;
         let content = if event.is_deletion {
-            FeedContent::Deletion(id.clone())
+            FeedContent::Deletion(event.feature_id.clone())
         } else {
             received
         };
 
-        let mut metadata = event.metadata;
-        metadata.feature_id = Some(id.clone());
+        let mut metadata = event.metadata.clone();
+        metadata.feature_id = Some(event.feature_id.clone());
 
         // In a full feed, an event can wait behind one whose request has begun later, and so has more time.
         let time_left = || {
@@ -235,14 +281,33 @@ impl FeedService {
             remaining.saturating_add(RESPONSE_TIME)
         };
         let feed = self.feed.since(arrived);
-        let receipt = self
+        let mut unqueued = UnqueuedEvent {
+            log,
+            event: Some(&event),
+        };
+        let queued = self
             .within(time_left(), feed.queue(content, metadata))
-            .await
-            .inspect_err(|refusal| report(refusal, Some(id)))?;
+            .await;
+        unqueued.event = None;
+        drop(unqueued);
+        let receipt = queued.inspect_err(|refusal| log.report(refusal, Some(&event)))?;
+
         // From here on, the feed counts the event.
-        self.within(time_left(), receipt.durable())
-            .await
-            .inspect_err(|refusal| refusal.log(Some(id)))
+        let service = Arc::clone(self);
+        let time = time_left();
+        let wait = async move {
+            let result = service.within(time, receipt.durable()).await;
+            result.inspect_err(|refusal| service.log.log(refusal, Some(&event)))
+        };
+        ReceiptWait(Some(Box::pin(wait))).finish().await
+    }
+
+    fn check_access(&self, head: &Parts) -> Result<(), RequestRefusal> {
+        let is_accepted = |token: &ListenAccess| token.check(&head.headers).is_ok();
+        if self.other_tokens.iter().any(is_accepted) {
+            return Ok(());
+        }
+        self.access.check(&head.headers)
     }
 
     /// Waits for a step of the feed, and turns its fault into a response.
@@ -269,15 +334,4 @@ impl FeedService {
         }
         Err(RequestRefusal::unavailable(detail))
     }
-}
-
-/// Logs and counts an event that has not reached the feed.
-fn report(refusal: &RequestRefusal, feature_id: Option<&str>) {
-    let outcome = if refusal.status.is_server_error() {
-        "failed"
-    } else {
-        "rejected"
-    };
-    metrics::counter!(PUBLISHED, "outcome" => outcome).increment(1);
-    refusal.log(feature_id);
 }

@@ -13,7 +13,7 @@ use hyper::{
 #[derive(Debug)]
 pub(super) struct RequestRefusal {
     pub(super) status: StatusCode,
-    detail: String,
+    pub(super) detail: String,
     /// Methods of the path, if the request has another one.
     allowed: Option<&'static str>,
 }
@@ -48,11 +48,6 @@ impl RequestRefusal {
             allowed: Some(allowed),
             ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail)
         }
-    }
-
-    pub(super) fn log(&self, feature_id: Option<&str>) {
-        let status = self.status.as_u16();
-        tracing::warn!(target: "geoclaim::stream::publish::listen", status, feature_id, "{}", self.detail);
     }
 
     pub(super) fn response(&self) -> Response<Full<Bytes>> {

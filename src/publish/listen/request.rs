@@ -1,9 +1,11 @@
 //! Reads an event from the method, the path and the headers of a request.
 
 use geoclaim_common::{Clock as _, Digest, clock::SystemClock, envelope::check_id, limits};
+use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_producer::{
     EventMetadata,
     event_time::{read_time, read_version},
+    publish::feed::plumbing::trace_headers,
 };
 use hyper::{
     HeaderMap, Method, StatusCode,
@@ -12,18 +14,28 @@ use hyper::{
 };
 use percent_encoding::percent_decode;
 
-use super::refusal::RequestRefusal;
+use super::{body::BodyEncoding, refusal::RequestRefusal};
+
+/// Headers that would change the meaning of a request, and that the listener cannot honour.
+const REFUSED_HEADERS: [&str; 4] = [
+    "If-Match",
+    "If-None-Match",
+    "If-Unmodified-Since",
+    "Content-Range",
+];
 
 /// What a request says besides its body.
 #[derive(Debug)]
 pub(super) struct RequestedEvent {
     pub(super) feature_id: String,
     pub(super) is_deletion: bool,
+    pub(super) encoding: BodyEncoding,
     pub(super) metadata: EventMetadata,
 }
 
 impl RequestedEvent {
-    pub(super) fn of(head: &Parts) -> Result<Self, RequestRefusal> {
+    /// `crs` is that of the listener's settings.
+    pub(super) fn of(head: &Parts, crs: BodyCrs) -> Result<Self, RequestRefusal> {
         let (feature_id, is_deletion) = match head.uri.path().strip_prefix("/features") {
             Some("") if head.method == Method::POST => change_of_cloud_event(&head.headers)?,
             Some("") => return Err(RequestRefusal::wrong_method("POST")),
@@ -40,13 +52,17 @@ impl RequestedEvent {
             limits::FEATURE_ID_BYTES,
         )
         .map_err(|fault| RequestRefusal::bad_request(fault.detail))?;
-        if !is_deletion {
-            check_format(&head.headers)?;
-        }
+        check_honoured(&head.headers, crs)?;
+        let encoding = if is_deletion {
+            BodyEncoding::Plain
+        } else {
+            encoding_of_json(&head.headers)?
+        };
 
         Ok(Self {
             feature_id,
             is_deletion,
+            encoding,
             metadata: metadata_of(&head.headers)?,
         })
     }
@@ -118,6 +134,12 @@ fn metadata_of(headers: &HeaderMap) -> Result<EventMetadata, RequestRefusal> {
         metadata =
             metadata.occurred_at(read_time(&text).map_err(|cause| invalid("ce-time", cause))?);
     }
+    for name in ["traceparent", "tracestate"] {
+        if let Some(value) = headers.get(name) {
+            let value = value.as_bytes().to_vec().into();
+            trace_headers(&mut metadata).push((name.to_owned(), Some(value)));
+        }
+    }
 
     metadata
         .validate()
@@ -146,21 +168,51 @@ fn decoded(what: &str, encoded: &[u8]) -> Result<String, RequestRefusal> {
     Ok(text.into_owned())
 }
 
-fn check_format(headers: &HeaderMap) -> Result<(), RequestRefusal> {
+/// Refuses a request with a header that the listener cannot honour.
+fn check_honoured(headers: &HeaderMap, crs: BodyCrs) -> Result<(), RequestRefusal> {
+    for name in REFUSED_HEADERS {
+        if headers.contains_key(name) {
+            return Err(RequestRefusal::bad_request(format!(
+                "cannot honour the header {name}: the listener replaces or deletes a whole feature, whatever it was before; hint: leave it out, and order changes with ce-version"
+            )));
+        }
+    }
+
+    // In this header, even EPSG:4326 means another order of the axes than GeoJSON has.
+    let is_projected = matches!(crs, BodyCrs::Epsg(_));
+    for value in headers.get_all("content-crs") {
+        if is_projected || !value.to_str().is_ok_and(is_crs84) {
+            return Err(RequestRefusal::bad_request(
+                "cannot honour the header Content-Crs: only CRS84 is accepted, at a listener without --crs; hint: leave it out, send longitude or easting first, and name another CRS in the member crs or with --crs",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a value is one name of CRS84: a URL, a URN or a short form, with or without brackets.
+fn is_crs84(value: &str) -> bool {
+    let name = value.trim_end_matches(['>', ']']);
+    let code = name.rsplit(['/', ':']).next().unwrap_or_default();
+    code.eq_ignore_ascii_case("CRS84") && !value.contains(',')
+}
+
+/// Returns the encoding of the body. Refuses one that the listener cannot read.
+fn encoding_of_json(headers: &HeaderMap) -> Result<BodyEncoding, RequestRefusal> {
     let media_type = media_type(headers);
     // Unless it is told otherwise, curl names the type of a form.
     let is_json = media_type.ends_with("+json")
         || ["", "application/json", "application/x-www-form-urlencoded"].contains(&&*media_type);
-    let is_plain = headers
-        .get(CONTENT_ENCODING)
-        .is_none_or(|encoding| encoding == "identity");
-    if is_json && is_plain {
-        return Ok(());
+    let encodings = headers.get_all(CONTENT_ENCODING).iter();
+    let encodings: Vec<_> = encodings.map(|value| value.as_bytes()).collect();
+    match &*encodings.join(&b',').to_ascii_lowercase() {
+        b"" | b"identity" if is_json => Ok(BodyEncoding::Plain),
+        b"gzip" | b"x-gzip" if is_json => Ok(BodyEncoding::Gzip),
+        _ => Err(RequestRefusal::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "cannot read the body: it has another type than JSON, or another compression than gzip; hint: send GeoJSON with Content-Type: application/geo+json",
+        )),
     }
-    Err(RequestRefusal::new(
-        StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        "cannot read the body: it has another type than JSON, or is compressed; hint: send plain GeoJSON with Content-Type: application/geo+json",
-    ))
 }
 
 /// Returns the type of the body in lower case, without parameters. It is empty if the request names none.
@@ -182,7 +234,7 @@ mod tests {
             request = request.header(*name, *value);
         }
         let (head, ()) = request.body(()).unwrap().into_parts();
-        RequestedEvent::of(&head).map_err(|refusal| refusal.status.as_u16())
+        RequestedEvent::of(&head, BodyCrs::Wgs84).map_err(|refusal| refusal.status.as_u16())
     }
 
     #[test]
@@ -230,7 +282,7 @@ mod tests {
                 415,
             ),
             ("PUT /features/a", &[("content-type", "text/csv")], 415),
-            ("PUT /features/a", &[("content-encoding", "gzip")], 415),
+            ("PUT /features/a", &[("content-encoding", "br")], 415),
             ("PUT /features/a", &[("ce-id", "")], 400),
             ("PUT /features/a", &[("ce-version", "1.5")], 400),
             (

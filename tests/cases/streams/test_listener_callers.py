@@ -99,23 +99,30 @@ def test_a_request_that_its_caller_has_given_up_does_not_follow_the_next_change(
     assert table_of(program, LOCAL) == by_id(*map(point, names))
 
 
-def test_a_caller_that_reads_no_answers_is_cut_off(program):
+def test_at_full_size_an_idle_connection_outlasts_a_load_balancer_and_is_then_cut_off(program):
+    """So is a caller that reads no answers. They share a test, because each takes more than a minute."""
+
     def ask_for_ever(caller):
         while True:
             caller.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * 1_000)
 
-    with (
-        listening(program, LOCAL, seconds=1) as listener,
-        socket.create_connection(("127.0.0.1", listener.port), timeout=120) as caller,
-        pytest.raises(ConnectionError),
-    ):
-        ask_for_ever(caller)
+    with listening(program, LOCAL, seconds=1) as listener, ThreadPoolExecutor(1) as thread:
+        start = time.monotonic()
+        idle, half = listener.connect(), listener.connect().send(b"PUT /features/a HTTP/1.1\r\nHost: local")
+        used = listener.connect().begin("GET", "/", {})
+        used.answer().is_problem(404)
+        asking = thread.submit(ask_for_ever, listener.connect().socket)
+
+        for call in [used, idle, half]:
+            call.wait_for_close()
+            assert time.monotonic() - start > 65
+        with pytest.raises(ConnectionError):
+            asking.result()
 
 
 def test_a_slow_or_silent_caller_is_cut_off(program):
     with listening(program, LOCAL, seconds=2) as listener:
         start = time.monotonic()
-        idle, half = listener.connect(), listener.connect().send(b"PUT /features/a HTTP/1.1\r\nHost: local")
         used = listener.connect().begin("GET", "/", {})
         used.answer().is_problem(404)
         silent = [listener.connect().begin("PUT", "/features/a", {"Content-Length": length}) for length in [100, 100_000_000]]
@@ -125,9 +132,8 @@ def test_a_slow_or_silent_caller_is_cut_off(program):
         assert time.monotonic() - start >= 2
         for call in [slow, *silent]:
             call.answer().is_problem(408)
-        for call in [idle, half, used]:
-            call.wait_for_close()
         listener.put_until_durable(point("b"), "next")
+        assert not used.has_news() or time.monotonic() - start > 60, "an idle connection has more time than a request"
     assert table_of(program, LOCAL) == by_id(point("b"))
 
 

@@ -16,6 +16,8 @@ TOKEN = "hush4711"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
 OPEN_RING = point("ring") | {"geometry": {"type": "Polygon", "coordinates": [[[0, 0], [1, 0], [1, 1], [0, 1]]]}}
 BERN = (2_600_000, 1_200_000)
+CRS84 = "<http://www.opengis.net/def/crs/OGC/1.3/CRS84>"
+EPSG_4326 = "<http://www.opengis.net/def/crs/EPSG/0/4326>"
 # A body takes one of two ways into the listener.
 SIZES = pytest.mark.parametrize("size", [10, 300_000], ids=["memory", "spool"])
 
@@ -148,7 +150,8 @@ def test_a_bad_request_gets_its_status_and_publishes_nothing(program, listener):
         (405, "DELETE", "/features", {}),
         (415, "PUT", "/features/a", {"Content-Type": "text/plain"}),
         (415, "PUT", "/features/a", {"Content-Type": "multipart/form-data; boundary=a"}),
-        (415, "PUT", "/features/a", {"Content-Encoding": "gzip"}),
+        (415, "PUT", "/features/a", {"Content-Encoding": "br"}),
+        (415, "PUT", "/features/a", {"Content-Encoding": "gzip, gzip"}),
         (415, "POST", "/features", {"Content-Type": "application/cloudevents+json; charset=utf-8"}),
         (415, "POST", "/features", {"Content-Type": "application/cloudevents-batch+json"}),
     ]
@@ -167,6 +170,29 @@ def test_a_bad_request_gets_its_status_and_publishes_nothing(program, listener):
     twice = listener.connect().send(b"DELETE /features/a HTTP/1.1\r\nHost: localhost\r\nce-id: 1\r\nce-id: 2\r\n\r\n")
     twice.answer().is_problem(400, "ce-id")
     assert table_of(program, LOCAL) == by_id(point("a"))
+
+
+def test_a_header_that_the_listener_cannot_honour_is_refused(program, listener):
+    headers = [("If-Match", '"1"'), ("If-None-Match", "*"), ("If-Unmodified-Since", "Mon, 06 May 2024 07:08:09 GMT")]
+    headers += [("Content-Range", "bytes 0-9/100"), ("Content-Crs", EPSG_4326), ("Content-Crs", f"{EPSG_4326}, {CRS84}")]
+    listener.put(point("a")).is_durable()
+
+    for name, value in headers:
+        listener.put(point("a", step="refused"), {name: value}).is_problem(400, name)
+        listener.post("upsert", "a", point("a", step="refused"), {name: value}).is_problem(400, name)
+        listener.delete("a", {name: value}).is_problem(400, name)
+    assert table_of(program, LOCAL) == by_id(point("a"))
+
+
+def test_content_crs_can_name_crs84_unless_the_listener_has_another_crs(program):
+    names = [CRS84, "http://www.opengis.net/def/crs/OGC/0/CRS84", "urn:ogc:def:crs:OGC:1.3:CRS84", "[OGC:CRS84]"]
+    with listening(program, LOCAL) as listener:
+        for name in names:
+            listener.put(point(name), {"Content-Crs": name}).is_durable()
+    with listening(program, LOCAL, "--crs=EPSG:2056") as listener:
+        for name in [CRS84, "<http://www.opengis.net/def/crs/EPSG/0/2056>"]:
+            listener.put(point("bern", *BERN), {"Content-Crs": name}).is_problem(400, "Content-Crs")
+    assert table_of(program, LOCAL) == by_id(*map(point, names))
 
 
 def test_each_type_of_json_is_accepted_on_one_connection_also_after_a_refusal(program, listener):
@@ -355,6 +381,20 @@ def test_only_the_token_lets_a_caller_in_and_no_output_has_it(program, source):
     texts = [f"{it.headers}{it.body}" for it in answers] + [it.said + it.printed for it in runs]
     texts += [it.read_bytes().decode("latin-1") for it in Path("feed").rglob("*") if it.is_file()]
     assert [text for text in texts if TOKEN[:-1] in text] == []
+
+
+def test_each_line_of_the_token_file_is_a_token(program):
+    Path("tokens").write_bytes(b"\nold\r\n \r\n new \nnewest")
+    with listening(program, LOCAL, "--listen-token-file=tokens") as listener:
+        for token in ["old", "new", "newest"]:
+            listener.put(point(token), {"Authorization": f"Bearer {token}"}).is_durable()
+            listener.put(point("page"), {"Authorization": f"Bearer {token}", "Origin": "null"}).is_problem(403)
+        for token in ["", "other", "old new"]:
+            listener.put(point("refused"), {"Authorization": f"Bearer {token}"}).is_problem(401)
+    assert table_of(program, LOCAL) == by_id(point("old"), point("new"), point("newest"))
+
+    Path("tokens").write_text("old\ntwo words\n")
+    assert "words" not in program.run("publish", "--listen=0", LOCAL, "--listen-token-file=tokens", code=2).says("token").said
 
 
 def test_a_token_in_the_settings_file_is_refused_and_not_shown(program):

@@ -30,8 +30,8 @@ pub(super) struct ListenArgs {
     /// Time for a request, with its upload and all waits. It then gets 503, or 408 if its body has not arrived
     #[arg(long, value_name = "TIME", value_parser = parse_timeout, default_value = short_duration(PublishJob::EVENT_TIMEOUT))]
     listen_timeout: Duration,
-    /// File with the token that callers send as Authorization: Bearer TOKEN. It can also be in
-    /// GEOCLAIM_LISTEN_TOKEN
+    /// File with the tokens that callers send as Authorization: Bearer TOKEN, one on each line. They
+    /// can also be in GEOCLAIM_LISTEN_TOKEN
     #[arg(long, value_name = "FILE", env = "GEOCLAIM_LISTEN_TOKEN_FILE")]
     listen_token_file: Option<PathBuf>,
     /// Without a token, accept all callers that reach the address, also from other machines
@@ -67,7 +67,7 @@ impl ListenArgs {
         raise_open_files_limit();
         let (job, feed) = connection.feed();
         let listener = OpenListener {
-            listener: FeedListener::bind(address, self.access()?, with_options).await?,
+            listener: self.bind(address).await?,
             feed,
             timeout: self.listen_timeout,
         };
@@ -76,8 +76,8 @@ impl ListenArgs {
         Ok((job.on_problem(|_| {}), listener))
     }
 
-    fn access(&self) -> Result<ListenAccess, Failure> {
-        let token = match (&self.listen_token_file, env::var_os(LISTEN_TOKEN)) {
+    async fn bind(&self, address: SocketAddr) -> Result<FeedListener, Failure> {
+        let tokens = match (&self.listen_token_file, env::var_os(LISTEN_TOKEN)) {
             // The message does not name the file, because the user may have given the token in its place.
             (Some(file), _) => std::fs::read(file).map_err(|error| {
                 Failure::misuse(format!(
@@ -85,10 +85,16 @@ impl ListenArgs {
                 ))
             })?,
             (None, Some(token)) => token.into_encoded_bytes(),
-            (None, None) if self.listen_without_token => return Ok(ListenAccess::Anyone),
-            (None, None) => return Ok(ListenAccess::ThisMachine),
+            (None, None) => {
+                let access = if self.listen_without_token {
+                    ListenAccess::Anyone
+                } else {
+                    ListenAccess::ThisMachine
+                };
+                return Ok(FeedListener::bind(address, access, with_options).await?);
+            }
         };
-        Ok(ListenAccess::token(&token)?)
+        Ok(FeedListener::bind_with_tokens(address, &tokens, with_options).await?)
     }
 }
 
