@@ -47,8 +47,8 @@ x-consumer: &consumer
     GEOCLAIM_METRICS: 0.0.0.0:9464
     PGPASSWORD: geoclaim
   restart: unless-stopped
-  # Time to finish records in flight and to commit.
-  stop_grace_period: 1m
+  # Time to finish records in flight, to wait out the timeout of a sink http://…, and to commit.
+  stop_grace_period: 100s
 
 services:
   redpanda:

@@ -19,8 +19,8 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9464"
     spec:
-      # A consumer finishes the events in flight within 20 seconds, and then commits.
-      terminationGracePeriodSeconds: 60
+      # A consumer stops within 30 seconds. A sink http://… can add twice its sink-timeout, by default a minute.
+      terminationGracePeriodSeconds: 100
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

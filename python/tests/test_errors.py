@@ -95,6 +95,21 @@ def test_a_damaged_body_is_logged_and_raised_with_the_other_features(
         topic.consume("a.gpkg", until_end=True)
 
 
+def test_a_handler_is_complete_once_a_later_change_has_replaced_its_dead_letter(
+    topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame
+) -> None:
+    parcels.loc[3, "owner"] = "x" * 300_000
+    topic.publish(parcels, id="parcel_id")
+    (body,) = (path for path in Path("data/bodies/geom").rglob("*") if path.is_file())
+    body.write_bytes(body.read_bytes().replace(b"xx", b"yy"))
+    parcels.loc[3, "owner"] = "x"
+    topic.publish(parcels, id="parcel_id")
+
+    consumed = topic.consume("stdout:", group="lines", until_end=True)
+
+    assert consumed.dead_lettered == 1
+
+
 def test_a_live_loop_shows_its_gap_while_it_lasts(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
     parcels.loc[3, "owner"] = "x" * 300_000
     topic.publish(parcels, id="parcel_id")

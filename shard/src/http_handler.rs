@@ -1,9 +1,12 @@
 //! The handler that posts each change to a service, as a CloudEvent in the binary mode of the HTTP binding.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use geoclaim_common::{Fault, Setting, Spool, store::WebReceiver};
-use geoclaim_consumer::sink::{CallEnd, Change, ChangeKind, HandlerCalls, lines::feature_text};
+use geoclaim_consumer::sink::{CallEnd, Change, ChangeKind, lines::feature_text};
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::handler::{ChangeCall, HandlerSink, convert};
@@ -14,22 +17,8 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b'+');
 pub(crate) struct HttpHandler {
     pub(crate) receiver: WebReceiver,
     pub(crate) topic: String,
-}
-
-/// A request that leaves its feature in doubt when it is dropped, so also after a cancellation.
-struct OpenRequest<'a> {
-    calls: &'a HandlerCalls,
-    feature_id: &'a str,
-    timeout: CallEnd,
-    may_still_run: bool,
-}
-
-impl Drop for OpenRequest<'_> {
-    fn drop(&mut self) {
-        if self.may_still_run {
-            self.calls.add_doubt(self.feature_id, self.timeout);
-        }
-    }
+    /// The end of the last request in doubt that the log has named.
+    pub(crate) logged_doubt: Mutex<Option<CallEnd>>,
 }
 
 #[async_trait]
@@ -39,31 +28,41 @@ impl ChangeCall for HttpHandler {
         self.receiver.await_pause().await?;
 
         let feature_id = change.feature_id.as_str();
-        // If this future is dropped during the request, the guard marks the feature as in doubt.
-        let mut request = OpenRequest {
-            calls: &sink.calls,
-            feature_id,
-            timeout: CallEnd::after(self.receiver.timeout()),
-            may_still_run: true,
-        };
+        let earlier_doubt = sink.calls.doubt_of(feature_id);
+        let timeout = CallEnd::after(self.receiver.timeout());
+        // A request is in doubt until its answer says otherwise, so also if this future is dropped.
+        sink.calls.add_doubt(feature_id, timeout);
         let outcome = self
             .receiver
             .post(headers_of(change, &self.topic), body)
             .await;
-        request.may_still_run = outcome.as_ref().is_err_and(|failure| failure.may_still_run);
 
-        let fault = match outcome {
-            Ok(()) => return Ok(()),
-            Err(failure) => failure.fault,
-        };
-        if request.may_still_run && sink.calls.doubt_of(feature_id).is_none() {
+        match &outcome {
+            Err(failure) if failure.may_still_run => {
+                self.warn_of_doubt(feature_id, &failure.fault, timeout);
+            }
+            _ => {
+                let end = earlier_doubt.unwrap_or(CallEnd::after(Duration::ZERO));
+                sink.calls.add_doubt(feature_id, end);
+            }
+        }
+        outcome.map_err(|failure| failure.fault)
+    }
+}
+
+impl HttpHandler {
+    /// Logs a request in doubt, unless the one that was logged last still is. A proxy whose service is
+    /// away leaves each request in doubt.
+    fn warn_of_doubt(&self, feature_id: &str, fault: &Fault, timeout: CallEnd) {
+        let mut logged_doubt = self.logged_doubt.lock();
+        if logged_doubt.is_none_or(|end| !end.is_ahead()) {
+            *logged_doubt = Some(timeout);
             tracing::warn!(
                 detail = fault.one_line(),
                 "a request for the feature {feature_id:?} may still run; its next change and the end of the job wait for the timeout of {:?}",
                 self.receiver.timeout()
             );
         }
-        Err(fault)
     }
 }
 

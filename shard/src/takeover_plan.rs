@@ -70,6 +70,8 @@ pub(super) struct AssignmentFacts {
     pub(super) has_other_selection: bool,
     /// Whether the last change of a feature became a dead letter.
     pub(super) has_failures: bool,
+    /// Whether the member can retry these features beside its records.
+    pub(super) can_retry: bool,
 }
 
 /// What the output gets from the state before any record. Each case includes those above it.
@@ -101,7 +103,7 @@ pub(super) fn plan(facts: &AssignmentFacts) -> TakeoverPlan {
     match unread.into_iter().chain(facts.missed_from).min() {
         Some(from) => TakeoverPlan::ResyncFrom(from),
         None if facts.has_other_selection => TakeoverPlan::ResyncSelection,
-        None if facts.has_failures => TakeoverPlan::ResyncFailures,
+        None if facts.has_failures && !facts.can_retry => TakeoverPlan::ResyncFailures,
         None => TakeoverPlan::Continue,
     }
 }
@@ -144,6 +146,25 @@ mod tests {
                 smaller(&mut facts);
                 cause(&mut facts);
                 assert_eq!(plan(&facts), *expected, "{facts:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_retry_replaces_only_the_resync_of_failures() {
+        for (cause, expected) in CAUSES {
+            let mut facts = AssignmentFacts {
+                committed: 40,
+                log: 10..90,
+                has_failures: true,
+                can_retry: true,
+                ..AssignmentFacts::default()
+            };
+            cause(&mut facts);
+            if expected == ResyncFailures {
+                assert_eq!(plan(&facts), Continue);
+            } else {
+                assert_eq!(plan(&facts), expected, "{facts:?}");
             }
         }
     }

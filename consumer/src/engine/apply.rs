@@ -47,6 +47,9 @@ const PRUNE_PAUSE: Duration = Duration::from_secs(60);
 /// Retries of a batch on a full disk, for a job that has an end. By default, they take about ten seconds.
 const FULL_DISK_RETRIES: u32 = 7;
 
+/// Time between two looks at a request in doubt.
+const DOUBT_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Applies changes until the channel closes, each batch in one transaction of the sink.
 ///
 /// Offsets advance only after the transaction.
@@ -337,6 +340,10 @@ async fn apply_part(
                 telemetry::retried_for("apply", Some(&feature_id), &fault, failures);
                 context.counters.in_flight.retry(key, feature_id, fault);
                 tokio::time::sleep(wait).await;
+                // A repeat could begin a new doubt, which the end of the assignment would wait for.
+                while context.ends_in_doubt(&part[0]) {
+                    tokio::time::sleep(DOUBT_INTERVAL).await;
+                }
             }
             FaultAction::DeadLetter | FaultAction::DivideBatch => {
                 context.counters.in_flight.end_retries(key);

@@ -17,6 +17,9 @@ use crate::{
     waits::Awaited,
 };
 
+/// Number of the failed rows of one retry that the log names. The caller logs their sum.
+const NAMED_RETRY_FAILURES: u64 = 5;
+
 impl EngineContext {
     /// Ends a record: counts its outcome and lets its offset advance.
     pub(super) fn end(&self, ticket: RecordTicket, outcome: Outcome) {
@@ -56,6 +59,16 @@ impl EngineContext {
         }
     }
 
+    /// Counts a row that has failed. Returns the number of such rows so far.
+    fn count_row_fault(&self, id: &str, fault: &Fault) -> u64 {
+        let mut faults = self.row_faults.lock();
+        faults.count += 1;
+        faults
+            .first
+            .get_or_insert_with(|| (id.to_owned(), fault.clone()));
+        faults.count
+    }
+
     /// Writes the dead letter of a record, then ends the record.
     ///
     /// # Errors
@@ -88,11 +101,13 @@ impl EngineContext {
         // The feature has its dead letter, and is still listed as failed. This outcome is not counted.
         if self.rows == Some(RowPurpose::Retry) {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-            tracing::warn!(
-                reason = failure.fault.kind.reason(),
-                detail = failure.fault.one_line(),
-                "the retry of the feature {id:?} has failed; the next one follows after a longer pause"
-            );
+            if self.count_row_fault(&id, &failure.fault) <= NAMED_RETRY_FAILURES {
+                tracing::warn!(
+                    reason = failure.fault.kind.reason(),
+                    detail = failure.fault.one_line(),
+                    "the retry of the feature {id:?} has failed; the next one follows after a longer pause"
+                );
+            }
             self.end(ticket, Outcome::Discarded);
             return Ok(());
         }
@@ -105,13 +120,7 @@ impl EngineContext {
 
         if let Some(purpose) = self.rows {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-            {
-                let mut faults = self.row_faults.lock();
-                faults.count += 1;
-                faults
-                    .first
-                    .get_or_insert_with(|| (id.to_string(), failure.fault.clone()));
-            }
+            self.count_row_fault(&id, &failure.fault);
             // A redrive of a letter without a value would delete the feature for everybody.
             if purpose != RowPurpose::Fill || record.value.is_none() {
                 telemetry::feature_left_out(&id, &failure.fault);

@@ -90,6 +90,15 @@ impl EngineContext {
     pub(super) fn is_abandoned(&self, pending: &PendingChange) -> bool {
         pending.in_flight.ticket.is_fenced() || self.has_failed.load(Ordering::Relaxed)
     }
+
+    /// Returns whether the source drains the partition of a change whose last request is in doubt.
+    pub(super) fn ends_in_doubt(&self, pending: &PendingChange) -> bool {
+        let feature_id = &pending.change.feature_id;
+        let calls = self.sink.calls();
+        pending.in_flight.ticket.assignment().is_ending()
+            && !self.is_abandoned(pending)
+            && calls.is_some_and(|calls| calls.doubt_of(feature_id).is_some())
+    }
 }
 
 /// A record in flight, with the data that a dead letter needs.

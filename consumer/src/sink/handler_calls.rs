@@ -1,7 +1,8 @@
 //! The calls of a handler, as all engines and all runs of its job share them.
 //!
-//! A request is *in doubt* if it has ended for the client, but the service may still work on it. It
-//! does not count as a running call, but the next change of its feature waits until its timeout is over.
+//! A request is *in doubt* while the service may work on it: from its start, until its answer rules that
+//! out or its timeout is over. After its end for the client, it does not count as a running call, but
+//! the next change of its feature still waits.
 
 use std::{
     collections::{BTreeMap, HashSet},

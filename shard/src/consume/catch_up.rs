@@ -112,7 +112,8 @@ async fn look(
     }))
 }
 
-/// Waits until the members of a group have passed on a state, for the selection of this one.
+/// Waits until the members of a group have passed on a state, for the selection of this one, and
+/// this one has tried the failed features that it has taken over.
 async fn wait_for_group(
     parts: &JobParts,
     order: &OrderedRun,
@@ -143,6 +144,10 @@ async fn wait_for_group(
                 _ => tokio::time::sleep(BOOKMARK_INTERVAL).await,
             }
         }
+    }
+
+    while order.awaits_retry() {
+        tokio::time::sleep(BOOKMARK_INTERVAL).await;
     }
     Ok(())
 }

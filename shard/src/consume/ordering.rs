@@ -1,6 +1,9 @@
 //! Decides whether a job applies the [ordering rule](crate::order) for its sink, and shows what that finds.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
 
 use geoclaim_common::Fault;
 
@@ -133,7 +136,12 @@ impl JobParts {
             ..self.group_past().await
         };
 
-        let run = OrderedRun::new(self.context.clone(), checkpoints, past, has_state);
+        // A replay has an end too, so no retry follows its takeovers.
+        let context = CopyContext {
+            has_end: self.has_end(),
+            ..self.context.clone()
+        };
+        let run = OrderedRun::new(context, checkpoints, past, has_state);
         if let Some(changes) = &self.job.changes {
             changes.lock().await.run = Arc::downgrade(&run);
         }
@@ -153,6 +161,8 @@ impl JobParts {
 
     /// Shows whether the sink of an ordered run is right, unless a worse gap is known.
     pub(super) fn show_gap_of(&self, order: &OrderedRun) {
+        // A letter stops counting only when the status has the gap that answers for it.
+        let letters = order.listed_letters();
         let gap = order.gap();
         let can_change = match self.status.gap_to_topic() {
             None => true,
@@ -163,5 +173,7 @@ impl JobParts {
         if can_change {
             self.status.show(gap, false);
         }
+        let listed_letters = &self.status.copy.listed_letters;
+        listed_letters.store(letters, Ordering::Relaxed);
     }
 }

@@ -23,7 +23,7 @@ use super::{
     start::RunStart,
     status::{ConsumeStatus, Consumed},
 };
-use crate::{CopyGap, Notice, Shortfall, state::CurrentState};
+use crate::{Notice, Shortfall, state::CurrentState};
 
 /// Number of times in a row that the bookmarks may be lost, each within [`CONFLICT_WINDOW`] of the last start.
 const MAX_LOSSES: u32 = 5;
@@ -100,13 +100,13 @@ impl SinkJob {
         let running = self.run_after_transactions(&control).boxed();
         let ending = async {
             let outcome = running.await;
-            match sink.calls() {
-                Some(calls) => (outcome, doubts::wait_out(calls, &control).await),
-                None => (outcome, Vec::new()),
+            if let Some(calls) = sink.calls() {
+                doubts::wait_out(calls).await;
             }
+            outcome
         };
-        let (outcome, in_doubt) = tokio::select! {
-            end = ending => end,
+        let outcome = tokio::select! {
+            outcome = ending => outcome,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
             never = stall::watch(&status).boxed() => match never {},
@@ -114,14 +114,6 @@ impl SinkJob {
         };
 
         gap_report.save().boxed().await;
-        if !in_doubt.is_empty() {
-            let notice = Notice::RequestsInDoubt { features: in_doubt };
-            status.notices.give(notice);
-            status.show(
-                status.gap_to_topic().or(Some(CopyGap::RequestsInDoubt)),
-                false,
-            );
-        }
         let outcome = outcome.and(sink.close().await);
         #[cfg(feature = "kafka")]
         let outcome = match outcome {

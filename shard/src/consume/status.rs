@@ -45,15 +45,19 @@ pub struct Consumed {
     pub needs_log: bool,
     /// Notices of the job, in order. Only the first hundred are kept.
     pub notices: Vec<Notice>,
+    /// Number of the dead letters for which `gap` answers, because a handler has listed their features.
+    pub(super) listed_letters: u64,
 }
 
 impl Consumed {
     /// Returns whether the job was not interrupted, no event was dead-lettered or refused by the
-    /// sink, and the copy has no [gap](Self::gap).
+    /// sink, and the copy has no [gap](Self::gap). The dead letter of a feature that a handler retries
+    /// counts only as a gap, which ends when the handler has the feature.
     pub fn is_complete(&self) -> bool {
         !self.interrupted
             && self.gap.is_none()
-            && self.report.dead_lettered + self.report.rejected == 0
+            && self.report.dead_lettered <= self.listed_letters
+            && self.report.rejected == 0
     }
 
     /// Checks that the result [is complete](Self::is_complete).
@@ -110,6 +114,8 @@ pub struct ConsumeStatus {
 #[derive(Debug, Default)]
 pub(super) struct CopyHealth {
     gap: Mutex<Option<CopyGap>>,
+    /// Number of the dead letters for which `gap` answers.
+    pub(super) listed_letters: AtomicU64,
     /// Whether a load has yet to tell if the copy is right.
     is_unchecked: AtomicBool,
     /// Whether the router lacks a part of the areas. That comes and goes beside any other gap.
@@ -191,7 +197,8 @@ impl ConsumeStatus {
 
     /// Waits until the copy has all that was published before this call, for the selection that was
     /// [set](crate::SelectionHandle) before it or a later one. So a service can tell when a moved border has
-    /// caught up. It waits through an outage; to limit that, drop the future.
+    /// caught up. It waits through an outage; to limit that, drop the future. A handler also waits for the
+    /// first retry of the failed features that it has taken over.
     ///
     /// # Errors
     /// - [`FaultKind::Missing`] if the copy has a [gap](Consumed::gap).
@@ -210,6 +217,8 @@ impl ConsumeStatus {
     /// Returns what the job has done so far.
     pub fn now(&self) -> Consumed {
         Consumed {
+            // The gap is read after the letters that it answers for.
+            listed_letters: self.copy.listed_letters.load(Ordering::Relaxed),
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
             omissions: self.counters.omissions(),
             patches: self.counters.patches(),

@@ -58,7 +58,8 @@ impl Notice {
         })
     }
 
-    /// Returns whether a person should act. Other notices only say what the job does.
+    /// Returns whether a person should act, or no longer needs to. Other notices only say what the
+    /// job does.
     pub fn is_warning(&self) -> bool {
         !matches!(
             self,
@@ -81,8 +82,6 @@ impl Notice {
                 | Self::WaitingForTransaction { .. }
                 | Self::Loaded { .. }
                 | Self::RouteRenewed { .. }
-                | Self::GapClosed
-                | Self::RoutedAgain
                 | Self::RouterBehind { .. }
         )
     }

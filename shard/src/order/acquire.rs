@@ -18,6 +18,7 @@ use crate::{
     Notice,
     state::CurrentState,
     takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
+    topics::partitioning::partition_of_key,
 };
 
 impl OrderedRun {
@@ -41,6 +42,7 @@ impl OrderedRun {
             self.context.notices.give(Notice::SelectionMoved);
         }
 
+        let has_retries = self.has_state && !self.context.has_end && now.is_complete();
         let mut lacks_checkpoint = false;
         for (id, stored) in ids.iter().zip(stored) {
             let mut state = self.state.lock();
@@ -54,8 +56,15 @@ impl OrderedRun {
                 Some(stored) => stored.partitions != partitions,
                 None => !topic.began_later,
             };
+            // A retry leaves out a feature whose next change another member gets.
+            let is_own = |feature: &String| {
+                let key_partition = partition_of_key(feature.as_bytes(), topic.partitions);
+                state.partitions().contains_key(&key_partition)
+            };
+            let mut failed = stored.iter().flat_map(|stored| &stored.gaps.failed);
             let facts = AssignmentFacts {
                 has_other_partitions: was_outdated && partitions.is_some(),
+                can_retry: has_retries && failed.all(is_own),
                 ..AssignmentFacts::default()
             };
             let is_unknown = stored.is_none() && assigned.committed > 0;

@@ -1,14 +1,8 @@
 //! The partitions for which the sink can still change the table.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use geoclaim_consumer::sink::CallEnd;
-
-/// Time after its stop in which a job waits for requests in doubt. It must end within 30 seconds.
-pub(crate) const DOUBT_TIME_AFTER_STOP: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 struct PartitionCalls {
@@ -38,20 +32,19 @@ impl CallingPartitions {
         }
     }
 
-    /// Returns the partitions with a running call, or with a request in doubt for which the job still has time.
-    pub(super) fn ids(&self, since_stop: Option<Duration>) -> impl Iterator<Item = i32> {
-        let has_time = since_stop.is_none_or(|time| time < DOUBT_TIME_AFTER_STOP);
+    /// Returns the partitions with a running call, or with a request in doubt.
+    pub(super) fn ids(&self) -> impl Iterator<Item = i32> {
         self.0
             .iter()
-            .filter(move |(_, calls)| {
-                calls.running > 0 || (has_time && calls.end.is_some_and(|end| end.is_ahead()))
-            })
+            .filter(|(_, calls)| calls.running > 0 || calls.end.is_some_and(|end| end.is_ahead()))
             .map(|(id, _)| *id)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -62,18 +55,16 @@ mod tests {
         calling.began(&first);
         calling.began(&both);
         calling.ended(&both, CallEnd::after(Duration::ZERO));
-        assert!(calling.ids(Some(DOUBT_TIME_AFTER_STOP)).eq([0]));
+        assert!(calling.ids().eq([0]));
 
         // The repeat of the request succeeds.
         let timeout = Duration::from_secs(30);
         calling.ended(&first, CallEnd::after(timeout));
         calling.began(&first);
         calling.ended(&first, CallEnd::after(Duration::ZERO));
-        assert!(calling.ids(None).eq([0]));
-        assert!(calling.ids(Some(Duration::ZERO)).eq([0]));
-        assert_eq!(calling.ids(Some(DOUBT_TIME_AFTER_STOP)).count(), 0);
+        assert!(calling.ids().eq([0]));
 
         tokio::time::advance(timeout).await;
-        assert_eq!(calling.ids(None).count(), 0);
+        assert_eq!(calling.ids().count(), 0);
     }
 }

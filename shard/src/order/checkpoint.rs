@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{base::number::number_of, takeover_plan::LogPoint};
 
-/// Number of failed features up to which each is stored at once. The others are stored when the
-/// partition is released.
+/// Number of failed features up to which each is stored at once. The others are stored after the
+/// next retry, or when the partition is released.
 const PROMPT_FAILURES: usize = 256;
 
 /// Maximum number of applied repeats in a checkpoint. With them, it has up to 4.3 MB, which a

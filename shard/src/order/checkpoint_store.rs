@@ -5,7 +5,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -64,6 +64,8 @@ pub(crate) struct CheckpointStore {
     pub(super) has_warned: Arc<AtomicBool>,
     /// Whether the store has refused a list of late calls, so that no member repairs them.
     pub(super) has_unlisted_calls: AtomicBool,
+    /// Number of the job's dead letters for which the list of failed features answers.
+    pub(super) listed_letters: AtomicU64,
 }
 
 impl CheckpointStore {
@@ -86,6 +88,7 @@ impl CheckpointStore {
             notices: Some(context.notices.clone()).into(),
             has_warned: Arc::default(),
             has_unlisted_calls: AtomicBool::new(false),
+            listed_letters: AtomicU64::new(0),
         }
     }
 

@@ -1,5 +1,7 @@
 //! The ordering filter: decides which records the engine passes on, before their bodies are fetched.
 
+use std::sync::atomic::Ordering;
+
 use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::LogPosition, telemetry};
 use geoclaim_consumer::{Admission, OrderingFilter, SubmittedRecord};
@@ -25,7 +27,14 @@ impl OrderingFilter for OrderedRun {
     }
 
     async fn note_failure(&self, feature_id: &str) {
-        let Some(partition) = self.state.lock().failed(feature_id) else {
+        let unsaved = self.state.lock().failed(feature_id);
+        // On a plain topic, the list shows no gap.
+        if self.has_state && self.state.lock().has_admitted(feature_id) {
+            let listed_letters = &self.checkpoints.listed_letters;
+            listed_letters.fetch_add(1, Ordering::Relaxed);
+        }
+
+        let Some(partition) = unsaved else {
             return;
         };
         let mut failures = 0;

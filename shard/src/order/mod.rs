@@ -65,7 +65,6 @@ mod uncommitted;
 mod upkeep;
 
 pub(crate) use assignment::Resumption;
-pub(crate) use calling::DOUBT_TIME_AFTER_STOP;
 pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 #[cfg(feature = "kafka")]
 pub(crate) use journal::JournalEntry;

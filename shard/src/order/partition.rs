@@ -1,6 +1,6 @@
 //! A partition of this member, from its assignment to its release.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_consumer::SubmittedRecord;
@@ -63,8 +63,10 @@ pub(super) struct OwnedPartition {
     now: PlannedPartition,
     /// Time since the checkpoint has got the offset of the group.
     recorded: Stopwatch,
-    /// Whether the stored checkpoint lacks the last due commit, or still lists failures that are all repaired.
+    /// Whether the stored checkpoint lacks the last due commit, or has an outdated list of failures.
     is_save_due: bool,
+    /// Whether the takeover has left failed features to a retry that has not begun.
+    is_retry_due: bool,
     /// Why the store has not taken the last checkpoint.
     refusal: Option<Fault>,
     /// No record is skipped until those before this offset are done, because they were polled without the histories.
@@ -131,6 +133,8 @@ impl MemberPartition {
 impl OwnedPartition {
     pub(super) fn new(planned: PlannedPartition) -> Self {
         Self {
+            is_retry_due: planned.plan == TakeoverPlan::Continue
+                && !planned.checkpoint.gaps.failed.is_empty(),
             now: planned,
             recorded: Stopwatch::start(),
             is_save_due: false,
@@ -150,6 +154,10 @@ impl OwnedPartition {
 
     pub(super) fn is_save_due(&self) -> bool {
         self.is_save_due
+    }
+
+    pub(super) fn is_retry_due(&self) -> bool {
+        self.is_retry_due
     }
 
     /// Returns why the store has not recorded a move.
@@ -263,7 +271,25 @@ impl OwnedPartition {
     /// The sink has the last change of a feature.
     pub(super) fn delivered(&mut self, id: &str) {
         let failed = &mut self.now.checkpoint.gaps.failed;
-        self.is_save_due |= failed.remove(id) && failed.is_empty();
+        if failed.remove(id) && failed.is_empty() {
+            self.list_settled();
+        }
+    }
+
+    /// Returns the failed features that the takeover has left to the retry, which begins now.
+    pub(super) fn retry_began(&mut self) -> BTreeSet<String> {
+        if std::mem::take(&mut self.is_retry_due) {
+            self.checkpoint().gaps.failed.clone()
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// The list of failed features is empty, or a retry has been through it. Its next write lacks no
+    /// feature, so a kill after that needs no resync.
+    pub(super) fn list_settled(&mut self) {
+        self.now.checkpoint.gaps.failed_from = None;
+        self.is_save_due = true;
     }
 
     /// A change has become a dead letter. Returns whether the checkpoint must be stored now.

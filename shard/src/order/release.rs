@@ -3,13 +3,14 @@
 //! A call is *late* if it has ended when another member could have its partition already. That is
 //! harmless unless there is such a member, which the last write of the checkpoint shows. The
 //! features of such calls then go into the successor's checkpoint, before this member joins the group
-//! again. After that rebalance, the successor saves its checkpoints, and so finds them.
+//! again. After that rebalance, the successor saves its checkpoints, and so finds them. If
+//! this member ends instead, the successor finds them with its next look at its checkpoints.
 
 use std::time::Duration;
 
 use geoclaim_common::{Fault, FaultKind, telemetry};
 
-use super::{DOUBT_TIME_AFTER_STOP, checkpoint::PartitionCheckpoint, run::OrderedRun};
+use super::{checkpoint::PartitionCheckpoint, run::OrderedRun};
 use crate::{CopyGap, Notice};
 
 /// Time for which a partition that is given up waits for the sink and for its checkpoint.
@@ -36,7 +37,7 @@ impl OrderedRun {
     /// only a stopped job gives up.
     pub(super) async fn save_late_calls(&self) {
         // A request in doubt can outlast the time of a release.
-        while self.awaits_calls(DOUBT_TIME_AFTER_STOP) {
+        while self.awaits_calls(Duration::ZERO) {
             tokio::time::sleep(CALL_INTERVAL).await;
         }
 
@@ -60,10 +61,15 @@ impl OrderedRun {
     }
 
     /// Returns whether a revocation must still wait for a call. After a stop of the job, it waits
-    /// only until `drain_timeout` has passed.
+    /// beyond `drain_timeout` only while a request is in doubt.
     pub(crate) fn awaits_calls(&self, drain_timeout: Duration) -> bool {
+        let has_doubts = || {
+            self.calls()
+                .is_some_and(|calls| !calls.features_in_doubt().is_empty())
+        };
         let state = self.state.lock();
-        state.has_revoked_call() && state.since_stop().is_none_or(|time| time < drain_timeout)
+        let has_time = state.since_stop().is_none_or(|time| time < drain_timeout);
+        state.has_revoked_call() && (has_time || has_doubts())
     }
 
     /// Fails if a late call has met a successor since the last time. First waits for the releases
@@ -120,9 +126,14 @@ impl OrderedRun {
         }
     }
 
-    /// Gives the features with late calls to the successor in a partition.
+    /// Gives the features with late calls to the successor in a partition. Without such calls, the
+    /// checkpoint can have the list of a late member, which this one must not end without reporting.
     async fn hand_over(&self, id: i32, own: &PartitionCheckpoint) -> Result<(), Fault> {
         let Some((late, is_news)) = self.state.lock().successor_found(id) else {
+            let stored = self.checkpoints.read(id).await?;
+            if stored.is_some_and(|checkpoint| !checkpoint.gaps.failed.is_empty()) {
+                self.state.lock().failures_found(id);
+            }
             return Ok(());
         };
         if is_news {

@@ -1,5 +1,7 @@
 //! Works off the failed features beside the engine: passes on their last changes from the state.
 //!
+//! The first retry follows a takeover at once, and the later ones after doubling pauses.
+//!
 //! The engine goes on meanwhile, so a row can be outdated by the time of its call. It counts only if
 //! the engine has admitted no later record of its feature, both when the row is announced and when
 //! the sink gets it.
@@ -12,7 +14,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Fault,
+    Fault, FaultKind,
     clock::{Stopwatch, new_run},
     telemetry,
 };
@@ -24,7 +26,7 @@ use crate::{
     base::{pause::DoublingPause, worker::Worker},
     parts::{FeatureRow, StateEntry},
     state::{
-        CurrentState, Region,
+        CurrentState, LookupScope, Region,
         sender::{RowSender, apply_rows},
     },
 };
@@ -46,6 +48,13 @@ impl RetrySchedule {
             let pause = earlier.remove(&id);
             let pause = pause.unwrap_or_else(|| DoublingPause::after(None));
             self.pauses.insert(id, pause);
+        }
+    }
+
+    /// Makes some features due at once.
+    fn skip_pauses(&mut self, features: Vec<String>) {
+        for id in features {
+            self.pauses.insert(id, DoublingPause::none());
         }
     }
 
@@ -83,33 +92,59 @@ impl OrderedRun {
             last_retry: Stopwatch::start(),
         };
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
             let failed = self.state.lock().failed_features();
             schedule.follow(failed);
+            let inherited = self.state.lock().retry_began();
+            schedule.skip_pauses(inherited);
 
-            let due = schedule.due();
+            let due = Arc::new(schedule.due());
             // A plain topic has no state to take the changes from.
             if due.is_empty() || !self.has_state {
+                let _ = tokio::time::timeout(LOOK_INTERVAL, self.taken_over.notified()).await;
                 continue;
             }
-            if let Err(fault) = self.retry(due.clone(), budgets).await {
-                telemetry::minor_failure("retry the failed features", &fault);
+            if let Err(fault) = self.retry(&due, budgets).await {
+                tracing::warn!("cannot retry the failed features: {}", fault.one_line());
             }
             schedule.retried(&due);
         }
     }
 
-    /// Gives each of some failed features one attempt.
+    /// Reads the rows of some features that are near the selection.
+    async fn read_rows(
+        &self,
+        features: &Arc<BTreeSet<String>>,
+        progress: &StateProgress,
+    ) -> Result<Region, Fault> {
+        let context = &self.context;
+        let now = CurrentState::find(&context.connection, &context.store).await?;
+        let areas = Arc::clone(&context.selection.areas);
+        let scope = LookupScope {
+            omits_histories: true,
+            features: Some(Arc::clone(features)),
+            ..LookupScope::default()
+        };
+        Region::read_with(now, Some(areas), scope, progress).await
+    }
+
+    /// Gives each of some failed features one attempt. Waits through an outage before the first.
     async fn retry(
         self: &Arc<Self>,
-        features: BTreeSet<String>,
+        features: &Arc<BTreeSet<String>>,
         budgets: &BodyBudgets,
     ) -> Result<(), Fault> {
-        let context = &self.context;
         // The steps of a retry are no progress of the job, which can be stuck meanwhile.
-        let progress = StateProgress::default().in_spool(context.progress.spool());
-        let now = CurrentState::find(&context.connection, &context.store).await?;
-        let region = Region::read(now, Arc::clone(&context.selection.areas), &progress).await?;
+        let progress = StateProgress::default().in_spool(self.context.progress.spool());
+        let mut failures = 0;
+        let region = loop {
+            match self.read_rows(features, &progress).await {
+                Err(fault) if fault.kind == FaultKind::Unavailable && !fault.is_full_disk() => {
+                    failures += 1;
+                    telemetry::back_off("read the state of the topic", &fault, failures).await;
+                }
+                outcome => break outcome?,
+            }
+        };
         // An incomplete state can have an older change than the one that has failed.
         if !region.reader.is_complete() {
             return Ok(());
@@ -117,13 +152,22 @@ impl OrderedRun {
 
         let engine = self.retry_engine().budgets(budgets.clone());
         let run = Arc::clone(self);
-        apply_rows(engine, RowPurpose::Retry, &progress, move |rows, worker| {
-            run.send_last_changes(features, &region, rows, worker)
-        })
-        .await?;
+        let unsent = BTreeSet::clone(features);
+        let send = move |rows: &mut RowSender, worker: &Worker| {
+            run.send_last_changes(unsent, &region, rows, worker)
+        };
+        let ((), faults) = apply_rows(engine, RowPurpose::Retry, &progress, send).await?;
+        // The engine has named the first ones.
+        if faults.count > 1 {
+            tracing::warn!(
+                "the retry has failed for {} of {} features; the next one follows after a longer pause",
+                faults.count,
+                features.len()
+            );
+        }
 
         // The stored list must lose the repaired features, also if others stay.
-        let partitions = self.state.lock().owned_ids();
+        let partitions = self.state.lock().retry_ended();
         self.save(&partitions).await
     }
 

@@ -7,6 +7,7 @@ use std::sync::{
 
 use futures_util::future::try_join_all;
 use geoclaim_common::{Fault, FaultKind};
+use geoclaim_consumer::sink::HandlerCalls;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -37,6 +38,8 @@ pub(crate) struct OrderedRun {
     pub(crate) is_working: AtomicBool,
     /// Signals that this work has failed for good, or that the run is fenced or must restart.
     pub(super) failed: Notify,
+    /// Signals the end of a takeover, which can have left failed features to the retry.
+    pub(super) taken_over: Notify,
     /// Held while a sink that is no handler applies a batch.
     pub(super) applying: tokio::sync::Mutex<()>,
     /// Held while checkpoints are written, so that the latest one stays.
@@ -62,6 +65,7 @@ impl OrderedRun {
             work,
             is_working: AtomicBool::new(false),
             failed: Notify::new(),
+            taken_over: Notify::new(),
             applying: Default::default(),
             saving: Default::default(),
         })
@@ -79,6 +83,11 @@ impl OrderedRun {
         }
     }
 
+    /// Returns the calls of the sink, if that is a handler.
+    pub(crate) fn calls(&self) -> Option<&HandlerCalls> {
+        self.context.sink.calls()
+    }
+
     /// Forgets the gaps of partitions that other members have now.
     pub(crate) fn forget_released(&self) {
         self.state.lock().handed_over();
@@ -87,6 +96,16 @@ impl OrderedRun {
     /// Returns whether a takeover has yet to tell if the sink is right.
     pub(crate) fn is_busy(&self) -> bool {
         self.state.lock().is_busy()
+    }
+
+    /// Returns whether a takeover has left failed features that have not had their attempt.
+    pub(crate) fn awaits_retry(&self) -> bool {
+        self.state.lock().awaits_retry()
+    }
+
+    /// Returns the number of the job's dead letters for which the list of failed features answers.
+    pub(crate) fn listed_letters(&self) -> u64 {
+        self.checkpoints.listed_letters.load(Ordering::Relaxed)
     }
 
     /// Returns whether [`Self::gap`] is known: it rests on the state of the topic, or on a late call.

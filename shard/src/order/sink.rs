@@ -116,9 +116,10 @@ impl Sink for OrderedSink {
             Some(_) => None,
             None => Some(self.run.applying.lock().await),
         };
-        // The other engine can have admitted a later record while the row waited.
+        // The other engine can have admitted a later record while the row waited, or the partition is
+        // revoked. The row is no event, so the report does not count it.
         if self.is_retry && !batch.iter().all(|row| self.run.state.lock().awaits(row)) {
-            return Ok(vec![Effect::Stale; batch.len()]);
+            return Ok(vec![Effect::NotStored; batch.len()]);
         }
 
         let begun = self.run.state.lock().batch_began(&batch);

@@ -91,6 +91,8 @@ pub(super) struct OrderState {
     has_warned: Arc<AtomicBool>,
     /// Whether the last takeover has found the state of the topic incomplete.
     is_incomplete: bool,
+    /// Whether the running retry has features that a takeover has left to it.
+    is_first_retry: bool,
     halt: Option<Halt>,
     /// Time since the job was stopped.
     stopped: Option<Stopwatch>,
@@ -182,7 +184,7 @@ impl OrderState {
     /// Returns whether the sink can still apply a change of a partition that is revoked or released.
     pub(super) fn has_revoked_call(&self) -> bool {
         self.calling
-            .ids(self.since_stop())
+            .ids()
             .any(|id| self.is_revoked(id) || self.releasing.contains_key(&id))
     }
 
@@ -226,6 +228,11 @@ impl OrderState {
         self.partitions
             .values()
             .any(MemberPartition::awaits_takeover)
+    }
+
+    /// Returns whether a takeover has left failed features that have not had their attempt.
+    pub(super) fn awaits_retry(&self) -> bool {
+        self.is_first_retry || self.all_owned().any(|(_, owned)| owned.is_retry_due())
     }
 
     /// Returns whether records wait for the histories, or for a new look at the topic.
@@ -282,6 +289,11 @@ impl OrderState {
         self.deliveries
             .get(id)
             .is_none_or(|delivery| delivery.is_held)
+    }
+
+    /// Returns whether a change of a feature has passed, so that its failure is listed.
+    pub(super) fn has_admitted(&self, id: &str) -> bool {
+        self.deliveries.get(id).is_some()
     }
 
     /// Returns whether this member still has the partition of a change that has passed.
@@ -366,6 +378,15 @@ impl OrderState {
             MemberPartition::Acquired(owned) => Some(owned),
             _ => None,
         }
+    }
+
+    fn all_ready_mut(&mut self) -> impl Iterator<Item = (i32, &mut OwnedPartition)> {
+        self.partitions
+            .iter_mut()
+            .filter_map(|(id, partition)| match partition {
+                MemberPartition::Ready(owned) => Some((*id, owned)),
+                _ => None,
+            })
     }
 
     fn change_phases(&mut self, next: impl Fn(MemberPartition) -> MemberPartition) {
@@ -454,7 +475,7 @@ impl OrderState {
         self.halt = self.halt.max(Some(cause));
     }
 
-    /// The job was stopped, so it waits for a call only up to the drain timeout.
+    /// The job was stopped, so it waits for a call only up to the drain timeout, unless a request is in doubt.
     pub(super) fn stopped(&mut self) {
         self.stopped = Some(Stopwatch::start());
     }
@@ -502,6 +523,14 @@ impl OrderState {
         let news = if is_news { &partition.late[..] } else { &[] };
         self.standing.successor_found(news);
         Some((partition.late.clone(), is_news))
+    }
+
+    /// The checkpoint that has replaced that of a released partition lists failed features.
+    pub(super) fn failures_found(&mut self, id: i32) {
+        if !self.partitions.contains_key(&id) {
+            let gap = self.released.entry(id).or_default();
+            gap.get_or_insert(CopyGap::FailedFeatures);
+        }
     }
 
     pub(super) fn release_saved(&mut self, id: i32) {
@@ -592,6 +621,27 @@ impl OrderState {
             self.deliveries.announce(id, change);
         }
         is_owned
+    }
+
+    /// Returns the failed features that takeovers have left since the last call. Their retry begins
+    /// now, and that of the earlier ones has ended.
+    pub(super) fn retry_began(&mut self) -> Vec<String> {
+        let features: Vec<_> = self
+            .all_ready_mut()
+            .flat_map(|(_, owned)| owned.retry_began())
+            .collect();
+        self.is_first_retry = !features.is_empty();
+        features
+    }
+
+    /// A retry has made its calls. Returns the partitions whose checkpoints it stores.
+    pub(super) fn retry_ended(&mut self) -> Vec<i32> {
+        let mut ids = Vec::new();
+        for (id, owned) in self.all_ready_mut() {
+            owned.list_settled();
+            ids.push(id);
+        }
+        ids
     }
 
     /// A retry sends the last change of a failed feature, from a state with these ends. Returns

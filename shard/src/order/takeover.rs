@@ -78,6 +78,7 @@ impl OrderedRun {
             outcome = &mut running => return outcome,
             fault = self.serve() => fault,
             never = Box::pin(self.keep_up()) => match never {},
+            never = Box::pin(self.watch_checkpoints()) => match never {},
             never = Box::pin(self.retry_failures(budgets)) => match never {},
         };
         // This signal stops the engine. If that fails too, its own error is returned.
@@ -250,6 +251,7 @@ impl OrderedRun {
             }
         }
         self.state.lock().takeover_ended(baseline);
+        self.taken_over.notify_one();
         Ok(())
     }
 

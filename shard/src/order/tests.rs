@@ -107,7 +107,8 @@ fn member(log: &TwoFeatures, store: Store) -> HandlerMember {
             keeps_systems: false,
         },
         marks: false,
-        has_end: false,
+        // The takeover then passes on the failed features itself.
+        has_end: true,
         counters: Arc::default(),
         progress: StateProgress::default(),
         notices: NoticeList::new(Arc::new(|_| {})),

@@ -4,10 +4,13 @@ use std::{convert::Infallible, time::Duration};
 
 use geoclaim_common::{Fault, telemetry};
 
-use super::{run::OrderedRun, state::Halt};
+use super::{partition::OwnedPartition, run::OrderedRun, state::Halt};
 use crate::Notice;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time between two reads of a checkpoint by its owner.
+const WATCH_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Time after a rebalance in which the members of a group should have got the same selection.
 const DEPLOY_TIME: Duration = Duration::from_secs(20);
@@ -20,6 +23,32 @@ impl OrderedRun {
                 telemetry::minor_failure("look at the group", &fault);
             }
         }
+    }
+
+    /// Finds the lists of late members that have ended, and so cause no rebalance.
+    pub(super) async fn watch_checkpoints(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            let ids = self.state.lock().owned_ids();
+            for id in ids {
+                if let Err(fault) = self.check_owner(id).await {
+                    telemetry::minor_failure("look at the group", &fault);
+                }
+            }
+        }
+    }
+
+    /// Ends the run if the stored checkpoint of a partition has got another owner.
+    async fn check_owner(&self, id: i32) -> Result<(), Fault> {
+        let Some(stored) = self.checkpoints.read(id).await? else {
+            return Ok(());
+        };
+        let is_other = |owned: &OwnedPartition| owned.checkpoint().owner != stored.owner;
+        // The read can be older than a takeover. Only the write tells, which is then fenced.
+        if self.state.lock().ready(id).is_some_and(is_other) {
+            self.save(&[id]).await?;
+        }
+        Ok(())
     }
 
     /// Saves the checkpoints that are due, and ends the run if added partitions need a resync. Some

@@ -15,7 +15,8 @@ pub struct HttpOptions {
     /// an end reads it again after a refusal, so a token in it can be replaced. Default: none.
     pub header_file: Option<PathBuf>,
     /// Time for one request, including its upload. The service must have finished or abandoned it by
-    /// then. After 502, 504 or a broken connection, the next change of the feature waits that long. Default: 30 s.
+    /// then. After 502, 504 or a broken connection, the next change of the feature waits that long, and so
+    /// does a stop of the job. Default: 30 s.
     pub timeout: Duration,
 }
 

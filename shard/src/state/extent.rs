@@ -40,7 +40,7 @@ impl StateExtent {
                 bbox = enlarged(bbox, row.entry.sort_key, row.bbox).or(bbox);
             }
             row.drop_envelope();
-            Ok(())
+            Ok(true)
         };
         let reader =
             StateReader::open_with(state, BodyDigests::Skipped, |_| true, take_box, worker)?;

@@ -3,12 +3,15 @@
 //! The snapshot can have a newer change of such a feature elsewhere. With random ids, a few hundred
 //! look-ups fetch the index of the whole world.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use geoclaim_common::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::parts::StateEntry;
+use crate::parts::{FeatureRow, StateEntry};
 
 /// What the comparisons of a copy have found out about the records after one snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +37,16 @@ pub(crate) struct LookupScope {
     /// For a comparison of events: the copy needs no look-up to judge a record that has no version,
     /// and was generated after this time.
     pub(crate) sure_since: Option<Timestamp>,
+    /// The only features that the region and its reader must know. `None` for all.
+    pub(crate) features: Option<Arc<BTreeSet<String>>>,
 }
 
 impl LookupScope {
+    pub(super) fn includes(&self, row: &FeatureRow) -> bool {
+        let features = self.features.as_ref();
+        features.is_none_or(|features| features.contains(&row.entry.feature_id))
+    }
+
     /// Returns whether the copy is right about a feature with these records in the tail. The region
     /// can then lack it.
     pub(crate) fn leaves_out(&self, records: &[StateEntry]) -> bool {

@@ -56,15 +56,16 @@ impl StateReader {
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
         worker: &Worker,
     ) -> Result<Self, Fault> {
-        Self::open_with(state, digests, keeps, |_| Ok(()), worker)
+        Self::open_with(state, digests, keeps, |_| Ok(true), worker)
     }
 
-    /// Does the same, and lets `visit` take the envelope from each change.
+    /// Does the same, and lets `visit` take the envelope from each change. It returns whether the
+    /// reader keeps the change.
     pub(super) fn open_with(
         state: CurrentState,
         digests: BodyDigests,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
-        mut visit: impl FnMut(&mut FeatureRow) -> Result<(), Fault>,
+        mut visit: impl FnMut(&mut FeatureRow) -> Result<bool, Fault>,
         worker: &Worker,
     ) -> Result<Self, Fault> {
         worker.begin("records read");
@@ -76,8 +77,10 @@ impl StateReader {
             // The timestamp can come from the clock of the broker.
             let time = row.entry.position.timestamp.max(row.entry.generated_at());
             latest = time.map_or(latest, |time| time.max(latest));
-            visit(&mut row)?;
-            sorter.push(&row)
+            if visit(&mut row)? {
+                sorter.push(&row)?;
+            }
+            Ok(())
         })?;
 
         Ok(Self {

@@ -109,7 +109,8 @@ impl Region {
             }
             is_near
         };
-        let reader = StateReader::open(state, BodyDigests::Skipped, keeps, worker)?;
+        let is_wanted = |row: &mut FeatureRow| Ok(scope.includes(row));
+        let reader = StateReader::open_with(state, BodyDigests::Skipped, keeps, is_wanted, worker)?;
 
         let state = &reader.state;
         let mut old = RowSorter::new(worker);
@@ -121,6 +122,9 @@ impl Region {
             worker,
             |row| {
                 far_in_snapshot = far_in_snapshot.saturating_sub(row.body_bytes());
+                if !scope.includes(&row) {
+                    return Ok(());
+                }
                 let entry = state.adopt(row.entry);
                 old.push(&FeatureRow { entry, ..row })
             },
@@ -323,6 +327,32 @@ mod tests {
 
         let store = connection.readable_store().await.unwrap();
         CurrentState::find(&connection, &store).await.unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_region_of_some_features_sorts_no_other_row_of_the_tail_or_the_snapshot() {
+        let folder = tempfile::tempdir().unwrap();
+        let in_tail = with_tail(folder.path()).await;
+        Connection::local(folder.path()).snapshot().await.unwrap();
+        let in_snapshot = in_tail.again().await.unwrap();
+        let progress = StateProgress::default();
+
+        for (state, rows_in_tail) in [(in_tail, 1), (in_snapshot, 0)] {
+            let scope = LookupScope {
+                features: Some(Arc::new(["far".to_owned()].into())),
+                ..LookupScope::default()
+            };
+            let region = Region::read_with(state, None, scope, &progress)
+                .await
+                .unwrap();
+
+            let ids = region
+                .rows()
+                .unwrap()
+                .map(|row| row.unwrap().entry.feature_id);
+            assert_eq!(ids.collect::<Vec<_>>(), ["far"]);
+            assert_eq!(region.reader.tail.all().unwrap().count(), rows_in_tail);
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -46,7 +46,7 @@ pub(super) fn write(
             envelopes.push_as(&spatial_key(&row.entry), Some(row))?;
         }
         row.drop_envelope();
-        Ok(())
+        Ok(true)
     };
     let reader = StateReader::open_with(
         state,

@@ -168,6 +168,67 @@ def test_the_list_of_a_late_member_that_is_stopped_waits_for_the_next_takeover(d
     deployment.end(deployment.start("third"))
 
 
+def test_a_running_owner_finds_the_list_of_a_late_member_without_a_rebalance(deployment):
+    # Without the brokers, the late member cannot cause a rebalance on its way out.
+    proxy = deployment.stack.enter_context(CountingProxy(deployment.world.brokers))
+    late, other = start_two(deployment, proxy.option)
+    deployment.overtake("first", lambda: setattr(proxy, "is_down", True)).set()
+    wait_until(lambda: not deployment.is_right())
+    wait_until(deployment.is_listed_as_incomplete, 0.5)
+
+    late.process.terminate()
+    late.end(1)
+
+    wait_until(deployment.is_right, 0.5)
+    deployment.end(other)
+    assert late_features(deployment)
+
+
+def test_failed_features_delay_no_change_after_a_restart_a_join_or_a_leave(deployment):
+    service, refused, blocked = deployment.service, range(1_000, 3_000), set()
+
+    def is_refused(request):
+        return int(request.id[1:]) in refused
+
+    def answer(request):
+        if is_refused(request):
+            time.sleep(0.002)
+            return 422
+        return 503 if request.headers["X-Member"] in blocked else 204
+
+    def calls_before_change(name, first_request):
+        def calls():
+            return [request for request in service.requests[first_request:] if request.headers["X-Member"] == name]
+
+        wait_until(lambda: not all(map(is_refused, calls())), 0.2)
+        return [*map(is_refused, calls())].index(False)
+
+    def wait_for_summary(member):
+        wait_until(lambda: "the retry has failed for" in member.output(1), 0.2)
+
+    service.answer = answer
+    deployment.put(refused, "west")
+    deployment.start("earlier", "--until-end", "--concurrent-calls=16").end(1)
+
+    deployment.put(FEATURES, "west")
+    first = deployment.start("first")
+    assert calls_before_change("first", 0) <= 50
+    wait_for_summary(first)
+    assert "the retry has failed for 2000 of 2000 features" in first.output(1)
+    assert first.output(1).count("the retry of the feature") == 5
+
+    # The first member cannot deliver the next changes, so they wait for the second.
+    blocked.add("first")
+    deployment.put(FEATURES, "west")
+    second = deployment.start("second")
+    assert calls_before_change("second", 0) <= 50
+    wait_for_summary(second)
+
+    first_request = len(service.requests)
+    first.process.terminate()
+    assert calls_before_change("second", first_request) <= 50
+
+
 def test_a_running_member_retries_refused_changes_once_and_counts_no_further_dead_letter(deployment):
     member = deployment.start("only")
     deployment.put(FEATURES, "west")
@@ -195,3 +256,7 @@ def test_a_running_member_retries_refused_changes_once_and_counts_no_further_dea
     assert member.output(1).count('the retry of the feature "f2" has failed') == 1
     assert metric(member, 'geoclaim_consumer_events_total{outcome="dead_lettered"}') == 3
     assert not deployment.is_listed_as_incomplete()
+
+    deployment.end(member)
+    assert "warning: this consumer is no longer incomplete" in member.said
+    assert "geoclaim redrive lists them" not in member.said

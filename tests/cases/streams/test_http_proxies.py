@@ -140,12 +140,50 @@ def test_a_rolling_deploy_waits_out_the_doubt(program, service):
         with program.start(*member) as new:
             old.process.terminate()
             world.send(upsert("z", "second", INSIDE))
-            # On a busy machine, a further 504 can leave the old member a doubt for which it has no time.
-            old.end((0, 1))
+            old.end()
             world.wait_for(new)
             stop(new)
     assert late.has_ended.wait(PATIENCE)
     assert service.table["z"]["properties"] == {"event": "second"}
+
+
+@pytest.mark.kafka
+@pytest.mark.parametrize("is_answered", [True, False], ids=["in_doubt", "open"])
+def test_with_the_defaults_a_stop_keeps_its_partitions_until_a_slow_write_has_come(program, service, is_answered):
+    world = RoutedTopic(program, {}).create()
+    member = [*CONSUME, f"--group={world.group}", "-Xheartbeat.interval.ms=300"]
+    late = LateWrite(service, is_cut=is_answered, seconds=26)
+    with program.start(*member) as old, contextlib.ExitStack() as stack:
+        world.send(upsert("z", "first", INSIDE))
+        wait_while_running(old, lambda: service.table if is_answered else late.has_begun.is_set())
+
+        old.process.terminate()
+        new = stack.enter_context(program.start(*member))
+        world.send(upsert("z", "second", INSIDE))
+        old.end()
+        world.wait_for(new)
+        stop(new)
+
+    assert late.has_ended.wait(PATIENCE)
+    assert service.table["z"]["properties"] == {"event": "second"}
+    assert not any("@late" in request.event.get_id() for request in service.requests)
+
+
+def test_a_stop_repeats_no_request_that_is_in_doubt(program, service):
+    publish(program, ["z"])
+    is_stopped = threading.Event()
+    service.answer = lambda _: is_stopped.wait(PATIENCE) and 502
+
+    with program.start(*LOCAL, "--sink-timeout=20s") as run:
+        wait_while_running(run, lambda: service.requests)
+        run.process.terminate()
+        # The source looks for a stop many times in this time.
+        time.sleep(3)
+        is_stopped.set()
+        run.end()
+
+    [request] = service.requests
+    assert time.monotonic() - request.time > 19
 
 
 @pytest.mark.kafka
@@ -177,7 +215,7 @@ def test_a_revocation_waits_out_the_doubt(program, service):
     assert min(request.time for request in later) - begun >= 9
 
 
-def test_a_stop_without_the_time_names_the_features_in_doubt_and_others_have_not_waited(program, service):
+def test_other_features_pass_those_in_doubt_and_a_second_signal_ends_the_wait_for_them(program, service):
     cut = [f"cut{number}" for number in range(6)]
     publish(program, cut, level=1)
     publish(program, cut, level=2)
@@ -189,12 +227,16 @@ def test_a_stop_without_the_time_names_the_features_in_doubt_and_others_have_not
     service.answer = lambda request: is_over.wait(PATIENCE) and 204 if request.id == "hanging" else failures.pop(request.id, 204)
 
     # More features are in doubt than there are calls, and no wait for them would ever end.
-    with program.start(*LOCAL, "--sink-timeout=24h", "--concurrent-calls=4", "--report=json") as run:
+    with program.start(*LOCAL, "--sink-timeout=24h", "--concurrent-calls=4") as run:
         wait_while_running(run, lambda: all(service.table.get(name) == row for name, row in others.items()))
         wait_while_running(run, lambda: set(cut) <= set(service.table))
-        stop(run, 1).says(f"requests for these features: {json.dumps([*cut, 'hanging'])}")
+        run.process.terminate()
+        wait_while_running(run, lambda: "again to stop now" in run.output(1))
+        # A signal right after the first one counts as its repeat.
+        wait_until(lambda: run.process.terminate() or run.has_ended(), 0.5)
+        run.end(130)
     is_over.set()
-    assert run.reports[-1]["incomplete"]
+    assert run.said.count("may still run") == 1
     assert [service.table[name]["properties"] for name in cut] == [{"level": 1}] * len(cut)
 
 
@@ -206,7 +248,7 @@ def test_a_server_that_closes_idle_connections_causes_no_wait(program, service):
             source = publish(program, [f"f{step}-{number}" for number in range(20)])
             wait_while_running(run, lambda source=source: set(source) <= set(service.table))
             wait_until(lambda: not service.connections)
-        # A request on a closed connection would be in doubt for a day, and the stop would end with 1.
+        # A request on a closed connection would be in doubt for a day, and the stop would wait for it.
         stop(run)
 
 
@@ -223,8 +265,6 @@ def test_a_held_call_holds_up_only_its_feature_and_its_offset(program, service):
     with program.start(*CONSUME, f"--group={world.group}", "--concurrent-calls=16", "--sink-timeout=1h") as run:
         wait_while_running(run, lambda: len(service.table) == 1_001)
         wait_while_running(run, lambda: world.positions()[0][1] > 0)
-        # The job commits what it has when it is stopped.
-        stop(run, 1).says('["held"]')
     assert world.positions() == [(0, 1, 1_003)]
     assert [request.event.get_id() for request in service.requests if request.id == "held"] == ["first"]
     may_end.set()

@@ -88,7 +88,7 @@ pub(super) fn print(
         ));
     }
 
-    if consumed.report.dead_lettered > 0 {
+    if consumed.report.dead_lettered > 0 && !consumed.is_complete() {
         output::line(&match args.connection.local() {
             Some(directory) => format!(
                 "the topic {letters} has the reasons; after the repair, consume again (with --from-start if the topic keeps no state):\n  geoclaim inspect --local {} --topic {letters}",

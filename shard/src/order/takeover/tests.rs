@@ -1,6 +1,6 @@
 //! Whole jobs on a local topic.
 
-use std::{fs, future::pending, sync::Arc};
+use std::{fs, future::pending, sync::Arc, time::Duration};
 
 use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, stream::FileTopic};
 use geoclaim_consumer::sink::gpkg::rusqlite;
@@ -105,6 +105,27 @@ async fn a_running_handler_forgets_an_old_deletion_with_the_snapshot_that_drops_
     topic.send(0, Some(0), Some(3), 0);
     status.caught_up().await.unwrap();
     assert_eq!(topic.take(), "3");
+    running.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_handler_has_caught_up_only_after_the_retry_of_its_failed_features() {
+    let mut topic = LocalTopic::new().await;
+    (0..20).for_each(|feature| topic.send(feature, Some(1), None, 0));
+    let failed = topic.job(WEST, || false).until_end().await.unwrap();
+    assert_eq!(failed.gap, Some(CopyGap::FailedFeatures));
+    // The retry then takes longer than a look at the topic.
+    let accepts_slowly = || {
+        std::thread::sleep(Duration::from_millis(25));
+        true
+    };
+
+    let job = topic.job(WEST, accepts_slowly).open().await.unwrap();
+    let status = job.status();
+    let running = tokio::spawn(job.run_until(pending()));
+    status.caught_up().await.unwrap();
+
+    assert_eq!(topic.applied.lock().len(), 20);
     running.abort();
 }
 
