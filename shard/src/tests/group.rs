@@ -14,7 +14,7 @@ use tokio::{runtime::Runtime, sync::watch, task::JoinHandle};
 use super::{
     model::{BORDERS, Event, Model, Table, areas_of},
     store::StoreClient,
-    world::{Client, GROUP, PartitionLog, SharedWorld, TOPIC, World},
+    world::{Client, GROUP, Milestone, PartitionLog, SharedWorld, TOPIC, World},
 };
 use crate::{
     Connection, Consumed, CopyGap, RegionEvent, SelectionHandle,
@@ -273,6 +273,9 @@ impl SimulatedGroup {
     pub(super) fn freeze(&mut self, member: usize, time: Duration) {
         let mut world = self.world();
         world.members[member].frozen_until = world.now + time;
+        if !world.members[member].running_retries.is_empty() {
+            world.milestones.insert(Milestone::FreezeInRetry);
+        }
         world.note(format_args!("member {member} stands still for {time:?}"));
     }
 
@@ -323,8 +326,11 @@ impl SimulatedGroup {
             self.remove(member);
             match result {
                 Ok(consumed) => {
-                    self.world()
-                        .note(format_args!("member {member} ends with {:?}", consumed.gap));
+                    let mut world = self.world.lock();
+                    world.note(format_args!("member {member} ends with {:?}", consumed.gap));
+                    if consumed.gap == Some(CopyGap::LateCalls) {
+                        world.list_left_in = Some(world.generation);
+                    }
                     self.results.insert(member, consumed);
                 }
                 Err(fault) => self
@@ -350,6 +356,7 @@ impl SimulatedGroup {
         });
         let mut members = self.members.keys().map(|member| &world.members[*member]);
         is_read
+            && world.pending_writes.is_empty()
             && world.sessions.len() == self.members.len()
             && members.all(|facts| facts.running_calls.is_empty() && !facts.is_stopped)
     }

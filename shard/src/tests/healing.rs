@@ -120,18 +120,38 @@ fn each_retry_of_a_late_feature_has_the_same_suffix_and_its_next_change_has_none
     assert!(!group.world().calls.last().unwrap().event_id.contains('@'));
 }
 
-#[test]
-fn a_late_member_that_is_stopped_leaves_its_list_to_the_next_takeover() {
+/// Returns a group with a wrong table, whose late member has just ended, and the member that still runs.
+fn group_with_left_list() -> (SimulatedGroup, usize) {
     let (mut group, [late, other]) = group_of();
     overtake(&mut group, late);
     group.stop(late);
-    group.run_for(MINUTE);
+    group.run_until("the late member ends", |group| {
+        group.results.contains_key(&late)
+    });
     assert_eq!(group.results[&late].gap, Some(CopyGap::LateCalls));
     assert!(!is_right(&group));
     assert!(group.is_listed_as_incomplete());
+    (group, other)
+}
 
-    group.stop(other);
-    group.run_for(MINUTE);
+#[test]
+fn a_running_owner_finds_the_list_of_a_late_member_that_is_stopped() {
+    let (mut group, other) = group_with_left_list();
+    let left = group.now();
+
+    group.heal();
+
+    assert!(group.now() - left < 3 * MINUTE);
+    group.stop_all();
+    group.results[&other].check().unwrap();
+}
+
+#[test]
+fn an_owner_that_is_stopped_before_it_has_found_such_a_list_ends_incomplete() {
+    let (mut group, _) = group_with_left_list();
+
+    assert_eq!(group.stop_all(), [Some(CopyGap::FailedFeatures)]);
+
     assert!(group.is_listed_as_incomplete());
     group.join();
     group.heal();
@@ -197,15 +217,23 @@ fn a_member_that_stands_still_without_a_successor_repeats_nothing_under_a_suffix
 }
 
 #[test]
-fn an_idle_member_writes_nothing() {
+fn an_idle_member_writes_nothing_and_reads_a_checkpoint_once_in_two_minutes() {
     let (mut group, members) = group_of::<2>();
     let writes =
         |group: &SimulatedGroup| members.map(|member| group.world().members[member].store_writes);
     group.run_for(MINUTE);
-    let before = writes(&group);
-    group.run_for(5 * MINUTE);
-    assert!(before.iter().all(|writes| *writes > 0));
-    assert_eq!(writes(&group), before);
+    let writes_before = writes(&group);
+    let reads_before = group.world().checkpoint_reads;
+
+    group.run_for(6 * MINUTE);
+
+    assert!(writes_before.iter().all(|writes| *writes > 0));
+    assert_eq!(writes(&group), writes_before);
+    let partitions = group.world().logs.len();
+    assert_eq!(
+        group.world().checkpoint_reads - reads_before,
+        3 * partitions
+    );
 }
 
 #[test]

@@ -5,10 +5,10 @@
 //! `select!` decide.
 //!
 //! The histories stay within the limits of the manual: a late member is not killed before its check,
-//! and reaches the store before it ends.
+//! and reaches the store before it ends. Nor is a member killed with a request in doubt.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
     panic::catch_unwind,
     sync::atomic::{AtomicU64, Ordering},
@@ -22,13 +22,31 @@ use parking_lot::Mutex;
 use super::{
     group::SimulatedGroup,
     model::{BORDERS, Event},
-    world::SESSION_TIMEOUT,
+    service::SINK_TIMEOUT,
+    world::{Milestone, SESSION_TIMEOUT},
 };
 use crate::CopyGap;
 
 const SEEDS: Range<u64> = 0..200;
 const FEATURES: usize = 12;
 const STEPS: usize = 16;
+
+/// Number of features in a flood. That is more than a checkpoint stores at once.
+const FLOOD: usize = 300;
+
+/// Time in which a running member begins to retry a refused change.
+const FIRST_RETRY: Duration = Duration::from_secs(75);
+
+const MILESTONES: [Milestone; 8] = [
+    Milestone::FreezeInRetry,
+    Milestone::RebalanceInRetry,
+    Milestone::StopInDoubt,
+    Milestone::RebalanceInDoubt,
+    Milestone::TroubleInFlood,
+    Milestone::ListWithoutNewcomer,
+    Milestone::DelayBounded,
+    Milestone::KillBounded,
+];
 
 /// Time for which a member still answers for the gap of a partition that it has given up.
 const HANDED_OVER: Duration = Duration::from_secs(6);
@@ -45,9 +63,14 @@ enum Trouble {
     Move,
     Trim,
     DeletedSnapshots,
+    /// Another trouble meets a retry.
+    Retry,
+    Doubt,
+    /// A member is stopped while it stands still.
+    LateStop,
 }
 
-const TROUBLES: [Trouble; 10] = [
+const TROUBLES: [Trouble; 13] = [
     Trouble::Deploy,
     Trouble::Kill,
     Trouble::Freeze,
@@ -58,6 +81,9 @@ const TROUBLES: [Trouble; 10] = [
     Trouble::Move,
     Trouble::Trim,
     Trouble::DeletedSnapshots,
+    Trouble::Retry,
+    Trouble::Doubt,
+    Trouble::LateStop,
 ];
 
 struct History {
@@ -88,6 +114,9 @@ impl History {
 
         let mut group = SimulatedGroup::new(seed, random.usize(2..=4));
         group.world().skips_known_ids = skips_known_ids;
+        if troubles.contains(&Trouble::Doubt) && random.u8(..3) > 0 {
+            group.world().longest_call = 2 * SINK_TIMEOUT;
+        }
         group.concurrent_calls = if random.bool() { 1 } else { 4 };
         // It also remembers an id for longer than the state does.
         group.publishes_old = random.u8(..4) == 0 && !skips_known_ids;
@@ -101,6 +130,10 @@ impl History {
     fn play(&mut self) {
         self.group.join();
         self.group.join();
+        if self.troubles.contains(&Trouble::Refusal) && self.random.u8(..4) == 0 {
+            self.begin_with_flood();
+        }
+
         for _ in 0..STEPS {
             self.publish();
             self.pause(0..600);
@@ -115,6 +148,16 @@ impl History {
             self.pause(0..4_000);
         }
         self.end();
+    }
+
+    /// The costs of a flood have bounds only without other troubles, so it comes first.
+    fn begin_with_flood(&mut self) {
+        self.group.flood(FLOOD);
+        match self.random.u8(..3) {
+            0 => self.group.check_delay_of_takeovers(),
+            1 => self.group.check_cost_of_kill_after_healing(),
+            _ => {}
+        }
     }
 
     fn pause(&mut self, millis: Range<u64>) {
@@ -149,19 +192,26 @@ impl History {
 
     fn cause(&mut self, trouble: Trouble) {
         let members = self.members();
-        let Some(member) = self.random.choice(members.iter().copied()) else {
-            self.group.join();
-            return;
-        };
+        match self.random.choice(members) {
+            Some(member) => self.cause_for(member, trouble),
+            None => drop(self.group.join()),
+        }
+    }
+
+    fn cause_for(&mut self, member: usize, trouble: Trouble) {
+        let members = self.members();
+        if self.group.world().refusals.len() >= FLOOD {
+            self.group
+                .world()
+                .milestones
+                .insert(Milestone::TroubleInFlood);
+        }
         let time = Duration::from_secs(self.random.u64(2..30));
         let end = self.group.now() + time;
 
         match trouble {
             Trouble::Deploy if members.len() < self.random.usize(2..=3) => drop(self.group.join()),
-            Trouble::Deploy => {
-                self.reconnect_store(member);
-                self.group.stop(member);
-            }
+            Trouble::Deploy => self.stop(member),
             Trouble::Kill => {
                 self.kill(member);
                 self.group.join();
@@ -197,7 +247,88 @@ impl History {
                 self.group.trim();
             }
             Trouble::DeletedSnapshots => self.delete_old_snapshots(),
+            Trouble::Retry => self.disturb_retry(),
+            Trouble::Doubt => self.disturb_doubt(),
+            Trouble::LateStop => {
+                self.freeze(member, time + SESSION_TIMEOUT);
+                self.stop(member);
+            }
         }
+    }
+
+    /// Moves a feature to a longitude that most borders have, or else elsewhere.
+    fn change(&mut self, feature: usize) {
+        self.group.publish(Event {
+            feature,
+            longitude: Some([1, 1, 1, 3][self.random.usize(..4)]),
+            version: None,
+        });
+    }
+
+    /// Lets some changes fail, and causes a trouble for the member that retries them.
+    fn disturb_retry(&mut self) {
+        for _ in 0..4 {
+            let feature = self.random.usize(..FEATURES);
+            let refused = format!("f{feature}");
+            self.group
+                .world()
+                .refusals
+                .insert(refused, FaultKind::Rejected);
+            self.change(feature);
+        }
+
+        let members = self.members();
+        let retrying = |group: &SimulatedGroup| {
+            let world = group.world();
+            let mut members = members.iter().copied();
+            members.find(|member| !world.members[*member].running_retries.is_empty())
+        };
+        let end = self.group.now() + FIRST_RETRY;
+        self.group.world().holds_retries = true;
+        self.group.run_until("a retry begins", |group| {
+            retrying(group).is_some() || group.now() >= end
+        });
+        self.group.world().holds_retries = false;
+
+        if self.random.bool() {
+            self.group.world().refusals.clear();
+        }
+        if let Some(member) = retrying(&self.group) {
+            let troubles = [Trouble::Freeze, Trouble::Deploy, Trouble::Kill];
+            let trouble = troubles[self.random.usize(..troubles.len())];
+            self.cause_for(member, trouble);
+        }
+    }
+
+    /// Answers a change with 502, and changes its feature again. A deploy can follow before its write.
+    fn disturb_doubt(&mut self) {
+        let feature = self.random.usize(..FEATURES);
+        let delay = Duration::from_secs(self.random.u64(1..SINK_TIMEOUT.as_secs() - 2));
+        self.group
+            .world()
+            .bad_gateways
+            .insert(format!("f{feature}"), delay);
+        self.change(feature);
+        self.pause(500..3_000);
+        if self.random.bool() {
+            self.change(feature);
+        }
+
+        let in_doubt = self
+            .group
+            .world()
+            .pending_writes
+            .last()
+            .map(|write| write.member);
+        if let Some(member) = in_doubt.filter(|member| self.members().contains(member)) {
+            self.cause_for(member, Trouble::Deploy);
+            self.change(feature);
+        }
+    }
+
+    fn stop(&mut self, member: usize) {
+        self.reconnect_store(member);
+        self.group.stop(member);
     }
 
     fn reconnect_store(&self, member: usize) {
@@ -239,7 +370,8 @@ impl History {
     }
 
     fn kill(&mut self, member: usize) {
-        if !self.group.world().members[member].is_late {
+        let has_doubt = !self.group.world().partitions_in_doubt(member).is_empty();
+        if !has_doubt && !self.group.world().members[member].is_late {
             self.group.kill(member);
         }
     }
@@ -262,6 +394,7 @@ impl History {
         let group = &mut self.group;
         group.world().is_flaky = false;
         group.world().refusals.clear();
+        group.world().bad_gateways.clear();
         group.run_until("the stopped members end", |group| {
             let members = group.running();
             members
@@ -269,15 +402,16 @@ impl History {
                 .all(|member| !group.world().members[*member].is_stopped)
         });
 
-        // The list of a late member that was stopped waits for the next rebalance.
-        let has_left_list = group
-            .results
-            .values()
-            .any(|result| result.gap == Some(CopyGap::LateCalls));
-        if has_left_list || group.running().is_empty() {
+        if group.running().is_empty() {
             group.join();
         }
         group.catch_up();
+        {
+            let mut world = group.world();
+            if world.list_left_in == Some(world.generation) {
+                world.milestones.insert(Milestone::ListWithoutNewcomer);
+            }
+        }
         if self.has_missed_deletions() {
             return;
         }
@@ -357,12 +491,22 @@ fn each_history_of_handlers_ends_with_a_right_table() {
     let seeds = seeds();
     let next = AtomicU64::new(seeds.start);
     let failed = Mutex::new(Vec::new());
+    let reached = Mutex::new(BTreeMap::<Milestone, usize>::new());
     let play_seeds = || {
         while let seed = next.fetch_add(1, Ordering::Relaxed)
             && seeds.contains(&seed)
         {
-            if catch_unwind(|| History::new(seed).play()).is_err() {
+            let play = || {
+                let mut history = History::new(seed);
+                history.play();
+                std::mem::take(&mut history.group.world().milestones)
+            };
+            let Ok(milestones) = catch_unwind(play) else {
                 failed.lock().push(seed);
+                continue;
+            };
+            for milestone in milestones {
+                *reached.lock().entry(milestone).or_default() += 1;
             }
         }
     };
@@ -374,6 +518,13 @@ fn each_history_of_handlers_ends_with_a_right_table() {
     let mut failed = failed.into_inner();
     failed.sort_unstable();
     assert_eq!(failed, [0_u64; 0], "the failed seeds of {seeds:?}");
+
+    let reached = reached.into_inner();
+    println!("seeds that reach each milestone: {reached:?}");
+    // A few chosen seeds need not reach all.
+    if seeds.end - seeds.start >= SEEDS.end - SEEDS.start {
+        assert_eq!(Vec::from_iter(reached.into_keys()), MILESTONES);
+    }
 }
 
 #[test]

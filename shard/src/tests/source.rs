@@ -26,15 +26,12 @@ use tokio::{sync::mpsc, time::sleep};
 
 use super::{
     broker::BrokerClient,
-    world::{Client, SESSION_TIMEOUT, Session},
+    world::{Client, Milestone, SESSION_TIMEOUT, Session},
 };
 use crate::order::OrderedRun;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Time for which a revocation waits for a call: `max.poll.interval.ms`.
-pub(super) const LONGEST_CALL: Duration = Duration::from_secs(20);
 
 type SettledTicket = (Arc<Assignment>, TicketResult);
 
@@ -128,6 +125,32 @@ impl GroupSource {
 
     fn ids(&self) -> Vec<i32> {
         self.partitions.keys().copied().collect()
+    }
+
+    fn longest_call(&self) -> Duration {
+        self.client.world().longest_call
+    }
+
+    /// Returns whether the service still works on a request of this member in one of some partitions.
+    fn has_doubt_in(&self, ids: &[i32]) -> bool {
+        let in_doubt = self.client.world().partitions_in_doubt(self.client.member);
+        ids.iter().any(|id| in_doubt.contains(id))
+    }
+
+    /// Notes what the end of some partitions meets.
+    fn note_milestones(&self, ids: &[i32]) {
+        let has_doubt = self.has_doubt_in(ids);
+        let world = &mut *self.client.world();
+        let facts = &world.members[self.client.member];
+        let mut retries = facts.running_retries.iter();
+        if retries.any(|feature| ids.contains(&world.partition_of(feature))) {
+            world.milestones.insert(Milestone::RebalanceInRetry);
+        }
+        if has_doubt && facts.is_stopped {
+            world.milestones.insert(Milestone::StopInDoubt);
+        } else if has_doubt {
+            world.milestones.insert(Milestone::RebalanceInDoubt);
+        }
     }
 
     fn is_stopped(&self) -> bool {
@@ -322,7 +345,7 @@ impl GroupSource {
         self.let_go(&ids, begun).await;
 
         // The coordinator does not wait for a member beyond its longest call.
-        if begun.elapsed() >= LONGEST_CALL {
+        if begun.elapsed() >= self.longest_call() {
             self.return_partitions(&ids);
         }
         while self.keeper().delays_joining() && !self.is_stopped() {
@@ -374,11 +397,15 @@ impl GroupSource {
 
         let waiting = Stopwatch::start();
         let drain_timeout = SourceSettings::default().drain_timeout;
-        while self.run.awaits_calls(drain_timeout) && waiting.elapsed() < LONGEST_CALL {
+        self.note_milestones(ids);
+        while self.run.awaits_calls(drain_timeout) && waiting.elapsed() < self.longest_call() {
             sleep(POLL_INTERVAL).await;
         }
-        let has_time =
-            waiting.elapsed() < LONGEST_CALL && !self.client.with_facts(|facts| facts.is_stopped);
+        let may_wait = waiting.elapsed() < self.longest_call();
+        if may_wait && self.has_doubt_in(ids) {
+            self.client.violate("gives a partition up during a doubt");
+        }
+        let has_time = may_wait && !self.client.with_facts(|facts| facts.is_stopped);
         self.wait_for_tickets(ids, Duration::from_secs(1)).await;
 
         for feature in self.client.with_facts(|facts| facts.running_calls.clone()) {

@@ -165,6 +165,7 @@ impl ObjectStore for StoreClient {
         if key.extension() == Some("parquet") {
             return request.await;
         }
+        self.client.world().checkpoint_reads += usize::from(self.checkpoints.contains(key));
         self.send(Method::Read, key, request).await
     }
 

@@ -26,6 +26,9 @@ pub(super) const GROUP: &str = "group";
 /// Time without a heartbeat after which the coordinator drops a member.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The usual `max.poll.interval.ms`. It is short, so that some calls and doubts outlast it.
+pub(super) const LONGEST_CALL: Duration = Duration::from_secs(20);
+
 /// Longest pause between two requests of one conditional write.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -48,6 +51,8 @@ pub(crate) struct World {
     pub(super) sessions: BTreeMap<u64, Session>,
     /// Grows with each rebalance.
     pub(super) generation: u64,
+    /// Time for which a revocation waits for a call: `max.poll.interval.ms`.
+    pub(super) longest_call: Duration,
 
     pub(super) table: Table,
     pub(super) calls: Vec<Call>,
@@ -60,10 +65,45 @@ pub(crate) struct World {
     pub(super) held: BTreeSet<String>,
     /// The features for which the service fails.
     pub(super) refusals: BTreeMap<String, FaultKind>,
+    /// The features of a [flood](super::floods), whose calls are always quick.
+    pub(super) flood: BTreeSet<String>,
+    /// Whether the calls of retries end only when this is reset.
+    pub(super) holds_retries: bool,
+    /// The features whose next call gets a 502, each with the time after which its write comes.
+    pub(super) bad_gateways: BTreeMap<String, Duration>,
+    pub(super) pending_writes: Vec<PendingWrite>,
 
+    /// Number of times that a member has read the checkpoint of a partition.
+    pub(super) checkpoint_reads: usize,
     pub(super) members: Vec<MemberFacts>,
     pub(super) trace: Vec<String>,
     pub(super) violations: Vec<String>,
+    pub(super) milestones: BTreeSet<Milestone>,
+    /// The rebalance after which a late member has last ended, and left its list in the store.
+    pub(super) list_left_in: Option<u64>,
+}
+
+/// A rare situation that the random histories must reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Milestone {
+    FreezeInRetry,
+    RebalanceInRetry,
+    StopInDoubt,
+    RebalanceInDoubt,
+    /// A member that has more than 256 failed features meets a random trouble.
+    TroubleInFlood,
+    ListWithoutNewcomer,
+    DelayBounded,
+    KillBounded,
+}
+
+/// The write of a request that has got a 502.
+pub(super) struct PendingWrite {
+    pub(super) member: usize,
+    pub(super) due: Duration,
+    pub(super) feature: String,
+    /// Number of the event of an upsert; `None` for a removal.
+    pub(super) upsert: Option<usize>,
 }
 
 #[derive(Clone, Default)]
@@ -119,6 +159,8 @@ pub(super) struct MemberFacts {
     pub(super) allowed_calls: usize,
     /// The features for which it has a call.
     pub(super) running_calls: BTreeSet<String>,
+    /// Those of them whose call is a retry beside the engine.
+    pub(super) running_retries: BTreeSet<String>,
     pub(super) open_requests: usize,
     pub(super) last_answer: Duration,
     pub(super) store_writes: usize,
@@ -140,6 +182,7 @@ impl World {
             seed,
             topic_id: "cluster/first".to_owned(),
             logs: vec![PartitionLog::default(); partitions],
+            longest_call: LONGEST_CALL,
             ..Self::default()
         }))
     }
@@ -193,6 +236,38 @@ impl World {
         Some(session.member)
     }
 
+    /// Returns the partitions in which the service still works on a request of a member.
+    pub(super) fn partitions_in_doubt(&self, member: usize) -> BTreeSet<i32> {
+        let writes = self.pending_writes.iter();
+        writes
+            .filter(|write| write.member == member)
+            .map(|write| self.partition_of(&write.feature))
+            .collect()
+    }
+
+    /// Notes and returns whether a member writes a feature of a partition that it has lost.
+    pub(super) fn note_lateness(&mut self, member: usize, feature: &str) -> bool {
+        let is_late = self.owner_of(self.partition_of(feature)) != Some(member);
+        self.members[member].is_late |= is_late;
+        is_late
+    }
+
+    fn finish_due_writes(&mut self) {
+        let now = self.now;
+        let writes = self.pending_writes.extract_if(.., |write| write.due <= now);
+        for write in writes.collect::<Vec<_>>() {
+            self.note_lateness(write.member, &write.feature);
+            self.note(format_args!(
+                "the request of member {} sets {} to {:?}",
+                write.member, write.feature, write.upsert
+            ));
+            match write.upsert {
+                Some(number) => self.table.insert(write.feature, number),
+                None => self.table.remove(&write.feature),
+            };
+        }
+    }
+
     pub(super) fn end_session(&mut self, number: u64) {
         if self.sessions.remove(&number).is_some() {
             self.generation += 1;
@@ -202,6 +277,8 @@ impl World {
     /// Lets time pass for the coordinator. A client sends its heartbeats from a thread of its own.
     pub(super) fn advance(&mut self, time: Duration) {
         self.now += time;
+        self.finish_due_writes();
+
         let mut expired = Vec::new();
         for (number, session) in &mut self.sessions {
             let member = &self.members[session.member];
