@@ -18,7 +18,7 @@ FIXTURES = Path(__file__).parents[2] / "tests/compatibility"
 PINNED = FIXTURES / "e1a5237"
 
 
-@pytest.mark.parametrize("release", ["2e0710a", "e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999"])
+@pytest.mark.parametrize("release", ["2e0710a", "e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca"])
 def test_no_name_argument_or_default_is_lost(release: str) -> None:
     released = (FIXTURES / release / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
@@ -28,7 +28,7 @@ def test_no_name_argument_or_default_is_lost(release: str) -> None:
     assert [line for line in released if line not in found] == []
 
 
-@pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999"])
+@pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca"])
 def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes(release: str) -> None:
     shutil.copytree(FIXTURES / release / "stream", "stream")
     for path in list(Path("stream").rglob("*%3A*")):

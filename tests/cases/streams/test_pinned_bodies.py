@@ -1,4 +1,4 @@
-"""The compressed bodies of two releases open whole, in part and by their patch: see `tests/compatibility`."""
+"""The compressed bodies of the releases open whole, in part and by their patch: see `tests/compatibility`."""
 
 import hashlib
 import json
@@ -13,7 +13,7 @@ from copies import GeoPackage
 from pinned import FIXTURES, unpack
 
 # The value of `--encode` that gives the bytes of each release.
-ENCODINGS = {"0bf15354": "zstd:3", "12df0999": "zstd"}
+ENCODINGS = {"0bf15354": "zstd:3", "12df0999": "zstd", "f8390cca": "zstd"}
 WHOLE = "--aoi=0,0,10,5"
 
 

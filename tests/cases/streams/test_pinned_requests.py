@@ -1,4 +1,4 @@
-"""The HTTP sink sends the requests of the release 12df0999, and retries its failed features: see `tests/compatibility`."""
+"""The HTTP sink sends the requests of the releases, also for their failed and late features: see `tests/compatibility`."""
 
 import json
 from pathlib import Path
@@ -11,11 +11,12 @@ from web_service import described, web_service
 
 pytestmark = pytest.mark.kafka
 
-COMMIT = "12df0999"
-RELEASE = FIXTURES / COMMIT
+each_release = pytest.mark.parametrize("commit", ["12df0999", "f8390cca"])
 AREA = "--aoi=5,-1,20,5"
 # The service of the group `refused` has refused two upserts, a feature that has left, and a deletion.
 FAILED = {"well", "spring", "cart", "hut"}
+# A member of each group of `overtaken` has made late calls for these features.
+LATE = {"well", "spring", "cart", "hut", "barn"}
 
 
 def by_feature(requests):
@@ -25,53 +26,73 @@ def by_feature(requests):
     return found
 
 
-def released(group):
-    return by_feature(map(json.loads, (RELEASE / f"posted-requests/{group}.jsonl").read_text().splitlines()))
+def released(commit, group, place="posted"):
+    return by_feature(map(json.loads, (FIXTURES / commit / f"{place}-requests/{group}.jsonl").read_text().splitlines()))
 
 
-def checkpoints():
-    files = {it: json.loads(it.read_bytes() or "{}") for it in Path("posted/topics/state").iterdir()}
+def checkpoints(place="posted"):
+    files = {it: json.loads(it.read_bytes() or "{}") for it in Path(place, "topics/state").iterdir()}
     return {path: it for path, it in files.items() if "failed" in it}
 
 
-def failed():
-    return {name for it in checkpoints().values() for name in it["failed"]}
+def failed(place="posted"):
+    return {name for it in checkpoints(place).values() for name in it["failed"]}
 
 
-def post(program, group, *options, refused=(), code=0):
+def post(program, commit, group, *options, refused=(), code=0):
     """Returns the requests of a run."""
     with web_service() as service:
         service.answer = lambda request: 422 if request.id in refused else 204
-        program.run("consume", "--until-end", f"--sink={service.url}", f"--group={COMMIT}.{group}", *options, code=code)
+        program.run("consume", "--until-end", f"--sink={service.url}", f"--group={commit}.{group}", *options, code=code)
     return by_feature(map(described, service.requests))
 
 
-@pytest.fixture(autouse=True)
-def broker(program):
-    unpack("posted", release=RELEASE)
-    with PinnedBroker(RELEASE / "posted.jsonl") as broker:
-        program.env |= {"GEOCLAIM_BROKERS": broker.address, "GEOCLAIM_TOPIC": f"posted-{COMMIT}", "GEOCLAIM_STORE": "posted"}
-        yield broker
+def use_kafka(program, commit, place):
+    unpack(place, release=FIXTURES / commit)
+    broker = PinnedBroker(FIXTURES / commit / f"{place}.jsonl")
+    program.env |= {"GEOCLAIM_BROKERS": broker.address, "GEOCLAIM_TOPIC": f"{place}-{commit}", "GEOCLAIM_STORE": place}
+    return broker
 
 
-def test_each_group_gets_the_requests_that_the_release_sends(program):
+@pytest.fixture
+def posted(program, commit):
+    with use_kafka(program, commit, "posted"):
+        yield
+
+
+@each_release
+def test_each_group_gets_the_requests_that_the_release_sends(program, commit, posted):
     assert failed() == FAILED
     groups = {"new": [AREA], "late": [AREA, "--from-state"], "refused": [AREA], "moving": ["--aoi=0,-1,10,5"]}
     for group, options in groups.items():
-        assert post(program, group, *options) == released(group) != {}, group
+        assert post(program, commit, group, *options) == released(commit, group) != {}, group
     assert failed() == set()
-    assert post(program, "refused", AREA) == {}
+    assert post(program, commit, "refused", AREA) == {}
 
 
-def test_a_failed_feature_stays_listed_until_the_service_takes_it(program):
-    assert post(program, "refused", AREA, refused={"well", "hut"}, code=1) == released("refused")
+@each_release
+def test_a_failed_feature_stays_listed_until_the_service_takes_it(program, commit, posted):
+    assert post(program, commit, "refused", AREA, refused={"well", "hut"}, code=1) == released(commit, "refused")
     assert failed() == {"well", "hut"}
-    assert post(program, "refused", AREA) == {name: released("refused")[name] for name in ["well", "hut"]}
+    assert post(program, commit, "refused", AREA) == {name: released(commit, "refused")[name] for name in ["well", "hut"]}
 
 
-def test_a_group_knows_which_state_it_has_followed(program):
+@each_release
+def test_a_group_knows_which_state_it_has_followed(program, commit, posted):
     for path, checkpoint in checkpoints().items():
         assert checkpoint["epoch"] > 0
         path.write_text(json.dumps(checkpoint | {"epoch": 0}))
-    post(program, "refused", AREA, code=1)
+    post(program, commit, "refused", AREA, code=1)
     assert failed() == set() and any(it["has_lost_log"] for it in checkpoints().values())
+
+
+def test_the_late_features_of_the_release_are_repaired_under_its_event_ids(program):
+    commit, place = "f8390cca", "overtaken"
+    with use_kafka(program, commit, place):
+        assert [set(it["late"]) for it in checkpoints(place).values()] == [LATE] * 3
+        for group in ["listed", "refused", "killed"]:
+            expected = released(commit, group, place)
+            assert any("@late-" in it["headers"]["ce-id"] for requests in expected.values() for it in requests)
+            assert post(program, commit, group, AREA) == expected, group
+        assert failed(place) == set()
+        assert post(program, commit, "killed", AREA) == {}

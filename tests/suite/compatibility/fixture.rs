@@ -12,7 +12,10 @@ use serde_json::Value;
 use crate::support::files_below;
 
 /// Commit of the latest release.
-pub const LATEST_RELEASE: &str = "12df0999";
+pub const LATEST_RELEASE: &str = "f8390cca";
+
+/// Commit of the first release with the HTTP sink.
+pub const HTTP_SINK_RELEASE: &str = "12df0999";
 
 /// Commit of the first release whose handlers label their offsets.
 pub const LABELLING_RELEASE: &str = "0bf15354";

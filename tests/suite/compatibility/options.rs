@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fixture::{
     EARLIER_RELEASE, FORMAT_1_RELEASE, FORMAT_2_RELEASE, Folder, HANDLER_RELEASE,
-    LABELLING_RELEASE, LATEST_RELEASE, PLAIN_RELEASE, RELEASE, assert_none_lost, recorded,
+    HTTP_SINK_RELEASE, LABELLING_RELEASE, LATEST_RELEASE, PLAIN_RELEASE, RELEASE, assert_none_lost,
+    recorded,
 };
 
 fn of_all_releases(list: &str) -> BTreeSet<String> {
     let releases = [
         LATEST_RELEASE,
+        HTTP_SINK_RELEASE,
         LABELLING_RELEASE,
         HANDLER_RELEASE,
         FORMAT_2_RELEASE,
