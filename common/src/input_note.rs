@@ -82,7 +82,7 @@ pub enum NoteKind {
     UndeclaredHeights,
     /// ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
     CutCharacter,
-    /// Published features with an edge over 180 degrees of longitude, whose direction is unknown.
+    /// Features with an edge over 180 degrees of longitude, whose direction is unknown.
     LongEdges,
     /// Records of a topic that keep their own id, although the settings name a property.
     IgnoredIdProperty,
@@ -92,6 +92,8 @@ pub enum NoteKind {
     IgnoredCrs,
     /// Records of a topic that are no rows, although the settings name a geometry column.
     IgnoredGeometryColumn,
+    /// Features with a ring around a pole, or with long edges that go round the Earth.
+    RoundTheEarth,
 }
 
 impl From<Flaw> for NoteKind {
@@ -249,8 +251,11 @@ impl InputNote {
                 format!("a text in {first_case} has half of a character, which is replaced by U+FFFD")
             }
             NoteKind::LongEdges => Setting::LongEdges.after(format!(
-                "{features} with edges over 180 degrees of longitude, which count as inside every area at their latitudes; if they cross the antimeridian, say so"
+                "{features} with edges over 180 degrees of longitude, such as {detail:?}, which count as inside every area at their latitudes; if they cross the antimeridian, say so"
             )),
+            NoteKind::RoundTheEarth => format!(
+                "{features} around a pole or around the Earth, such as {detail:?}; every region at those latitudes gets such a feature unclipped, and its row in a copy can have a wrong shape; write it in degrees, cut it at ±180, and close a ring along ±180 and the pole"
+            ),
             NoteKind::IgnoredIdProperty => {
                 Setting::IdRule.after("the choice of the id has no effect on rows of Debezium and notifications of WIS2, which keep their own ids; for another key, set message.key.columns in the connector")
             }

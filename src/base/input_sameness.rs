@@ -34,9 +34,11 @@ impl InputSameness {
             | NoteKind::CutCharacter
             | NoteKind::LikeDegrees
             | NoteKind::ListOfProperties
+            | NoteKind::LongEdges
             | NoteKind::MendedGeometry
             | NoteKind::MixedTypes
             | NoteKind::PrefixedIds
+            | NoteKind::RoundTheEarth
             | NoteKind::RowNumbers
             | NoteKind::SharedFolder => self.features && self.schema,
             // Nothing that is stored shows whether the same data was lost before.

@@ -6,7 +6,7 @@ use geo_types::{Coord, LineString, Polygon};
 use geoclaim_common::Setting;
 use geoclaim_geometry::{
     Bbox,
-    extent::{EdgeTracker, turns_of},
+    extent::{EdgeTracker, plumbing::ROUNDING_DEGREES, turns_of},
     geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject::scan,
 };
@@ -209,8 +209,8 @@ struct PolygonCollector {
     polygons: Vec<Polygon>,
     lines: Vec<Vec<Coord>>,
     rings: Vec<LineString>,
-    line: Vec<Coord>,
-    edges: Option<EdgeTracker>,
+    /// The current line string or ring.
+    line: Option<Vec<Coord>>,
     in_rings: bool,
     /// Whether the coordinates are taken as planar, so that no edge can cross the antimeridian.
     is_planar: bool,
@@ -227,31 +227,39 @@ impl PolygonCollector {
         }
     }
 
-    fn refuse_long_edge(&mut self, to: f64) {
-        if self.is_planar {
+    /// Refuses a line or a ring with a long edge, unless a rounding error at ±180 has made it one.
+    fn check_edges(&mut self, line: &mut [Coord]) {
+        // Any other line keeps its numbers, because copies and groups store a digest of them.
+        if self.is_planar || long_edge(line, self.in_rings).is_none() {
             return;
         }
-        let from = self.line.last().map_or(to, |last| last.x);
-        self.problem.get_or_insert_with(|| {
-            format!(
-                "the edge from longitude {from} to {to} can run either way around the Earth; hint: if it runs through longitude 0, \
-                 add a position in between; hint: if it crosses the antimeridian, continue beyond 180, and write -175 as 185; \
-                 hint: close a ring around a pole along ±180 and that pole"
-            )
-        });
+        for point in &mut *line {
+            if (point.x.abs() - 180.0).abs() <= ROUNDING_DEGREES {
+                point.x = 180_f64.copysign(point.x);
+            }
+        }
+
+        if let Some([from, to]) = long_edge(line, self.in_rings) {
+            self.problem.get_or_insert_with(|| {
+                format!(
+                    "the edge from longitude {from} to {to} can run either way around the Earth; hint: if it runs through longitude 0, \
+                     add a position in between; hint: if it crosses the antimeridian, continue beyond 180, and write -175 as 185; \
+                     hint: close a ring around a pole along ±180 and that pole"
+                )
+            });
+        }
+    }
+}
+
+/// Returns the longitudes of the first edge that can run either way around the Earth.
+fn long_edge(line: &[Coord], is_ring: bool) -> Option<[f64; 2]> {
+    let mut edges = EdgeTracker::default();
+    if let Some(index) = line.iter().position(|point| edges.take(point.x)) {
+        return Some([line[index - 1].x, line[index].x]);
     }
 
-    fn end_ring(&mut self, mut ring: Vec<Coord>, edges: EdgeTracker) {
-        let end = edges.close();
-        if end.closes_long || end.may_be_cap {
-            self.refuse_long_edge(ring.first().map_or(0.0, |first| first.x));
-        }
-        // Such a sliver encloses nothing. An empty ring keeps its place, so that no hole becomes the shell.
-        if ring.len() < 3 {
-            ring.clear();
-        }
-        self.rings.push(LineString::new(ring));
-    }
+    let end = edges.close();
+    (is_ring && (end.closes_long || end.may_be_cap)).then_some([line.last()?.x, line[0].x])
 }
 
 impl Visitor for PolygonCollector {
@@ -261,27 +269,28 @@ impl Visitor for PolygonCollector {
 
     fn position(&mut self, Position { x, y, .. }: Position) {
         let coord = Coord { x, y };
-        match &mut self.edges {
+        match &mut self.line {
             None => self.lines.push(vec![coord]),
-            Some(edges) => {
-                if edges.take(x) {
-                    self.refuse_long_edge(x);
-                }
-                self.line.push(coord);
-            }
+            Some(line) => line.push(coord),
         }
     }
 
     fn begin_line(&mut self) {
-        self.edges = Some(EdgeTracker::default());
+        self.line = Some(Vec::new());
     }
 
     fn end_line(&mut self) {
-        let line = std::mem::take(&mut self.line);
-        match self.edges.take() {
-            Some(edges) if self.in_rings => self.end_ring(line, edges),
-            _ if line.is_empty() => {}
-            _ => self.lines.push(line),
+        let mut line = self.line.take().unwrap_or_default();
+        self.check_edges(&mut line);
+
+        if self.in_rings {
+            // Such a sliver encloses nothing. An empty ring keeps its place, so that no hole becomes the shell.
+            if line.len() < 3 {
+                line.clear();
+            }
+            self.rings.push(LineString::new(line));
+        } else if !line.is_empty() {
+            self.lines.push(line);
         }
     }
 

@@ -308,7 +308,7 @@ impl Visitor for ClipVisitor<'_> {
             // An edge of a projected body can cross ±180. Its longitudes then continue beyond 180.
             Some(edges) => {
                 let x = shifted(at, turns_from(self.middle, at)).x;
-                edges.take(x);
+                edges.take_position(x, y);
                 self.line.push(Coord {
                     x: x + edges.shift(),
                     y,

@@ -3,11 +3,14 @@
 
 use crate::geojson::{less, more};
 
+/// Largest distance from ±180, or from a pole, that counts as a rounding error, in degrees.
+pub const ROUNDING_DEGREES: f64 = 1e-6;
+
 /// Tracks the longitudes of a line string or ring, position by position.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EdgeTracker {
-    first: Option<f64>,
-    previous: f64,
+    first: Option<[f64; 2]>,
+    previous: [f64; 2],
     shift: f64,
     /// Whether an edge goes from -180 to 180 or back.
     jumps_along_cut: bool,
@@ -56,25 +59,33 @@ impl EdgeTracker {
     /// degrees and does not go from -180 to 180 or back.
     #[inline]
     pub fn take(&mut self, x: f64) -> bool {
+        self.take_position(x, 0.0)
+    }
+
+    /// Adds the next position, like [`Self::take`]. An edge along a pole also counts as going from
+    /// -180 to 180 or back if its ends are within 0.000001 degrees of these. Anywhere else, such an
+    /// edge can be a short one across the antimeridian.
+    #[inline]
+    pub fn take_position(&mut self, x: f64, y: f64) -> bool {
         if self.first.is_none() {
             // A planar tracker never stores a longitude, so it returns `false` for every edge.
             if !self.is_planar {
-                self.first = Some(x);
-                self.previous = x;
+                self.first = Some([x, y]);
+                self.previous = [x, y];
             }
             return false;
         }
 
-        let step = x - self.previous;
-        let on_cut = x.abs() == 180.0 && self.previous.abs() == 180.0;
-        self.previous = x;
+        let from = std::mem::replace(&mut self.previous, [x, y]);
+        let step = x - from[0];
+        let on_cut = x.abs() == 180.0 && from[0].abs() == 180.0;
         if on_cut && !self.may_cross_on_cut {
             self.jumps_along_cut |= step != 0.0;
             self.runs_along_cut |= step == 0.0;
             return false;
         }
 
-        let is_long = step.abs() > 180.0;
+        let is_long = step.abs() > 180.0 && (self.may_cross_on_cut || !spans_pole(from, [x, y]));
         if is_long {
             self.shift -= 360.0 * (step / 360.0).round();
         }
@@ -86,10 +97,10 @@ impl EdgeTracker {
     /// whether they were added.
     #[inline]
     pub(super) fn take_short(&mut self, positions: &[[f64; 2]], west: f64, east: f64) -> bool {
-        let [Some([first, _]), Some([last, _])] = [positions.first(), positions.last()] else {
+        let [Some(first), Some(last)] = [positions.first(), positions.last()] else {
             return true;
         };
-        let previous = if self.first.is_some() {
+        let [previous, _] = if self.first.is_some() {
             self.previous
         } else {
             *first
@@ -112,7 +123,7 @@ impl EdgeTracker {
 
     /// Closes the ring and returns its properties.
     pub fn close(mut self) -> RingEnd {
-        let Some(first) = self.first else {
+        let Some([x, y]) = self.first else {
             return RingEnd {
                 closes_long: false,
                 goes_round: false,
@@ -120,13 +131,22 @@ impl EdgeTracker {
             };
         };
         // If the last position repeats the first one, the ring has no further edge.
-        let closes_long = first != self.previous && self.take(first);
+        let closes_long = x != self.previous[0] && self.take_position(x, y);
         RingEnd {
             closes_long,
             goes_round: self.shift != 0.0,
             may_be_cap: self.jumps_along_cut && !self.runs_along_cut,
         }
     }
+}
+
+/// Returns whether both ends of an edge are at ±180 and at the same pole, apart from rounding errors.
+#[cold]
+fn spans_pole(from: [f64; 2], to: [f64; 2]) -> bool {
+    let pole = 90_f64.copysign(from[1]);
+    [from, to].iter().all(|[x, y]| {
+        (x.abs() - 180.0).abs() <= ROUNDING_DEGREES && (y - pole).abs() <= ROUNDING_DEGREES
+    })
 }
 
 #[cfg(test)]
@@ -137,6 +157,34 @@ mod tests {
         let mut edges = EdgeTracker::default();
         let long = longitudes.iter().filter(|x| edges.take(**x)).count();
         (long, edges.close())
+    }
+
+    fn is_long([x, y]: [f64; 2], to: [f64; 2]) -> bool {
+        let mut edges = EdgeTracker::default();
+        edges.take_position(x, y);
+        edges.take_position(to[0], to[1])
+    }
+
+    #[test]
+    fn only_an_edge_along_a_pole_may_miss_the_antimeridian_by_a_rounding_error() {
+        let almost = 179.999_999_9;
+        assert!(!is_long([180.0, -90.0], [-almost, -90.0]));
+        assert!(!is_long([-almost, 90.0], [180.000_000_1, 90.0]));
+
+        assert!(is_long([almost, -89.0], [-almost, -89.0]), "beside a pole");
+        assert!(is_long([180.0, -90.0], [-almost, 90.0]), "two poles");
+        assert!(is_long([179.999_97, 90.0], [-179.999_97, 90.0]), "too far");
+    }
+
+    #[test]
+    fn the_implied_edge_of_an_open_ring_can_run_along_a_pole() {
+        let mut edges = EdgeTracker::default();
+        for [x, y] in [[-179.999_999_9, -90.0], [0.0, -70.0], [180.0, -90.0]] {
+            assert!(!edges.take_position(x, y));
+        }
+
+        let end = edges.close();
+        assert!(!end.closes_long && !end.goes_round && !end.may_be_cap);
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl ExtentVisitor {
         if let Some(line) = &mut self.line {
             line.south = line.south.min(y);
             line.north = line.north.max(y);
-            let is_long = line.edges.take(x);
+            let is_long = line.edges.take_position(x, y);
             line.has_long_edge |= is_long;
             let shift = line.edges.shift();
             if shift != 0.0 {

@@ -12,6 +12,8 @@ mod edges;
 mod fold;
 mod longitudes;
 mod of_wkb;
+#[doc(hidden)]
+pub mod plumbing;
 mod together;
 mod within;
 

@@ -78,7 +78,9 @@ impl Visitor for BboxCheck<'_> {
         self.must_hold([x, y, x, y]);
         let [west, south, east, north] = self.part;
         self.part = [west.min(x), south.min(y), east.max(x), north.max(y)];
-        self.has_long_edge |= self.edges.as_mut().is_some_and(|edges| edges.take(x));
+        if let Some(edges) = &mut self.edges {
+            self.has_long_edge |= edges.take_position(x, y);
+        }
     }
 
     fn end_line(&mut self) {

@@ -6,8 +6,12 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_common::{budget::Reservation, task, telemetry::trace};
-use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem};
+use geoclaim_common::{Envelope, budget::Reservation, task, telemetry::trace};
+use geoclaim_geometry::{
+    extent::{LongEdges, plumbing::goes_round},
+    geojson::BodyCrs,
+    system::ReferenceSystem,
+};
 use geoclaim_sources::read::{CrsRule, InputBody, NoteKind, ReadProblem, degrees};
 use tokio::sync::mpsc;
 use tracing::Span;
@@ -118,6 +122,31 @@ impl Publisher {
         Ok(())
     }
 
+    /// Notes a feature whose edges a consumer cannot follow. Only one with a box of all longitudes
+    /// is measured again.
+    fn note_unclear_edges(&self, body: &InputBody, envelope: &Envelope) {
+        if envelope
+            .bbox
+            .is_none_or(|bbox| bbox.east() - bbox.west() < 360.0)
+        {
+            return;
+        }
+
+        let mut options = self.settings.measure;
+        options.scan.crs = body.crs;
+        options.cover_bytes = 0;
+        // The advice to let the edges cross is only for a feature that this would settle.
+        if envelope.suspect {
+            options.long_edges = LongEdges::Cross;
+        }
+        if goes_round(&body.raw.bytes, &options) {
+            self.notes
+                .add(NoteKind::RoundTheEarth, &envelope.feature_id);
+        } else if envelope.suspect {
+            self.notes.add(NoteKind::LongEdges, &envelope.feature_id);
+        }
+    }
+
     /// Validates and measures a body, and builds its event. Also returns the body if it is too
     /// large to be inline, and must be stored.
     fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
@@ -157,6 +186,7 @@ impl Publisher {
         if record.envelope.bbox.is_none() {
             self.notes.add(NoteKind::NoGeometry, "");
         }
+        self.note_unclear_edges(&body, &record.envelope);
 
         let event = Box::new(PreparedEvent {
             source,

@@ -156,11 +156,10 @@ impl Publisher {
         self.notes.clone()
     }
 
-    /// Counts and notes an event whose long edges have an unknown direction.
+    /// Counts an event whose long edges have an unknown direction.
     fn note_long_edges(&self, envelope: &geoclaim_common::Envelope) {
         if envelope.suspect {
             report::add(&self.counters.long_edges, 1);
-            self.notes.add(geoclaim_common::NoteKind::LongEdges, "");
         }
     }
 

@@ -298,7 +298,9 @@ impl Visitor for RefineVisitor<'_> {
     fn position(&mut self, Position { x, y, .. }: Position) {
         let point = Coord { x, y };
         // An edge that spans more than 180 degrees of longitude can run either way round the Earth.
-        if self.edges.as_mut().is_some_and(|edges| edges.take(x)) {
+        if let Some(edges) = &mut self.edges
+            && edges.take_position(x, y)
+        {
             self.mark_ambiguous();
         }
         if y.abs() == 90.0 {
