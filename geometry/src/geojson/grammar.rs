@@ -174,13 +174,12 @@ impl<V: Visitor> Scanner<'_, V> {
         depth: usize,
     ) -> ScanResult<()> {
         let Some(at) = at else {
-            return Err(ScanError::new(
-                start,
-                format!(
-                    "missing member \"{}\" of a {kind}",
-                    CONTENT[content_of(kind)]
-                ),
-            ));
+            let name = CONTENT[content_of(kind)];
+            let mut problem = format!("missing member \"{name}\" of a {kind}");
+            if kind == GeoJsonType::FeatureCollection {
+                problem += "; hint: if it has none, write \"features\": []";
+            }
+            return Err(ScanError::new(start, problem));
         };
 
         let end = self.cursor.position();
@@ -264,7 +263,11 @@ impl<V: Visitor> Scanner<'_, V> {
                 self.visitor.end_geometry();
                 Ok(())
             }
-            GeoJsonType::Feature if self.cursor.peek() == Some(b'n') => self.cursor.skip_value(),
+            GeoJsonType::Feature | GeoJsonType::FeatureCollection
+                if self.cursor.peek() == Some(b'n') =>
+            {
+                self.cursor.skip_value()
+            }
             GeoJsonType::Feature => self.object(Role::Geometry, depth).map(drop),
             GeoJsonType::FeatureCollection => self.each("an array of features", |scanner| {
                 scanner.object(Role::Feature, depth).map(drop)

@@ -132,6 +132,11 @@ impl CollectionParser {
                 self.has_features = true;
                 self.position = ParserPosition::Features { needs_comma: false };
             }
+            // PostgreSQL's `json_agg` writes null for no rows, and Go for an empty slice.
+            ("features", Some(b'n')) => {
+                take_value(window)?;
+                self.has_features = true;
+            }
             ("features", next) => return Err(unexpected(window, next, "an array of features")),
             ("type", _) if self.kind.is_some() => {
                 return Err(window.problem("duplicate member \"type\""));
@@ -225,9 +230,9 @@ impl CollectionParser {
     fn check_complete<R: io::Read>(&self, window: &Window<R>) -> Result<(), ReadProblem> {
         match self.kind.as_deref() {
             Some("FeatureCollection") if self.has_features => Ok(()),
-            Some("FeatureCollection") => {
-                Err(window.problem("missing member \"features\" of a FeatureCollection"))
-            }
+            Some("FeatureCollection") => Err(window.problem(
+                "missing member \"features\" of a FeatureCollection; hint: if it has none, write \"features\": []",
+            )),
             Some(kind) => Err(window.problem(format!(
                 "expected \"type\" FeatureCollection after the features, found {kind:?}"
             ))),

@@ -145,3 +145,18 @@ def test_both_hints_for_an_area_with_a_long_edge_work(program):
     assert copied().keys() == {"alps"}
     program.run(*CONSUME, "--aoi=POLYGON((335 35,170 35,170 75,335 75,335 35))")
     assert copied().keys() == {"adak"}
+
+
+@pytest.mark.parametrize("none", [0, 0.0, "0", "", " ", None])
+def test_a_distance_may_be_in_quotes_and_zero_or_a_blank_means_none(program, none):
+    depot, district = shapely.Point(8, 47), shapely.box(9, 47, 10, 48)
+    areas = [feature("depot", depot, radius_m="500", buffer_m=none), feature("district", district, radius_m=none)]
+    Path("areas.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": areas}))
+    walk = pyproj.Geod(ellps="WGS84").fwd
+    points = {f"{metres} m": shapely.Point(walk(8, 47, 90, metres)[:2]) for metres in [490, 520]}
+    points |= {"inside": district.centroid, "beside": shapely.Point(walk(9, 47.5, 270, 1)[:2])}
+    program.run("publish", write("points.geojson", points), LOCAL)
+
+    program.run(*CONSUME, "--aoi=areas.geojson")
+
+    assert set(copied()) == {"490 m", "inside"}

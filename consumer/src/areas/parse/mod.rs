@@ -55,7 +55,8 @@ const TRANSFORM: &str =
 /// has no positions, or only rings with fewer than three.
 ///
 /// A feature with the property `radius_m` or `buffer_m` includes everything within this distance,
-/// in metres. Points and lines need one of these properties.
+/// in metres. The number may be in quotes. Null, 0 and an empty text mean no distance. Points and
+/// lines need a distance.
 ///
 /// The id of an area is the `id` of the feature, its property `id` or `name`, or its position in
 /// the file. Areas with the same id are merged into one.
@@ -291,11 +292,16 @@ fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Resul
         serde_json::from_str(text).map_err(|error| area_error(&label, error))?;
     let nesting = nesting.with_crs(&label, document.crs.map(|crs| crs.get().as_bytes()))?;
     if document.kind.as_deref() == Some("FeatureCollection") {
-        let features = document
+        // A member that is null stands for an empty list.
+        if document.features.is_none()
+            && member(text.as_bytes(), 0..text.len(), "features").is_none()
+        {
+            return Err(area_error(&label, "the FeatureCollection has no features"));
+        }
+        return document
             .features
-            .ok_or_else(|| area_error(&label, "the FeatureCollection has no features"))?;
-        return features
             .into_iter()
+            .flatten()
             .try_for_each(|feature| parse_value(feature.get(), nesting.deeper(), areas));
     }
     if let Some(filter) = nesting.filter
@@ -440,13 +446,23 @@ fn distance_of(id: &str, properties: Option<&RawValue>) -> Result<Option<f64>, A
         if !DISTANCES.iter().any(|key| name.eq_ignore_ascii_case(key)) {
             continue;
         }
-        let metres = serde_json::from_str::<Option<f64>>(value.get()).map_err(|_| {
+        // KML and many converters of CSV make each property text, also that of a blank cell.
+        let json = value.get();
+        let text = text_of(value).unwrap_or_else(|| json.to_owned());
+        if json == "null" || text.trim().is_empty() {
+            continue;
+        }
+
+        let number = text.trim().parse::<f64>().ok();
+        let metres = number.filter(|metres| metres.is_finite()).ok_or_else(|| {
             area_error(
                 id,
-                format!("{name} is {}; it must be a number of metres", value.get()),
+                format!("{name} is {json}; it must be a number of metres"),
             )
         })?;
-        largest = metres.into_iter().chain(largest).reduce(f64::max);
+        if metres != 0.0 {
+            largest = Some(largest.map_or(metres, |other| metres.max(other)));
+        }
     }
     Ok(largest)
 }

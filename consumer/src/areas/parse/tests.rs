@@ -46,7 +46,12 @@ fn an_area_that_is_no_good_is_named() {
     );
 
     for (metres, problem) in [
-        ("0", "invalid distance of 0"),
+        ("0", "a point or line needs a distance"),
+        ("\"\"", "a point or line needs a distance"),
+        ("\"-5\"", "invalid distance of -5"),
+        ("\"5 km\"", "radius_m is \"5 km\""),
+        ("\"NaN\"", "radius_m is \"NaN\""),
+        ("true", "radius_m is true"),
         ("2e6", "invalid distance of 2000000"),
         ("\"wide\"", "radius_m is \"wide\""),
     ] {
@@ -161,4 +166,32 @@ fn a_box_on_the_command_line_is_four_numbers() {
     );
     assert!(parse_box("areas.geojson").is_none());
     assert!(parse_box("1,2,3,99").unwrap().is_err());
+}
+
+#[test]
+fn a_collection_whose_features_are_null_has_no_areas() {
+    let empty = r#"{"type":"FeatureCollection","features":null}"#;
+    assert!(error(empty).contains("no areas"));
+
+    let areas = parse_areas(format!("{empty} [0,0,1,1]").as_bytes()).unwrap();
+    assert_eq!(areas.len(), 1);
+}
+
+#[test]
+fn a_rounding_error_at_the_antimeridian_is_corrected_only_in_a_ring_that_needs_it() {
+    let polygon = |ring| format!(r#"{{"type":"Polygon","coordinates":[{ring}]}}"#);
+    let longitudes = |ring| -> Vec<f64> {
+        let areas = parse_areas(polygon(ring).as_bytes()).unwrap();
+        let exterior = areas[0].polygons[0].exterior();
+        exterior.coords().map(|point| point.x).collect()
+    };
+
+    let band = "[[-179.9999999,0],[180.0000001,0],[180,5],[-180,5]]";
+    assert_eq!(longitudes(band), [-180.0, 180.0, 180.0, -180.0, -180.0]);
+
+    let island = "[[170,0],[179.9999999,0],[170,5]]";
+    assert_eq!(longitudes(island), [170.0, 179.999_999_9, 170.0, 170.0]);
+
+    let strait = "[[179.99997,0],[-179.99997,0],[-179.99997,5],[179.99997,5]]";
+    assert!(error(&polygon(strait)).contains("from longitude 179.99997 to -179.99997"));
 }

@@ -136,6 +136,10 @@ impl<'de> Visitor<'de> for FeatureCount {
         f.write_str("an object or an array")
     }
 
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<Self, A::Error> {
         while elements.next_element::<IgnoredAny>()?.is_some() {
             self.0 += 1;
