@@ -1,5 +1,7 @@
 //! Counts what the tables of a GeoPackage and of PostGIS cannot hold as it was published.
 
+use std::borrow::Cow;
+
 use geoclaim_common::telemetry;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -14,7 +16,7 @@ pub struct Omissions {
     pub without_geometry: u64,
     /// Applied features with a fourth ordinate, which the geometry column does not have.
     pub measures: u64,
-    /// Applied features with NUL in a text, which the column of that property does not have.
+    /// Applied features with NUL in a property. Only the column `properties` of a GeoPackage keeps it.
     pub nul_characters: u64,
     /// Applied features with an open ring, which the sink has closed.
     pub closed_rings: u64,
@@ -47,8 +49,7 @@ impl OmissionCounter {
             count(&mut self.0.lock().measures, what);
         }
         if state.properties().is_some_and(has_nul) {
-            let what =
-                "NUL characters are left out of the columns, and stay in the column \"properties\"";
+            let what = "NUL characters are left out of the properties; only a GeoPackage keeps them, in its column \"properties\"";
             count(&mut self.0.lock().nul_characters, what);
         }
         if state.members.open_rings > 0 {
@@ -57,12 +58,36 @@ impl OmissionCounter {
     }
 }
 
-/// Returns whether JSON text contains an escaped NUL: `\u0000` after an even number of backslashes.
-pub(crate) fn has_nul(json: &str) -> bool {
-    json.match_indices("\\u0000").any(|(at, _)| {
-        let backslashes = json[..at].bytes().rev().take_while(|byte| *byte == b'\\');
+/// How JSON text writes the character NUL.
+const ESCAPED_NUL: &str = "\\u0000";
+
+/// Returns the offset of each NUL in JSON text: `\u0000` after an even number of backslashes.
+fn nul_offsets(json: &str) -> impl Iterator<Item = usize> {
+    let offsets = json.match_indices(ESCAPED_NUL).map(|(at, _)| at);
+    offsets.filter(move |at| {
+        let backslashes = json[..*at].bytes().rev().take_while(|byte| *byte == b'\\');
         backslashes.count().is_multiple_of(2)
     })
+}
+
+fn has_nul(json: &str) -> bool {
+    nul_offsets(json).next().is_some()
+}
+
+/// Returns JSON text without the character NUL in its names and values.
+#[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+pub(crate) fn without_nul(json: &str) -> Cow<'_, str> {
+    let mut kept = String::new();
+    let mut start = 0;
+    for at in nul_offsets(json) {
+        kept += &json[start..at];
+        start = at + ESCAPED_NUL.len();
+    }
+
+    if start == 0 {
+        return Cow::Borrowed(json);
+    }
+    Cow::Owned(kept + &json[start..])
 }
 
 /// Returns whether a position has four numbers. A `bbox` has as many, but follows its name.

@@ -207,9 +207,10 @@ def bad_events(region):
     member = region.shard()
     region.wait_for_silence()
 
+    region.database.execute("ALTER TABLE west ADD CHECK (NOT properties ? 'unwanted')")
+
     def send_bad_events():
-        # PostgreSQL cannot store NUL.
-        region.send(upsert("bad", f"bad-{time.time_ns()}", HERE, geojson=feature("bad", HERE, text="\0")))
+        region.send(upsert("bad", f"bad-{time.time_ns()}", HERE, geojson=feature("bad", HERE, unwanted=True)))
         region.send_bytes("bad", "no envelope")
 
     region.wait_for_alerts(alerts, send_bad_events)

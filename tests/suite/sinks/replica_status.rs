@@ -284,8 +284,8 @@ async fn a_new_token_waits_for_two_members_that_both_doubt_the_copy() {
         let sink = sink.with_statements(meeting.clone());
         sink.bind(DATASET, 1);
         let point = r#"{"type":"Point","coordinates":[1,2]}"#;
-        let with_nul = r#"{"name":"\u0000"}"#;
-        let batch = vec![with_body(id, "e", None, with_nul, point)];
+        let too_large = format!(r#"{{"name":"{}"}}"#, "x".repeat(8 << 20));
+        let batch = vec![with_body(id, "e", None, &too_large, point)];
         members.push(tokio::spawn(async move { apply(&sink, batch).await }));
     }
     meeting.0.wait().await;

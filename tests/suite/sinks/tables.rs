@@ -193,11 +193,8 @@ async fn a_state_that_postgis_cannot_hold_is_recorded_with_its_reason_and_the_ot
     let effects = apply(&sink, batch.clone()).await;
     let rejected =
         |n: usize, why: &str| matches!(&effects[n], Effect::Rejected(told) if told.contains(why));
-    assert!(
-        rejected(2, "\\u0000") && rejected(3, "no_unwanted"),
-        "{effects:?}"
-    );
-    assert_eq!([0, 1, 4].map(|n| &effects[n]), [&Effect::Applied; 3]);
+    assert!(rejected(3, "no_unwanted"), "{effects:?}");
+    assert_eq!([0, 1, 2, 4].map(|n| &effects[n]), [&Effect::Applied; 4]);
     assert!(
         apply(&sink, batch)
             .await
@@ -208,7 +205,7 @@ async fn a_state_that_postgis_cannot_hold_is_recorded_with_its_reason_and_the_ot
     let z = "SELECT feature_id, ST_AsText(geom), ST_Z(geom_z) FROM features WHERE feature_id <> 'also good' ORDER BY feature_id";
     assert_eq!(
         database.query(z),
-        "good|POINT(1 2)|3\nring|POLYGON((0 0,1 0,0 0,0 0))|"
+        "good|POINT(1 2)|3\nnul|POINT(1 2)|3\nring|POLYGON((0 0,1 0,0 0,0 0))|"
     );
     let nul = sink
         .apply(Arc::new(vec![with_body(
@@ -223,7 +220,7 @@ async fn a_state_that_postgis_cannot_hold_is_recorded_with_its_reason_and_the_ot
     );
     assert_eq!(
         database.query("SELECT string_agg(event_id, ',' ORDER BY event_id) FROM geoclaim_ledger WHERE outcome = 'rejected'"),
-        "n,x"
+        "x"
     );
 }
 

@@ -15,7 +15,7 @@ use super::{
     binary_rows::BinaryRows,
     columns::type_of,
     decide::{CLAIMED, overrule},
-    rows::{EncodedBatch, storable},
+    rows::{EncodedBatch, storable, storable_properties},
     settings::BatchSettings,
     statements::PreparedStatements,
 };
@@ -294,12 +294,13 @@ fn add_state(
         to.geometry(None);
     }
 
-    to.jsonb(state.properties());
+    let properties = storable_properties(state);
+    to.jsonb(properties.as_deref());
     to.text_array(state.areas.iter().map(|id| storable(id)));
     to.printed(state.body.claim().map(|claim| claim.digest));
     to.printed(state.clipped_to);
 
-    let attributes = attributes(state.properties());
+    let attributes = attributes(properties.as_deref());
     for (property, column) in columns.iter() {
         let attribute = attributes
             .get(property)

@@ -11,6 +11,7 @@ use super::{
     columns::{self, literal, type_of},
     dependents::{BlockedChange, change_type},
     index,
+    rows::storable_properties,
 };
 use crate::{
     postgres::{WHOLE_TABLE, cannot, fault_of},
@@ -222,8 +223,9 @@ pub(super) fn note_decimals(
     batch: &[Change],
 ) {
     for state in batch.iter().filter_map(Change::state) {
+        let properties = storable_properties(state);
         // Only a number with an exponent looks whole in the stored properties.
-        let attributes = attributes(state.properties().filter(|text| has_exponent(text)));
+        let attributes = attributes(properties.as_deref().filter(|text| has_exponent(text)));
         for (property, _) in columns.iter() {
             if let Some(value) = attributes.get(property)
                 && value.fits(AttributeType::Real)

@@ -11,6 +11,7 @@ use tokio_postgres::{Client, Error, GenericClient, error::SqlState};
 
 use super::{dependents::change_type, lost_columns::adopt};
 use crate::{
+    omissions::without_nul,
     postgres::fault_of,
     sink::{
         Change,
@@ -136,10 +137,17 @@ pub(super) async fn fit(
         .map_err(fault_of)?
         .refusing_as(before);
 
+    let properties: Vec<_> = batch
+        .iter()
+        .filter_map(|change| change.state()?.properties())
+        .map(without_nul)
+        .collect();
+
     let mut attempt = ColumnAttempt::patient();
     // Nulls come last: giving their column a type would rewrite the table.
     let mut nulls = FeatureAttributes::new();
-    for mut attributes in attributes_of(batch) {
+    for text in &properties {
+        let mut attributes = attributes(Some(text));
         nulls.extend(attributes.extract_if(.., |_, attribute| attribute.is_null()));
         attempt
             .fit(client, tables, &mut columns, &attributes)
@@ -149,21 +157,13 @@ pub(super) async fn fit(
 
     // The server can have refused a change for an earlier batch.
     if let Some(columns) = columns.without_refusals() {
-        for attributes in attributes_of(batch) {
-            for change in columns.changes(&attributes, MAX_COLUMNS) {
+        for text in &properties {
+            for change in columns.changes(&attributes(Some(text)), MAX_COLUMNS) {
                 attempt.refuse(change);
             }
         }
     }
     Ok((columns, attempt.refused))
-}
-
-/// Returns the attributes of each state of a batch.
-fn attributes_of(batch: &[Change]) -> impl Iterator<Item = FeatureAttributes<'_>> {
-    batch
-        .iter()
-        .filter_map(Change::state)
-        .map(|state| attributes(state.properties()))
 }
 
 /// Returns whether one of these properties has no column, and the sink would try to add one.

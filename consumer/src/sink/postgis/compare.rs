@@ -87,7 +87,8 @@ pub(super) async fn compare_values(
         .await?
         .refusing_as(&prepared.columns);
     // A row differs in any case if writing it would add a column.
-    let lacks_column = |index: &usize| columns::would_add(&columns, encoded.properties(*index));
+    let lacks_column =
+        |index: &usize| columns::would_add(&columns, encoded.properties(*index).as_deref());
     if indexes.iter().any(lacks_column) && columns::may_add(transaction, &prepared.tables).await? {
         indexes.retain(|index| !lacks_column(index));
     }

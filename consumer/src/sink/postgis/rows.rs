@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, Spool, Timestamp};
 use tokio_postgres::types::ToSql;
 
 use super::{columns, decide::BatchRows};
-use crate::omissions::has_nul;
+use crate::omissions::without_nul;
 use crate::sink::{
     Change, FeatureState,
     attributes::AttributeColumns,
@@ -27,6 +27,12 @@ pub(super) fn storable(text: &str) -> Cow<'_, str> {
     } else {
         Cow::Borrowed(text)
     }
+}
+
+/// Returns the properties of a state without NUL, which `jsonb` does not accept. The columns of the
+/// properties must come from the same text, because repairs compare them with it.
+pub(super) fn storable_properties(state: &FeatureState) -> Option<Cow<'_, str>> {
+    state.properties().map(without_nul)
 }
 
 /// Last changes of features, as columns.
@@ -106,7 +112,7 @@ pub(super) struct FeatureColumns<'a> {
     /// Large geometries with the ids of their features.
     pub(super) large: Vec<(&'a str, &'a [u8])>,
     pub(super) has_z: Vec<bool>,
-    pub(super) properties: Vec<Option<&'a str>>,
+    pub(super) properties: Vec<Option<Cow<'a, str>>>,
     pub(super) areas: Vec<String>,
     pub(super) events: Vec<&'a str>,
     pub(super) versions: Vec<Option<i64>>,
@@ -185,14 +191,7 @@ impl<'b> EncodedBatch<'b> {
             ));
         }
 
-        let state = self.batch[index].state();
-        if let Some(flaw) = state.and_then(FeatureState::properties_flaw) {
-            return Some(flaw);
-        }
-        let properties = state.and_then(FeatureState::properties).unwrap_or_default();
-        has_nul(properties).then(|| {
-            "cannot store the properties: PostgreSQL's jsonb does not accept \\u0000".to_owned()
-        })
+        self.batch[index].state()?.properties_flaw()
     }
 
     /// Returns whether the change at an index has a state without a flaw.
@@ -204,8 +203,8 @@ impl<'b> EncodedBatch<'b> {
         self.wkbs[index].as_ref().map(|wkb| &*wkb.bytes)
     }
 
-    pub(super) fn properties(&self, index: usize) -> Option<&str> {
-        self.batch[index].state()?.properties()
+    pub(super) fn properties(&self, index: usize) -> Option<Cow<'_, str>> {
+        storable_properties(self.batch[index].state()?)
     }
 
     /// Returns the rows of the states at these indexes.
@@ -273,7 +272,6 @@ impl<'b> EncodedBatch<'b> {
         }
 
         columns.has_z.push(state.extent.has_z);
-        columns.properties.push(state.properties());
         columns.areas.push(areas_of(state));
         columns.events.push(&change.event_id);
         columns
@@ -286,9 +284,12 @@ impl<'b> EncodedBatch<'b> {
         columns
             .clipped_to
             .push(state.clipped_to.map(|digest| digest.to_string()));
+
+        let properties = storable_properties(state);
         columns
             .attributes
-            .push(columns::values(attributes, state.properties()));
+            .push(columns::values(attributes, properties.as_deref()));
+        columns.properties.push(properties);
     }
 }
 
@@ -303,10 +304,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_escaped_nul_is_seen_and_an_escaped_backslash_before_its_letters_is_none() {
-        assert!(has_nul(r#"{"a":"\u0000"}"#));
-        assert!(has_nul(r#"{"a":"\\\u0000"}"#));
-        assert!(!has_nul(r#"{"a":"\\u0000"}"#));
+    fn an_escaped_nul_is_left_out_and_an_escaped_backslash_before_its_letters_is_none() {
+        assert_eq!(
+            without_nul(r#"{"a\u0000":"\u0000b\u0000\u0000"}"#),
+            r#"{"a":"b"}"#
+        );
+        assert_eq!(without_nul(r#"{"a":"\\\u0000"}"#), r#"{"a":"\\"}"#);
+        assert_eq!(without_nul(r#"{"a":"\\u0000"}"#), r#"{"a":"\\u0000"}"#);
         assert_eq!(storable("a\0b"), "a\u{2400}b");
     }
 }
