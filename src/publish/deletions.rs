@@ -1,6 +1,13 @@
 //! Deletions: features that the caller names, and features that the input no longer has.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use geoclaim_common::{
     Clock as _, Envelope, Fault, Setting, clock::SystemClock, envelope::EnvelopeForm, store::Store,
@@ -30,6 +37,17 @@ const BATCH: usize = 20_000;
 /// Maximum time for the last deliveries.
 const DELIVERY: Duration = Duration::from_secs(120);
 
+/// Number of missing features that the result names.
+const NAMED: usize = 10;
+
+/// Deletions that are acknowledged, or that a dry run would publish.
+#[derive(Debug, Default)]
+pub(super) struct DeletionTally {
+    pub(super) count: Arc<AtomicU64>,
+    /// Ids of the first features that were deleted because the input lacks them.
+    pub(super) first_missing: OnceLock<Vec<String>>,
+}
+
 /// Deletions of a job.
 #[derive(Debug)]
 pub(super) struct Deletions {
@@ -48,14 +66,14 @@ pub(super) struct Deletions {
 }
 
 impl Deletions {
-    /// Publishes the deletions after the run with this report. Calls `count` with the number of those
-    /// that are acknowledged. `gate` is that of the run, and `missing_pages` why its input is only a part.
+    /// Publishes the deletions after the run with this report. `gate` is that of the run, and
+    /// `missing_pages` why its input is only a part.
     pub(super) async fn publish(
         &self,
         report: &PublishReport,
         missing_pages: Option<String>,
         gate: Option<&ChangeGate>,
-        count: impl Fn(u64),
+        tally: &DeletionTally,
     ) -> Result<(), Fault> {
         let sent_ids = self.writer.take_ids();
         let deletions = self.named_deletions().await;
@@ -67,14 +85,14 @@ impl Deletions {
             plain::forget(&self.store, &named_ids).await?;
         }
         // First, so that the features are not also missing.
-        self.send(deletions.into_iter(), &count).await?;
+        self.send(deletions.into_iter(), tally).await?;
 
         let named_ids = named_ids.into_iter().collect();
         if let Some(gate) = gate
             && gate.mode.is_whole
         {
             check_whole(report, missing_pages, self.limit)?;
-            return self.delete_missing(gate, named_ids, count).await;
+            return self.delete_missing(gate, named_ids, tally).await;
         }
 
         // The writer remembers ids only if the job deletes the missing features of a plain topic.
@@ -91,7 +109,7 @@ impl Deletions {
             &sent_ids,
             &named_ids,
             |missing, existing| self.check_limit(missing, existing),
-            |ids| self.delete(ids, count),
+            |ids| self.delete(ids, tally),
         )
         .await
     }
@@ -122,7 +140,7 @@ impl Deletions {
         &self,
         gate: &ChangeGate,
         named_ids: BTreeSet<String>,
-        count: impl Fn(u64),
+        tally: &DeletionTally,
     ) -> Result<(), Fault> {
         // A topic that was once plain can have features that only this list knows. It is emptied below.
         let listed_ids = read_feature_list(&self.store, self.connection.topic_name()).await?;
@@ -146,7 +164,7 @@ impl Deletions {
                 .with_features(move |features, _| features.missing(cursor, BATCH))
                 .await?;
             next = next_cursor;
-            self.delete(ids, &count).await?;
+            self.delete(ids, tally).await?;
         }
 
         if has_list && !self.is_dry_run {
@@ -176,22 +194,25 @@ impl Deletions {
         }
     }
 
-    /// Publishes the deletion of features.
-    async fn delete(&self, ids: Vec<String>, count: impl Fn(u64)) -> Result<(), Fault> {
+    /// Publishes the deletion of missing features.
+    async fn delete(&self, ids: Vec<String>, tally: &DeletionTally) -> Result<(), Fault> {
+        let first_ids = ids.iter().take(NAMED).cloned().collect();
         let mut event_ids = EventIds::default();
         let deletions = ids.into_iter().map(move |id| deletion(id, &mut event_ids));
-        self.send(deletions, count).await
+        self.send(deletions, tally).await?;
+        tally.first_missing.get_or_init(|| first_ids);
+        Ok(())
     }
 
     /// Sends the envelopes of deletions, and waits for their deliveries.
     async fn send(
         &self,
         deletions: impl ExactSizeIterator<Item = Envelope>,
-        count: impl Fn(u64),
+        tally: &DeletionTally,
     ) -> Result<(), Fault> {
         let total = deletions.len();
         if total == 0 || self.is_dry_run {
-            count(total as u64);
+            tally.count.fetch_add(total as u64, Ordering::Relaxed);
             return Ok(());
         }
 
@@ -205,7 +226,7 @@ impl Deletions {
             pending.acknowledged().await?;
         }
         self.writer.flush(DELIVERY).await?;
-        count(total as u64);
+        tally.count.fetch_add(total as u64, Ordering::Relaxed);
         Ok(())
     }
 }

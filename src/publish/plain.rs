@@ -78,6 +78,8 @@ pub(super) async fn delete_missing<F: Future<Output = Result<(), Fault>>>(
 ) -> Result<(), Fault> {
     let (mut missing, existing) = missing(connection, store, sent_ids).await?;
     missing.retain(|id| !named_ids.contains(id));
+    // A dry run then names the same features as the real one.
+    missing.sort_unstable();
     check(missing.len() as u64, existing)?;
     forget(store, &missing).await?;
     delete(missing).await?;

@@ -4,10 +4,7 @@ use std::{
     collections::BTreeSet,
     convert::Infallible,
     fmt,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -26,7 +23,10 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::{
-    ChangeCounts, SourceList, bases::BaseFinder, changes::ChangeGate, deletions::Deletions,
+    ChangeCounts, SourceList,
+    bases::BaseFinder,
+    changes::ChangeGate,
+    deletions::{DeletionTally, Deletions},
 };
 use crate::{
     JobFuture, Notice, StateProgress,
@@ -74,6 +74,9 @@ pub struct Published {
     pub patches: Option<PatchReport>,
     /// Number of deletions that were published, or that a dry run would publish.
     pub deleted: u64,
+    /// Ids of the first ten of them that [`delete_missing`](super::PublishJob::delete_missing) has caused.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deleted_ids: Vec<String>,
     /// What was changed or left out while the input was read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub input_notes: Vec<InputNote>,
@@ -101,7 +104,7 @@ struct PublishState {
     input_notes: InputNotes,
     /// Report of the publisher, once it has read its input.
     report: OnceLock<PublishReport>,
-    deleted: Arc<AtomicU64>,
+    deleted: DeletionTally,
     gate: Option<Arc<ChangeGate>>,
     progress: StateProgress,
     notices: NoticeList,
@@ -166,11 +169,13 @@ impl PublishStatus {
             .get()
             .cloned()
             .unwrap_or_else(|| state.counters.report(&state.run, seconds));
+        let deleted_ids = state.deleted.first_missing.get();
         Published {
             report: PublishReport { seconds, ..report },
             changes: state.gate.as_ref().and_then(|gate| gate.counts()),
             patches: state.patches.as_ref().map(PatchCounters::report),
-            deleted: state.deleted.load(Ordering::Relaxed),
+            deleted: state.deleted.count.load(Ordering::Relaxed),
+            deleted_ids: deleted_ids.cloned().unwrap_or_default(),
             input_notes: state.input_notes.all(),
             notices: state.notices.all(),
         }
@@ -235,7 +240,7 @@ impl OpenPublish {
             patches: publisher.patch_counters(),
             input_notes: publisher.notes(),
             report: OnceLock::new(),
-            deleted: Arc::default(),
+            deleted: DeletionTally::default(),
             gate: parts.gate.clone(),
             progress: parts.progress.clone(),
             notices: parts.deletions.notices.clone(),
@@ -326,7 +331,7 @@ impl OpenPublish {
                 PublishWork::Feed(events, event_timeout) => {
                     let feed = FeedInput {
                         events,
-                        deleted: Arc::clone(&status.deleted),
+                        deleted: Arc::clone(&status.deleted.count),
                         has_histories: parts.state.is_none(),
                         event_timeout,
                     };
@@ -367,11 +372,9 @@ impl OpenPublish {
 
         let deletion_result = parts
             .deletions
-            .publish(report, missing_pages, gate, |count| {
-                status.deleted.fetch_add(count, Ordering::Relaxed);
-            })
+            .publish(report, missing_pages, gate, &status.deleted)
             .await;
-        let deletions = status.deleted.load(Ordering::Relaxed);
+        let deletions = status.deleted.count.load(Ordering::Relaxed);
         if deletions > 0 {
             tracing::info!(target: "geoclaim::stream::publish::run", events = deletions, "published the deletions");
         }
@@ -388,7 +391,7 @@ impl OpenPublish {
             gate.close().await;
         }
         // A job that has sent nothing has just found the state equal to its input.
-        let has_sent = report.published + status.deleted.load(Ordering::Relaxed) > 0;
+        let has_sent = report.published + status.deleted.count.load(Ordering::Relaxed) > 0;
         let upkeep_result = match (upkeep, gate) {
             (Some(upkeep), Some(gate)) if parts.takes_turn && (has_sent || !is_complete) => {
                 tokio::select! {

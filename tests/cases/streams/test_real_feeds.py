@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import shapely
 
+from copies import PostGis
 from regional import RoutedTopic, feature
 
 
@@ -58,6 +59,83 @@ def test_a_valid_empty_input_deletes_what_the_limit_allows(program):
     for deleted in [2, 0]:
         assert poll(program, [], "--max-delete=100%").reports[-1]["deleted"] == deleted
     assert copied(program, "version") == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"type" : "FeatureCollection", "features" : null}',
+        '{"features":null,"type":"FeatureCollection"}\n',
+        '[{"type":"FeatureCollection","features":null}]',
+        '\x1e{"type":"FeatureCollection","features":null}\n',
+    ],
+)
+def test_a_collection_whose_features_are_null_ends_the_last_alert(program, text):
+    poll(program, [alert("flood", 1)])
+    Path("none.geojson").write_text(text)
+    publish = ["publish", "none.geojson", "--local=data", "--delete-missing"]
+
+    program.run(*publish, code=1).says("has no features", "--max-delete")
+    assert copied(program, "version") == [("flood", None)]
+
+    program.run(*publish, "--max-delete=100%")
+    assert copied(program, "version") == []
+
+
+@pytest.mark.parametrize("options", [[], ["--as=body", "--id=index"]])
+def test_a_collection_without_the_member_features_gets_a_hint_and_deletes_nothing(program, options):
+    poll(program, [alert("flood", 1)])
+    Path("none.geojson").write_text('{"type":"FeatureCollection"}')
+
+    run = program.run("publish", "none.geojson", "--local=data", "--delete-missing", "--max-delete=100%", *options, code=1)
+
+    run.says('write "features": []')
+    assert copied(program, "version") == [("flood", None)]
+
+
+@pytest.mark.parametrize("topic", ["local", pytest.param("plain", marks=pytest.mark.kafka)])
+def test_the_first_ten_features_that_the_input_lacks_are_named(program, topic):
+    if topic == "plain":
+        world = RoutedTopic(program, {})
+        world.store.mkdir()
+        world.create_plain(world.name)
+    else:
+        program.env["GEOCLAIM_LOCAL"] = "data"
+    others = [f"other-{number:02}" for number in range(12)]
+    Path("others.geojsonl").write_text("".join(json.dumps(alert(name, 1)) + "\n" for name in others))
+    Path("table.geojson").write_text(json.dumps(alert("own", 1)))
+    program.run("publish", "others.geojsonl", "table.geojson")
+    nightly = ["publish", "table.geojson", "--delete-missing"]
+    listed = ", ".join(others[:10]) + ", …"
+
+    program.run(*nightly, "--dry-run").answers(f"would delete what the input lacks: {listed}")
+    [report] = program.run(*nightly, "--dry-run", "--report=json").reports
+    assert (report["deleted"], report["deleted_ids"]) == (12, others[:10])
+    program.run(*nightly).says(f"deleted what the input lacks: {listed}")
+
+    program.run("publish", "others.geojsonl")
+    [report] = program.run(*nightly, "--report=json", "--delete=other-00", "--delete=other-01").reports
+    assert (report["deleted"], report["deleted_ids"]) == (12, others[2:])
+    assert "the input lacks" not in program.run(*nightly).said
+
+
+# Single rows, a bulk write of events, and a load from the state.
+@pytest.mark.postgis
+@pytest.mark.parametrize(("count", "options"), [(2, []), (300, []), (300, ["--from-state"])])
+def test_postgis_stores_a_feature_without_the_nul_in_its_names_and_values(program, count, options):
+    database = PostGis(has_extension=True)
+    copy = ["--local=data", "--aoi=0,40,20,50", "--sink", database]
+    for level in [1, 3]:
+        padded = {"name": "Aare\0\0", "le\0vel": level, "day": "2026-01-01\0", "tags": {"a\0": ["\0b"]}, "path": "\\u0000"}
+        poll(program, [alert(f"zone-{number}", 1) | {"properties": padded} for number in range(count)])
+
+        run = program.run("consume", *copy, "--until-end", "--report=json", *options)
+
+        run.says("NUL characters are left out")
+        assert run.reports[-1]["omissions"]["nul_characters"] == count
+        stored = {"name": "Aare", "level": level, "day": "2026-01-01", "tags": {"a": ["b"]}, "path": "\\u0000"}
+        assert database.query("SELECT name, level, properties FROM features") == [("Aare", level, stored)] * count
+        assert program.run("verify", *copy, "--report=json").reports[-1]["equal"] == count
 
 
 LONG = "x" * 256

@@ -15,6 +15,9 @@ use crate::{failure::Failure, output};
 /// Maximum number of problems that are printed. The log has the others.
 const MAX_PROBLEMS: u64 = 10;
 
+/// Number of deleted features that the result of a job names.
+const NAMED_DELETIONS: usize = 10;
+
 /// Number of sources that could not be opened. The report counts each as a rejected feature.
 static UNOPENED_SOURCES: AtomicU64 = AtomicU64::new(0);
 
@@ -240,7 +243,8 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     });
     if is_dry_run {
         let changes = changes.unwrap_or_else(|| format!("{deleted} deleted"));
-        return output::line(&format!("dry run, nothing is sent: {changes}"));
+        output::line(&format!("dry run, nothing is sent: {changes}"));
+        return print_deleted_ids(published, "would delete");
     }
 
     print_counts(&published.report, changes.as_deref(), unopened);
@@ -253,6 +257,23 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     if deleted > 0 && changes.is_none() {
         output::line(&format!("deleted features: {deleted}"));
     }
+    print_deleted_ids(published, "deleted");
+}
+
+/// Names the first features that the input lacks. They can be those of another writer.
+fn print_deleted_ids(published: &Published, action: &str) {
+    let ids = &published.deleted_ids;
+    if ids.is_empty() {
+        return;
+    }
+
+    let more = if ids.len() == NAMED_DELETIONS && published.deleted > ids.len() as u64 {
+        ", …"
+    } else {
+        ""
+    };
+    let ids = output::one_line(&ids.join(", "));
+    output::line(&format!("{action} what the input lacks: {ids}{more}"));
 }
 
 fn print_patches(report: &PatchReport) {
