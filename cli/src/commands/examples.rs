@@ -58,7 +58,7 @@ pub(super) const VERIFY: &str = "Examples:
   geoclaim verify store/releases/trees/
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
   geoclaim verify https://example.org/releases/trees/ pulled.gpkg
-  geoclaim verify --aoi areas.geojson --sink postgres://me@db/gis --repair";
+  geoclaim verify --group alps --aoi areas.geojson --sink postgres://me@db/gis --repair";
 
 pub(super) const EXPORT: &str = "Examples:
   geoclaim export --local data --aoi=5,45,11,48 alps.parquet

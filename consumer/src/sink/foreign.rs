@@ -61,7 +61,7 @@ impl ForeignEntry {
     pub(super) fn refusal(&self, change: &Change) -> Option<Effect> {
         self.has_row.then(|| match change.state() {
             Some(_) => Effect::Rejected(format!(
-                "cannot store the feature: its row belongs to the owner {}; hint: use another layer, or remove that owner (geoclaim owners)",
+                "cannot store the feature: its row belongs to the owner {}; hint: if that owner is meant, use its name and its topic; hint: otherwise use another layer, or remove that owner (geoclaim owners)",
                 self.owner
             )),
             None => Effect::NotStored,

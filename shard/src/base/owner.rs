@@ -1,6 +1,6 @@
 //! Owner of rows in a layer, as reports and notices name it.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use geoclaim_common::text::counted;
 use serde::Serialize;
@@ -32,4 +32,22 @@ impl fmt::Display for SinkOwner {
         }
         Ok(())
     }
+}
+
+/// Returns an option with its value, as a shell reads it.
+pub(crate) fn option(name: &str, value: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:,@".contains(letter);
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    if value.chars().all(is_plain) && !value.is_empty() {
+        format!(" --{name}{separator}{value}")
+    } else {
+        format!(" --{name}{separator}'{}'", value.replace('\'', r"'\''"))
+    }
+}
+
+/// Returns the options that choose one of these consumers, such as ` --group a or --group b`.
+pub(crate) fn group_options<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: BTreeSet<_> = names.collect();
+    let options: Vec<_> = names.iter().map(|name| option("group", name)).collect();
+    options.join(" or")
 }

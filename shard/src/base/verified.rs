@@ -23,7 +23,8 @@ pub struct Verified {
     /// In one of [`Self::tables`], the name of the table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
-    /// What is wrong with that layer as a whole, if anything.
+    /// What is wrong with the layer as a whole, if anything. For a stream, PostGIS has the topic only
+    /// under other names than that of the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layer_flaw: Option<String>,
     /// The layers of a dataset with named tables. The counts here are their sums.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry};
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, message::unmarked, telemetry};
 
 use super::ConsumeJob;
 #[cfg(feature = "kafka")]
@@ -49,6 +49,8 @@ impl ConsumeJob {
 
 impl VerifyJob {
     /// Makes the copy equal first. A running consumer pauses meanwhile.
+    ///
+    /// In PostGIS, the job refuses a new name of a consumer if the layer has the topic under another.
     pub fn repair(mut self) -> Self {
         self.repairs = true;
         self
@@ -91,12 +93,21 @@ impl VerifyJob {
         context.progress = self.progress.in_spool(context.progress.spool());
 
         let verified = async {
+            let layer_flaw = context.second_owner_problem(&name, &span.id).await?;
+            if self.repairs
+                && let Some(problem) = &layer_flaw
+            {
+                let detail = format!("cannot repair the copy: {problem}");
+                return Err(Fault::configuration(detail));
+            }
+
             let open = context
                 .open_copy(&name, &span.id, self.job.layer_address(), self.repairs)
                 .await?
                 .ok_or_else(no_replica)?;
             Ok::<_, Fault>(Verified {
                 other_owners: open.others,
+                layer_flaw: layer_flaw.as_deref().map(unmarked),
                 ..verify(&context, &open.copy, self.repairs).await?
             })
         }

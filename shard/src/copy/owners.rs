@@ -3,6 +3,8 @@
 //! An owner is a consumer name with a dataset. The number of a dataset is looked up among the statuses
 //! of the layer, so it stays when a local directory is moved, and when a topic is recreated.
 
+use std::collections::BTreeSet;
+
 use geoclaim_common::Fault;
 use geoclaim_consumer::sink::{Bookkeeping, CopyPhase, DEFAULT_LAYER, OwnerKey, StoredOwner};
 
@@ -13,7 +15,10 @@ use super::{
 };
 use crate::{
     Connection, Notice,
-    base::{number::number_of, owner::SinkOwner},
+    base::{
+        number::number_of,
+        owner::{SinkOwner, group_options, option},
+    },
     sink::SinkUrl,
 };
 
@@ -91,6 +96,48 @@ impl CopyContext {
             copy.lower(CopyPhase::Doubtful).await?;
         }
         Ok(Some(OpenCopy { copy, others }))
+    }
+
+    /// Says which names to use instead, if the rows of a consumer would be a second set beside those
+    /// that the topic with this id already has in the layer.
+    pub(crate) async fn second_owner_problem(
+        &self,
+        consumer: &str,
+        topic_id: &str,
+    ) -> Result<Option<String>, Fault> {
+        let bookkeeping = self.sink.replica().and_then(|sink| sink.bookkeeping());
+        let Some(sink) = bookkeeping.filter(|sink| !sink.has_one_row_per_feature()) else {
+            return Ok(None);
+        };
+
+        let topic = SoughtTopic::of(&self.connection, topic_id);
+        let mut owners = KnownOwner::all(sink).await?;
+        let dataset = topic.dataset(&owners, consumer);
+        owners.retain(|owner| match owner.key().dataset {
+            Some(number) => number == dataset || topic.has_id_of(owner),
+            // Without a status, only the bookmarks can show that the rows are from another topic.
+            None => owner.topic().is_none_or(|name| name == topic.origin.topic),
+        });
+
+        let names: BTreeSet<_> = owners.iter().map(|owner| &*owner.key().consumer).collect();
+        if names.is_empty() || names.contains(consumer) {
+            return Ok(None);
+        }
+
+        // With the name of another region, a repair would replace the rows of that region.
+        let digest = self.selection.digest();
+        let fitting = owners.iter().filter(|owner| owner.has_areas(digest));
+        let groups = group_options(fitting.map(|owner| &*owner.key().consumer));
+        let hint = if groups.is_empty() {
+            " the --group of one of them, and also its --aoi, --where and --clip"
+        } else {
+            &groups
+        };
+        Ok(Some(format!(
+            "the owners of the topic {} in the layer are {:?}, and not {consumer:?}; hint: give{hint}",
+            topic.origin.topic,
+            Vec::from_iter(names)
+        )))
     }
 }
 
@@ -303,17 +350,6 @@ fn without_passwords(url: &str) -> Option<String> {
     let has_password = url.query_pairs().any(|(name, _)| name.contains("pass"));
     let has_password = has_password || url[url::Position::BeforeHost..].contains('@');
     (!has_password).then(|| url.into())
-}
-
-/// Returns an option with its value, as a shell reads it.
-fn option(name: &str, value: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:,@".contains(letter);
-    let separator = if value.starts_with('-') { '=' } else { ' ' };
-    if value.chars().all(is_plain) && !value.is_empty() {
-        format!(" --{name}{separator}{value}")
-    } else {
-        format!(" --{name}{separator}'{}'", value.replace('\'', r"'\''"))
-    }
 }
 
 #[cfg(test)]

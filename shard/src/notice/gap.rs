@@ -55,7 +55,7 @@ pub enum CopyGap {
 }
 
 /// How an incomplete state becomes complete.
-pub const COMPLETING: &str = "publish the whole source and delete missing features";
+pub const COMPLETING: &str = "publish the whole source and delete missing features, which deletes those of other writers too";
 
 /// The same for a topic that a router feeds.
 pub const REFILLING: &str = "for a regional topic, run its router instead, which refills it; hint: if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";
@@ -81,7 +81,7 @@ impl fmt::Display for CopyGap {
             Self::OtherTopic => format!("the group has read another topic of the same router or its source, so removals can be missing; hint: {BEGINNING_ANEW}"),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
             Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
-            Self::UnknownRows(rows) => format!("the topic does not know {rows} of its rows, which an earlier release wrote; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair)"),
+            Self::UnknownRows(rows) => format!("the topic does not know {rows} of its rows, which an earlier release wrote; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair, with the group and the other options of this consumer)"),
         })
     }
 }

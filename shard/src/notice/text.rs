@@ -12,6 +12,7 @@ use super::{
     Notice,
     gap::{COMPLETING, Shortfall},
 };
+use crate::base::owner::group_options;
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,8 +43,10 @@ impl fmt::Display for Notice {
             Self::SelectionTaken { areas } => format!("following a new selection with {}", counted(areas, "area", "areas")),
             Self::SelectionKept { cause } => format!("cannot change the selection: {cause}; keeping the previous one"),
             Self::OtherOwners { owners } => {
-                let owners: Vec<_> = owners.iter().map(|owner| format!("{owner} (to remove them: {})", owner.removal)).collect();
-                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, use its group; if this run is the one that does not belong here, give it its own layer", owners.join("; ")))
+                let groups = group_options(owners.iter().map(|owner| &*owner.consumer));
+                let removals: Vec<_> = owners.iter().map(|owner| &*owner.removal).collect();
+                let owners: Vec<_> = owners.iter().map(ToString::to_string).collect();
+                Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, give its topic, its areas and{groups}; if one is no longer needed, remove it with its rows ({}); if this run is the one that does not belong here, give it its own layer", owners.join(", "), removals.join(" or ")))
             }
             Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),

@@ -249,7 +249,7 @@ fn print_differences(verified: &Verified) {
     for (count, what) in [
         (
             verified.foreign,
-            "from another topic; give each topic its own --layer; geoclaim owners removes the rows of one",
+            "of another owner; check --topic and --group, or give each topic its own --layer",
         ),
         (
             verified.unreadable,
@@ -262,7 +262,7 @@ fn print_differences(verified: &Verified) {
     }
 
     if let Some(flaw) = &verified.layer_flaw {
-        output::line(flaw);
+        output::line(&output::printable(flaw));
     }
     if let Some(flaw) = &verified.index_flaw {
         let flaw = output::printable(flaw);
@@ -307,6 +307,11 @@ fn print_advice(verified: &Verified, repair: bool) {
         return output::line(&format!("compared with release {release}{advice}"));
     }
 
+    // The flaw has named the consumers to choose from, and a repair would be refused.
+    if verified.layer_flaw.is_some() {
+        return;
+    }
+
     output::line(&match verified.behind {
         Some(0) => "it has read the topic to its end".to_owned(),
         Some(events) => format!(
@@ -325,7 +330,7 @@ fn print_advice(verified: &Verified, repair: bool) {
                 "to make it equal, repeat with --repair; if the consumer has the option --on-left, give that too"
             }
             None => {
-                "check that --aoi, --where, --clip, --layer and --group are those of the consumer; --repair makes the copy equal to the given ones"
+                "check that --aoi, --where, --clip, --layer and --group are those of the consumer, because a repair with others would replace its rows; if they are, run the consumer"
             }
             Some(_) => "run the consumer, or repeat with --repair",
         });
