@@ -86,6 +86,7 @@ const COMMANDS: [Brief; 26] = [
     ]),
     ("inspect", "Print envelopes, and what happened to a feature", &[
         "feature: Only this feature, with a verdict", "event: Only this event", "sink: Also look into this sink",
+        "consumer: Group of its consumer, or of a handler",
         "layer: Layer or table of the sink", "aoi: Areas of its consumer", "filter: Filter of its consumer",
         "resolve: Download and verify the bodies", "limit: Stop after this many", "json: Print JSON",
         "local", "brokers", "topic", "store",
@@ -122,6 +123,13 @@ const COMMANDS: [Brief; 26] = [
     ("completions", "Print a completion script for a shell", &[]),
 ];
 
+/// Options that the short help shows under their alias, because the guides to streams use that.
+/// Each has its command, its id, the shown name, and the name in the long help.
+const SHOWN_ALIASES: [(&str, &str, &str, &str); 2] = [
+    ("status", "topic", "topic", "dataset"),
+    ("inspect", "consumer", "group", "consumer"),
+];
+
 /// End of the short help of the program.
 const FURTHER_HELP: &str =
     "geoclaim COMMAND -h shows the main options of a command, and --help all of them.
@@ -138,6 +146,14 @@ pub(crate) fn shortened(program: Command) -> Command {
         .disable_help_subcommand(true);
     for brief in &COMMANDS {
         program = program.mut_subcommand(brief.0, |command| shortened_command(command, brief));
+    }
+
+    for (command, id, shown, alias) in SHOWN_ALIASES {
+        program = program.mut_subcommand(command, |command| {
+            command.mut_arg(id, |option| {
+                option.alias(None::<&str>).alias(alias).long(shown)
+            })
+        });
     }
 
     let commands = super::groups::main_lists(&program);

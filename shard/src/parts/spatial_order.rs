@@ -14,7 +14,7 @@ pub const SIZE_CLASSES: i64 = CLASSES.len() as i64;
 const UNMEASURED: i64 = 3;
 
 /// Class of features without a geometry.
-const NO_GEOMETRY: i64 = 4;
+pub(crate) const NO_GEOMETRY: i64 = 4;
 
 const WORLD: [f64; 4] = [-180.0, -90.0, 180.0, 90.0];
 

@@ -250,3 +250,58 @@ def test_a_line_break_in_an_id_makes_no_verdict(program):
     lines = program.run("inspect", "--feature=a", "--sink=west.gpkg").said.splitlines()
     assert [line for line in lines if line.startswith("verdict")] == [lines[-1]]
     assert lines[-1].startswith("verdict for a: not there yet")
+
+
+def test_a_feature_without_a_geometry_is_not_called_outside_the_areas(program):
+    publish(program, zone("nowhere") | {"geometry": None}, zone("empty", shapely.Polygon()))
+    program.run("consume", "--sink=west.gpkg", AREA, "--group=west", "--until-end")
+
+    for _ in ["in the tail", "in the snapshot"]:
+        for options in [[], [AREA], [AREA, "--group=west"], ["--sink=west.gpkg"], ["--sink=west.gpkg", AREA]]:
+            assert_kinds(program, {"nowhere": "no_geometry", "empty": "no_geometry"}, *options)
+        program.run("snapshot")
+    assert "it has no geometry" in verdict(program, "nowhere", AREA)["message"]
+
+
+def test_the_verdict_for_a_group_asks_for_its_areas(program):
+    publish(program, zone("far", OUTSIDE))
+    handle(program)
+
+    message = verdict(program, "far", "--group=west")["message"]
+
+    assert "give its --aoi" in message and "read its log" not in message
+    assert_kinds(program, {"far": "outside_areas"}, "--group=west", AREA)
+
+
+@pytest.mark.parametrize(("command", "option"), [("inspect", "--group"), ("status", "--topic")])
+def test_the_short_help_has_the_options_for_troubleshooting(program, command, option):
+    lines = program.run(command, "-h").printed.splitlines()
+    assert any(line.split()[:1] == [option] for line in lines)
+
+
+@pytest.mark.kafka
+def test_an_unreadable_last_record_is_the_verdict_for_a_copy_that_was_loaded(program, copy):
+    world = RoutedTopic(program, {}).create()
+    world.send(upsert("known", "1", INSIDE), upsert("mended", 2, INSIDE), upsert("mended", "3", INSIDE))
+    world.send(upsert("known", 4, INSIDE))
+    world.send_bytes("new", "no envelope")
+    program.run("snapshot")
+    sink = [f"--sink={copy}", AREA]
+    program.run("consume", *sink, f"--group={world.name}", "--from-state", "--until-end")
+
+    for options, mended in [(sink, "in_copy"), ([f"--group={world.name}", AREA], "in_topic"), ([], "in_topic")]:
+        for name, kind in {"known": "unreadable", "new": "unreadable", "mended": mended}.items():
+            assert verdict(program, name, *options, code=1)["kind"] == kind
+    message = verdict(program, "known", *sink, code=1)["message"]
+    assert "its last record cannot be read" in message and "event_id" in message and "has a row from event 1" in message
+
+
+@pytest.mark.kafka
+def test_an_invalid_or_lost_body_is_the_verdict_without_a_dead_letter(program):
+    world = RoutedTopic(program, {}).create()
+    lost = world.stored(upsert("lost", "1", INSIDE))
+    (world.store / lost["body_key"]).unlink()
+    broken = feature("broken", INSIDE) | {"geometry": {"type": "Point", "coordinates": ["1", "1"]}}
+    world.send(lost, upsert("broken", "2", INSIDE, geojson=broken))
+
+    assert_kinds(program, {"lost": "unreadable", "broken": "unreadable"}, AREA)

@@ -11,7 +11,7 @@ mod topic;
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FeatureFilter};
+use geoclaim_common::{Fault, FaultKind, FeatureFilter};
 use geoclaim_consumer::{areas::AreaSet, ledger::LedgerKey};
 use serde::Serialize;
 
@@ -51,6 +51,23 @@ impl FeatureVerdict {
     fn new(kind: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { kind, message }
+    }
+
+    /// Returns the verdict for a last record of which `part` has a fault.
+    fn unreadable(part: &str, fault: &Fault) -> Self {
+        let cause = fault.one_line();
+        let message = format!(
+            "its last record cannot be read: {part}: {cause}; hint: publish the feature again"
+        );
+        Self::new("unreadable", message)
+    }
+
+    /// Returns the verdict for a body that is lost or invalid. A failure of the store stays an error.
+    fn of_body(fault: Fault) -> Result<Self, Fault> {
+        match fault.kind {
+            FaultKind::Unavailable | FaultKind::Configuration => Err(fault),
+            _ => Ok(Self::unreadable("the body", &fault)),
+        }
     }
 
     /// Returns the verdict for a question that the evidence does not answer.
@@ -113,13 +130,20 @@ impl FeatureQuestion {
         {
             return Ok(verdict);
         }
-        if let Some(verdict) = source.exclusion().await? {
+        if let Some(verdict) = source.undecodable() {
             return Ok(verdict);
+        }
+        if let Some(exclusion) = source.exclusion().await.transpose() {
+            return exclusion.or_else(FeatureVerdict::of_body);
         }
 
         let topic = source.connection.topic_name();
-        let message =
-            format!("in topic {topic}; hint: for a copy, give --sink; for a handler, read its log");
+        let hint = if self.areas.is_some() {
+            "for a copy, give --sink; for a handler, read its log"
+        } else {
+            "to learn whether the consumer selects it, give its --aoi and --where; for a copy, also --sink"
+        };
+        let message = format!("in topic {topic}; hint: {hint}");
         Ok(FeatureVerdict::new("in_topic", message))
     }
 
@@ -193,7 +217,15 @@ impl FeatureQuestion {
             }
         }
 
-        agreement?;
+        // With an older row, the body has not been read yet.
+        let reading = if copy.row_event.is_some() {
+            source.exclusion().await
+        } else {
+            agreement
+        };
+        if let Err(fault) = reading {
+            return FeatureVerdict::of_body(fault);
+        }
         if !is_routed {
             let why = "the router has read its last change, but the regional topic lacks that";
             return Ok(FeatureVerdict::unknown(why));

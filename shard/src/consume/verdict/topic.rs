@@ -19,7 +19,11 @@ use super::FeatureVerdict;
 use crate::{
     Connection, StateProgress,
     base::worker::Worker,
-    parts::StateEntry,
+    parts::{
+        StateEntry,
+        entry::RecordedChange,
+        spatial_order::{NO_GEOMETRY, class_of},
+    },
     state::{CurrentState, GroupGaps, Region, positions},
 };
 #[cfg(feature = "kafka")]
@@ -36,6 +40,8 @@ pub(super) struct TopicFeature {
     areas: Option<Arc<AreaSet>>,
     /// The envelope of the last change, if it is near these areas.
     envelope: Option<Envelope>,
+    /// Position and fault of its last record, if that is no envelope. The state leaves it out.
+    undecodable: Option<(LogPosition, Fault)>,
 }
 
 /// A feature in the topic that a router reads.
@@ -66,7 +72,7 @@ impl RoutedFeature {
 }
 
 impl TopicFeature {
-    /// Reads the tail, one part of the index, and the parts near the areas.
+    /// Reads the records, one part of the index, and the parts near the areas.
     async fn read(
         connection: Connection,
         id: &str,
@@ -79,6 +85,7 @@ impl TopicFeature {
             .clone()
             .unwrap_or_else(|| Arc::new(AreaSet::new(Vec::new())));
         let region = Region::read(state, search_areas, &progress).await?;
+        let undecodable = undecodable_record(&connection, id).await?;
 
         let id = id.to_owned();
         Worker::run(&progress, move |worker| {
@@ -103,6 +110,7 @@ impl TopicFeature {
                 id,
                 areas,
                 envelope,
+                undecodable,
             })
         })
         .await
@@ -141,6 +149,18 @@ impl TopicFeature {
         Some(&self.envelope.as_ref()?.content)
     }
 
+    /// Returns the verdict for a feature whose last record is no envelope.
+    pub(super) fn undecodable(&self) -> Option<FeatureVerdict> {
+        let (position, fault) = self.undecodable.as_ref()?;
+        let place = format!(
+            "record {}/{} of {}",
+            position.partition,
+            position.offset,
+            self.connection.topic_name()
+        );
+        Some(FeatureVerdict::unreadable(&place, fault))
+    }
+
     /// Returns why the feature does not belong in the copy. Can download its body.
     pub(super) async fn exclusion(&self) -> Result<Option<FeatureVerdict>, Fault> {
         let Some(last) = &self.last else {
@@ -155,6 +175,11 @@ impl TopicFeature {
             let topic = self.connection.topic_name();
             let message = format!("deleted from topic {topic}{}", time.unwrap_or_default());
             return Ok(Some(FeatureVerdict::new("deleted", message)));
+        }
+
+        if class_of(last.sort_key) == NO_GEOMETRY {
+            let message = "it has no geometry, so it is in no area";
+            return Ok(Some(FeatureVerdict::new("no_geometry", message)));
         }
 
         let Some(areas) = &self.areas else {
@@ -235,6 +260,11 @@ impl TopicFeature {
         role: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Option<FeatureVerdict> {
+        // Reading on would not bring what the last record was meant to.
+        if self.undecodable.is_some() {
+            return None;
+        }
+
         let last = self.last.as_ref()?;
         let LogPosition {
             partition, offset, ..
@@ -260,7 +290,8 @@ impl TopicFeature {
     }
 
     /// Returns the verdict for a consumer that has made a dead letter of the last change, or of a later
-    /// record that the state cannot read.
+    /// record that the state cannot read. Such a record is the verdict also without a dead letter,
+    /// because a consumer that has started from the state has never met it.
     ///
     /// `has_failed` says whether the consumer still lacks the last change. If that is not known, a
     /// redrive counts as the repair.
@@ -304,14 +335,46 @@ impl TopicFeature {
             }
         }
 
-        Ok(found.map(|letter| {
-            let message = format!(
-                "a dead letter of the {role}: {}: {}; it is record {}/{} of {topic}",
-                letter.reason, letter.detail, letter.original.partition, letter.original.offset
-            );
-            FeatureVerdict::new("dead_letter", message)
-        }))
+        let Some(letter) = found else {
+            return Ok(self.undecodable());
+        };
+        let message = format!(
+            "a dead letter of the {role}: {}: {}; it is record {}/{} of {topic}",
+            letter.reason, letter.detail, letter.original.partition, letter.original.offset
+        );
+        Ok(Some(FeatureVerdict::new("dead_letter", message)))
     }
+}
+
+/// Returns the position and the fault of the last record with the key of a feature, if that is no
+/// envelope. It can be older than the snapshot, so all records are read.
+async fn undecodable_record(
+    connection: &Connection,
+    id: &str,
+) -> Result<Option<(LogPosition, Fault)>, Fault> {
+    let topic = connection.topic_name();
+    let key = id.as_bytes().to_vec();
+    let mut records = connection.place().read(topic, move |record| {
+        ControlFlow::Continue(record.key.as_deref() == Some(&key[..]))
+    });
+
+    let mut last: Option<(LogPosition, Option<Fault>)> = None;
+    while let Some(record) = records.recv().await {
+        let record = record?;
+        let position = LogPosition {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+        };
+        // Within one log, the offsets of a partition decide, whatever the producers' clocks say.
+        let is_last = last.as_ref().is_none_or(|(other, _)| {
+            other.partition == position.partition || other.timestamp < position.timestamp
+        });
+        if is_last && let Some(change) = RecordedChange::of(topic, &record) {
+            last = Some((position, change.err()));
+        }
+    }
+    Ok(last.and_then(|(position, fault)| Some((position, fault?))))
 }
 
 /// Returns whether the record of a dead letter is later than another one.
