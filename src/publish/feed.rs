@@ -184,6 +184,7 @@ impl FeedSender {
         }
 
         let room = tokio::select! {
+            biased;
             room = self.room.take(content.length()) => room,
             () = self.closed() => return Err(ended("send")),
         };

@@ -141,3 +141,51 @@ fn check_protocol() -> Result<(), Failure> {
 fn is_set(name: &str) -> bool {
     env::var_os(name).is_some_and(|value| !value.is_empty())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use geoclaim::{Connection, NewFeature};
+    use parking_lot::Mutex;
+    use tracing::Instrument as _;
+    use tracing_subscriber::{layer::SubscriberExt as _, util::SubscriberInitExt as _};
+
+    use super::*;
+
+    #[derive(Clone, Debug, Default)]
+    struct KeptSpans(Arc<Mutex<Vec<SpanData>>>);
+
+    impl ExportSpans for KeptSpans {
+        async fn export(&self, spans: Vec<SpanData>) -> OTelSdkResult {
+            self.0.lock().extend(spans);
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_feed_in_rust_continues_the_span_of_its_sender() {
+        let spans = KeptSpans::default();
+        let provider = SdkTracerProvider::builder()
+            .with_simple_exporter(spans.clone())
+            .build();
+        global::set_text_map_propagator(TraceContextPropagator::new());
+        let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
+        let _subscriber = tracing_subscriber::registry().with(layer).set_default();
+        let folder = tempfile::tempdir().unwrap();
+        let (job, feed) = Connection::local(&folder).feed();
+        let job = tokio::spawn(job.independent().into_future());
+
+        let feature = NewFeature::of_json(r#"{"type":"Feature","id":1,"geometry":null}"#.into());
+        let sending = feed.send(feature).instrument(tracing::info_span!("sender"));
+        sending.await.unwrap().durable().await.unwrap();
+        drop(feed);
+        job.await.unwrap().unwrap();
+
+        let spans = spans.0.lock();
+        let named = |name: &str| spans.iter().find(|span| span.name == name).unwrap();
+        let (sender, publish) = (&named("sender").span_context, named("publish"));
+        assert_eq!(publish.span_context.trace_id(), sender.trace_id());
+        assert_eq!(publish.parent_span_id, sender.span_id());
+    }
+}

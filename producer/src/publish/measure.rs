@@ -12,7 +12,10 @@ use geoclaim_geometry::{
     geojson::BodyCrs,
     system::ReferenceSystem,
 };
-use geoclaim_sources::read::{CrsRule, InputBody, NoteKind, ReadProblem, degrees};
+use geoclaim_sources::{
+    plumbing::trace_headers,
+    read::{CrsRule, InputBody, NoteKind, ReadProblem, SourceLocation, degrees},
+};
 use tokio::sync::mpsc;
 use tracing::Span;
 
@@ -32,6 +35,14 @@ const SMALL_BODY_BYTES: usize = 64 << 10;
 
 /// Maximum number of batches that are measured at the same time.
 const BATCHES: usize = 4;
+
+/// Location of a body that is a document of its own.
+const DOCUMENT_START: SourceLocation = SourceLocation {
+    index: 0,
+    offset: 0,
+    line: 1,
+    column: 1,
+};
 
 /// Item of the input after its batch, with the length of its body. The large values are boxed, because
 /// several queues move them.
@@ -150,16 +161,23 @@ impl Publisher {
     /// Validates and measures a body, and builds its event. Also returns the body if it is too
     /// large to be inline, and must be stored.
     fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
-        let span = trace::publish(&source);
-        let sender_metadata = body.metadata.take();
+        let mut sender_metadata = body.metadata.take();
+        let span = match &mut sender_metadata {
+            Some(metadata) => trace::plumbing::publish_in_trace(&source, trace_headers(metadata)),
+            None => trace::publish(&source),
+        };
+        let place = body.raw.place;
         let origin = EventOrigin {
             now: self.clock.now(),
+            index: Some(place.index),
             sender_metadata: sender_metadata.as_deref(),
             properties: &self.event_properties,
         };
 
         let result = trace::step(&span, "measure").in_scope(|| {
             if sender_metadata.is_some() {
+                // Each body of a feed is a document of its own, whatever has come before it.
+                body.raw.place = DOCUMENT_START;
                 self.check_degrees(&body)?;
             }
             body.accept(&self.notes, |raw, crs| {
@@ -169,7 +187,11 @@ impl Publisher {
                 Ok((record, chunks))
             })
         });
-        let (record, chunks) = result.map_err(|problem| {
+        body.raw.place = place;
+        let (record, chunks) = result.map_err(|mut problem| {
+            if sender_metadata.is_some() && !problem.is_failure {
+                problem = with_place_in_body(problem, &body);
+            }
             let is_named = sender_metadata
                 .as_ref()
                 .is_some_and(|metadata| metadata.feature_id.is_some());
@@ -209,6 +231,16 @@ impl Publisher {
             .map(|body| Box::new(HashedBody { body, chunks }));
         Ok((event, body))
     }
+}
+
+/// Moves the place of a problem into its text, which is all that the sender of a feed gets.
+fn with_place_in_body(cause: ReadProblem, body: &InputBody) -> ReadProblem {
+    let place = cause.place;
+    let problem = format!(
+        "line {}, column {}, byte {}: {}",
+        place.line, place.column, place.offset, cause.problem
+    );
+    ReadProblem::new(body.raw.place, body.with_id(problem))
 }
 
 /// Runs work on a thread that may block, in the caller's context of `tracing`.

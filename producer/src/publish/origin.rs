@@ -11,6 +11,8 @@ use super::PublishSettings;
 pub(super) struct EventOrigin<'a> {
     /// Time of an event that has none of its own.
     pub(super) now: Timestamp,
+    /// Index of the event in its source. `None` if it is that of the body's location.
+    pub(super) index: Option<u64>,
     pub(super) sender_metadata: Option<&'a EventMetadata>,
     pub(super) properties: &'a EventProperties,
 }
@@ -20,6 +22,7 @@ impl EventOrigin<'_> {
     pub(super) fn at(now: Timestamp) -> Self {
         Self {
             now,
+            index: None,
             sender_metadata: None,
             properties: &EventProperties {
                 id: None,
@@ -47,7 +50,8 @@ impl EventOrigin<'_> {
             .sender_metadata
             .and_then(|metadata| metadata.feature_id.as_ref())
         else {
-            return rule.feature_id(&raw.bytes, members, raw.place.index);
+            let index = self.index.unwrap_or(raw.place.index);
+            return rule.feature_id(&raw.bytes, members, index);
         };
         if members.kind == GeoJsonType::FeatureCollection {
             return Err("the body is a collection; hint: send each feature alone".to_owned());

@@ -16,14 +16,6 @@ use percent_encoding::percent_decode;
 
 use super::{body::BodyEncoding, refusal::RequestRefusal};
 
-/// Headers that would change the meaning of a request, and that the listener cannot honour.
-const REFUSED_HEADERS: [&str; 4] = [
-    "If-Match",
-    "If-None-Match",
-    "If-Unmodified-Since",
-    "Content-Range",
-];
-
 /// What a request says besides its body.
 #[derive(Debug)]
 pub(super) struct RequestedEvent {
@@ -134,10 +126,10 @@ fn metadata_of(headers: &HeaderMap) -> Result<EventMetadata, RequestRefusal> {
         metadata =
             metadata.occurred_at(read_time(&text).map_err(|cause| invalid("ce-time", cause))?);
     }
-    for name in ["traceparent", "tracestate"] {
-        if let Some(value) = headers.get(name) {
+    for (name, value) in headers {
+        if let "traceparent" | "tracestate" = name.as_str() {
             let value = value.as_bytes().to_vec().into();
-            trace_headers(&mut metadata).push((name.to_owned(), Some(value)));
+            trace_headers(&mut metadata).push((name.to_string(), Some(value)));
         }
     }
 
@@ -170,22 +162,24 @@ fn decoded(what: &str, encoded: &[u8]) -> Result<String, RequestRefusal> {
 
 /// Refuses a request with a header that the listener cannot honour.
 fn check_honoured(headers: &HeaderMap, crs: BodyCrs) -> Result<(), RequestRefusal> {
-    for name in REFUSED_HEADERS {
-        if headers.contains_key(name) {
-            return Err(RequestRefusal::bad_request(format!(
-                "cannot honour the header {name}: the listener replaces or deletes a whole feature, whatever it was before; hint: leave it out, and order changes with ce-version"
-            )));
-        }
-    }
-
-    // In this header, even EPSG:4326 means another order of the axes than GeoJSON has.
     let is_projected = matches!(crs, BodyCrs::Epsg(_));
-    for value in headers.get_all("content-crs") {
-        if is_projected || !value.to_str().is_ok_and(is_crs84) {
-            return Err(RequestRefusal::bad_request(
-                "cannot honour the header Content-Crs: only CRS84 is accepted, at a listener without --crs; hint: leave it out, send longitude or easting first, and name another CRS in the member crs or with --crs",
-            ));
-        }
+    for (name, value) in headers {
+        let name = match name.as_str() {
+            "if-match" => "If-Match",
+            "if-none-match" => "If-None-Match",
+            "if-unmodified-since" => "If-Unmodified-Since",
+            "content-range" => "Content-Range",
+            // In this header, even EPSG:4326 means another order of the axes than GeoJSON has.
+            "content-crs" if is_projected || !value.to_str().is_ok_and(is_crs84) => {
+                return Err(RequestRefusal::bad_request(
+                    "cannot honour the header Content-Crs: only CRS84 is accepted, at a listener without --crs; hint: leave it out, send longitude or easting first, and name another CRS in the member crs or with --crs",
+                ));
+            }
+            _ => continue,
+        };
+        return Err(RequestRefusal::bad_request(format!(
+            "cannot honour the header {name}: the listener replaces or deletes a whole feature, whatever it was before; hint: leave it out, and order changes with ce-version"
+        )));
     }
     Ok(())
 }

@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    io::{Read as _, Write as _},
+    net::TcpStream,
     sync::{Arc, Mutex},
 };
 
@@ -120,6 +122,66 @@ fn one_trace_leads_from_the_publisher_to_the_sink() {
     let publish = parent(&parent(process, "send file:features"), "publish");
     assert_eq!(attribute(&publish, "feature_id"), "a");
     assert_eq!(parent(&spans["store body"][0], "publish"), publish);
+}
+
+/// Sends a request to a listener, which must confirm it.
+fn call(address: &str, line: &str, traceparent: &str, body: &str) {
+    let mut connection = TcpStream::connect(address).unwrap();
+    let length = body.len();
+    let request = format!(
+        "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\ntraceparent: {traceparent}\r\n\
+         Content-Length: {length}\r\n\r\n{body}"
+    );
+    connection.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 204"), "{response}");
+}
+
+#[test]
+fn one_trace_leads_from_the_caller_of_a_listener_to_a_handler() {
+    let collector = Collector::start();
+    let folder = tempfile::tempdir().unwrap();
+    let endpoint = format!("http://127.0.0.1:{}", collector.port);
+    let env = [("OTEL_EXPORTER_OTLP_ENDPOINT".to_owned(), endpoint)];
+    let args = ["publish", "--listen=0", "--local=data"];
+    let mut listener = binary::start(&args, &env, Some(folder.path()));
+    listener.wait_until("its address", || listener.stderr().contains("/features"));
+    let said = listener.stderr();
+    let (_, url) = said.split_once("http://").unwrap();
+    let (address, _) = url.split_once('/').unwrap();
+    // Each byte of the caller's trace id and of its span id has this value.
+    let caller = |byte: &str| format!("00-{}-{}-01", byte.repeat(16), byte.repeat(8));
+
+    let small = |id| point(id, 1.0, 1.0);
+    call(address, "PUT /features/a", &caller("01"), &small("a"));
+    call(address, "PUT /features/b", &caller("02"), &large("b"));
+    call(address, "DELETE /features/c", &caller("03"), "");
+    call(address, "PUT /features/d", "no trace", &small("d"));
+    listener.signal("TERM");
+    assert_eq!(listener.wait().code(), 0);
+    let args = ["consume", "--local=data", "-e", "--aoi=0,0,2,2"];
+    let consumed = collector.run(&[&args[..], &["--sink=stdout:"]].concat(), &folder, "");
+    assert_eq!(consumed.code(), 0, "{}", consumed.stderr);
+
+    let spans = collector.spans();
+    let of_feature = |name: &str, id: &str| {
+        let is_of_feature = |span: &&Span| attribute(span, "feature_id") == id;
+        spans[name].iter().find(is_of_feature).unwrap()
+    };
+    for (id, byte) in [("a", 1), ("b", 2), ("c", 3)] {
+        let publish = of_feature("publish", id);
+        assert_eq!(publish.trace_id, [byte; 16], "{id}");
+        assert_eq!(publish.parent_span_id, [byte; 8], "{id}");
+    }
+    for (id, byte) in [("a", 1), ("b", 2)] {
+        let process = of_feature("process features", id);
+        assert_eq!(process.trace_id, [byte; 16], "{id}");
+        let is_its_step = |span: &Span| span.parent_span_id == process.span_id;
+        assert!(spans["apply"].iter().any(is_its_step), "{id}");
+    }
+    let without_caller = of_feature("publish", "d");
+    assert!(without_caller.parent_span_id.is_empty());
 }
 
 #[test]
