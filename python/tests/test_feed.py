@@ -23,6 +23,7 @@ from typing import Any
 import pytest
 import shapely
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 from support.web import Answer, Proxy, Request
 
 import geoclaim
@@ -299,6 +300,16 @@ def test_an_independent_feed_fails_only_what_an_outage_touches(place: dict[str, 
         store.is_open.set()
         repeated(feed, bus("later", text=LARGE))
     assert set(recorded_ids(place)[2:]) == {"later"}
+
+
+@on_kafka
+def test_a_feed_warns_of_a_topic_without_a_state(place: dict[str, str], caplog: pytest.LogCaptureFixture) -> None:
+    admin = AdminClient({"bootstrap.servers": place["brokers"]})
+    admin.create_topics([NewTopic(place["topic"], 1)])[place["topic"]].result(PATIENCE)
+
+    with geoclaim.connect(**place).feed() as feed:
+        feed.send(bus("a")).result(PATIENCE)
+        assert [it.levelname for it in caplog.records if "keeps no state" in it.message] == ["WARNING"]
 
 
 def test_a_timeout_needs_an_independent_feed_and_some_time(topic: geoclaim.Connection) -> None:

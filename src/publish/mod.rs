@@ -4,6 +4,8 @@ mod bases;
 mod changes;
 mod deletions;
 mod feed;
+#[cfg(feature = "kafka")]
+mod feed_writer;
 mod late_deletions;
 #[cfg(feature = "listen")]
 mod listen;

@@ -231,31 +231,32 @@ impl PublishJob {
             let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
             return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
-        if may_keep_state && republishes && !state.is_kept() && !state.span.is_compacted {
-            notices.give(Notice::PlainTopic);
+        let uses_state = may_keep_state && state.is_kept();
+        if !uses_state && !state.span.is_compacted {
+            if matches!(self.input, JobInput::Feed(_)) {
+                notices.give(Notice::FeedWithoutState);
+            } else if may_keep_state && republishes {
+                notices.give(Notice::PlainTopic);
+            }
         }
 
         Ok(PublishTarget {
-            uses_state: may_keep_state && state.is_kept(),
+            uses_state,
             state: Some(state),
             writer,
             store,
         })
     }
 
-    /// Returns the place of the topic. Each caller of an independent feed waits for its acknowledgement, so its
-    /// writer collects records for a shorter time than others do.
+    /// Returns the place of the topic, with the properties that the writer of this job needs.
     fn place_of_writer(&self) -> TopicPlace {
         let place = self.connection.place();
         #[cfg(feature = "kafka")]
         if self.is_independent
             && let Some(kafka) = place.kafka()
-            && kafka.properties.get("linger.ms").is_none()
-            && kafka.properties.get("queue.buffering.max.ms").is_none()
         {
-            let mut kafka = kafka.clone();
-            kafka.properties.set("linger.ms", "5");
-            return TopicPlace::Kafka(kafka);
+            let timeout = self.event_timeout.unwrap_or(Self::EVENT_TIMEOUT);
+            return TopicPlace::Kafka(super::feed_writer::settings_of(kafka.clone(), timeout));
         }
         place.clone()
     }

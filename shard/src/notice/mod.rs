@@ -548,4 +548,6 @@ pub enum Notice {
         /// What they are, and how to get others.
         cause: String,
     },
+    /// The topic of a feed keeps no state, so the broker's retention deletes features for good.
+    FeedWithoutState,
 }

@@ -67,6 +67,7 @@ impl fmt::Display for Notice {
             Self::UnreadableState { cause } => format!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),
             Self::DamagedSnapshot { cause } => format!("{}; using the snapshot before it", without_advice(cause)),
             Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".to_owned(),
+            Self::FeedWithoutState => "the topic keeps no state, so a new copy lacks each feature whose record the broker has deleted; remove any lifecycle rule of the bucket, run geoclaim snapshot, and restart this publisher".to_owned(),
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
             Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),

@@ -203,6 +203,33 @@ def test_no_failed_event_comes_late_if_the_network_delivers_its_write_after_late
     writers.check(stream)
 
 
+@pytest.mark.parametrize(("seconds", "pause"), [(2, 8), (None, 30)], ids=["small", "at_full_size"])
+def test_a_listener_that_was_cut_off_does_not_undo_what_another_has_acknowledged(program, seconds, pause):
+    stream = Stream(program)
+    with (
+        BrokerLine(stream.brokers) as broker,
+        listening(program, broker.option, seconds=seconds) as cut_off,
+        listening(program) as other,
+    ):
+        cut_off.put_until_durable(point("before"), "before")
+        with broker.cut():
+            for call in [cut_off.begin(point("ship", step=1), {"ce-id": "s1"}), cut_off.begin(point("zone"))]:
+                call.answer().is_problem(503)
+            failed = time.monotonic()
+            # An event id is remembered for fewer changes.
+            for step in range(1, 140):
+                other.put(point("ship", step=step), {"ce-id": f"s{step}"}).is_durable()
+            other.delete("zone").is_durable()
+            wait_until(lambda: time.monotonic() > failed + pause)
+
+        # These follow the failed events in each partition.
+        later = [point(f"later-{number}") for number in range(12)]
+        for feature in later:
+            cut_off.put_until_durable(feature, "later")
+        cut_off.stop()
+    assert table_of(program) == by_id(point("before"), point("ship", step=139), *later)
+
+
 class Survey:
     """16 producers in Node with three features each. Two of them also have a large one."""
 

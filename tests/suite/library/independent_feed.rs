@@ -1,6 +1,10 @@
 //! A feed whose events are independent: what an outage fails, and what it leaves alone.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, future::join_all};
 use geoclaim::{
@@ -124,6 +128,36 @@ async fn an_outage_fails_its_events_for_good_and_the_feed_goes_on() {
         log.dedup();
         assert_eq!(log, ["a@2"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_upload_of_a_failed_event_gives_up_its_place_after_the_timeout_of_a_put() {
+    let site = Site::local();
+    let is_first = AtomicBool::new(true);
+    let connection = with_uploads(&site, move |_| {
+        if is_first.swap(false, Ordering::Relaxed) {
+            Behaviour::Slow(Duration::from_secs(86_400))
+        } else {
+            Behaviour::Pass
+        }
+    });
+    let (_job, feed) = start(&connection, Duration::from_secs(1), |settings| {
+        settings.concurrency = 1;
+        settings.put_timeout = Duration::from_secs(2);
+    })
+    .await;
+
+    let mut failures = 0;
+    loop {
+        let receipt = feed.send(point("a", 1, LARGE)).await.unwrap();
+        if receipt.durable().await.is_ok() {
+            break;
+        }
+        failures += 1;
+        assert!(failures < 60, "the first upload never ends");
+    }
+
+    assert!(failures > 1, "the first upload has not outlived its event");
 }
 
 #[tokio::test(flavor = "multi_thread")]
