@@ -334,6 +334,10 @@ pub enum Notice {
         features: Vec<String>,
     },
     /// The job was stopped while its service could still work on some requests.
+    #[deprecated(
+        since = "0.1.5",
+        note = "a stop waits until no request is in doubt, so no job reports this"
+    )]
     #[non_exhaustive]
     RequestsInDoubt {
         /// Ids of the features whose later changes these can overwrite.

@@ -130,6 +130,7 @@ impl fmt::Display for Notice {
             Self::UnorderedSink => "the sink also gets late and repeated events, and can miss removals; call `ordered(true)` on the job to get only the changes that win, or `ordered(false)` to keep every event".to_owned(),
             Self::StoppedInRetry { feature_id, cause } => format!("stopped while retrying the feature {feature_id:?}: {cause}; later changes wait until the sink applies or rejects it"),
             Self::LateCalls { features } => format!("another member of the group has begun while this one still wrote, so this one can have overwritten newer changes of these features: {}", named_features(features)),
+            #[allow(deprecated, reason = "a released variant keeps its text")]
             Self::RequestsInDoubt { features } => format!("stopped while the service may still work on requests for these features: {}", named_features(features)),
             Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
             Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),

@@ -475,7 +475,8 @@ impl OrderState {
         self.halt = self.halt.max(Some(cause));
     }
 
-    /// The job was stopped, so it waits for a call only up to the drain timeout, unless a request is in doubt.
+    /// The job was stopped, so it waits for a call only up to the drain timeout, unless a request is
+    /// in doubt.
     pub(super) fn stopped(&mut self) {
         self.stopped = Some(Stopwatch::start());
     }

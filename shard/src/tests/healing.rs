@@ -383,7 +383,6 @@ fn a_change_that_arrives_during_a_retry_wins() {
 
 #[test]
 fn a_trim_during_a_takeover_ends_the_run_and_the_next_one_plans_anew() {
-    // For a failed feature, the takeover reads the unread records.
     let mut group = SimulatedGroup::new(1, 1);
     group.join();
     group
