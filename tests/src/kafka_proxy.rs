@@ -19,6 +19,7 @@ const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 const FIND_COORDINATOR: i16 = 10;
+const JOIN_GROUP: i16 = 11;
 const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 const DESCRIBE_CONFIGS: i16 = 32;
@@ -49,6 +50,7 @@ pub struct KafkaProxy {
     ports: (u16, u16),
     disguise: BrokerDisguise,
     refusals: Arc<AtomicUsize>,
+    joins: Arc<AtomicUsize>,
     is_upgraded: Arc<AtomicBool>,
 }
 
@@ -67,6 +69,7 @@ impl KafkaProxy {
             ),
             disguise,
             refusals: Arc::default(),
+            joins: Arc::default(),
             is_upgraded: Arc::default(),
         };
         let serving = proxy.clone();
@@ -87,6 +90,11 @@ impl KafkaProxy {
     /// Returns the number of requests that the proxy has answered as a former leader.
     pub fn refusals(&self) -> usize {
         self.refusals.load(Ordering::SeqCst)
+    }
+
+    /// Returns the number of requests to join a group that the broker has got.
+    pub fn joins(&self) -> usize {
+        self.joins.load(Ordering::SeqCst)
     }
 
     /// Offers all requests from now on. As after a restart of the broker, the next request on an
@@ -158,6 +166,8 @@ impl KafkaProxy {
                 _ => {
                     asked.lock().unwrap().insert(id.to_vec(), (kind, version));
                     send(broker, &request)?;
+                    self.joins
+                        .fetch_add(usize::from(kind == JOIN_GROUP), Ordering::SeqCst);
                 }
             }
         }

@@ -60,66 +60,80 @@ async fn a_body_older_than_half_the_boundary_is_written_again_and_a_younger_one_
     assert_eq!(putter.put(&body).await.unwrap().put, PutOutcome::Present);
 }
 
-#[tokio::test]
-async fn a_shorter_boundary_that_a_sweep_has_announced_holds() {
+/// Settle time for which a test can wait.
+const SHORT_SETTLE: Duration = Duration::from_secs(2);
+
+/// Settle time that no put which is made at once comes near.
+const LONG_SETTLE: Duration = Duration::from_secs(300);
+
+/// Returns a store in which a sweep has announced a boundary of ten hours, and this settle time.
+async fn swept_store(settle_time: Duration) -> AgedStore {
     let local = AgedStore::new();
-    let body = body();
     let timing = ProtocolTiming {
-        settle_time: Duration::from_secs(2),
+        settle_time,
         delete_deadline: Duration::from_secs(1),
         ..ProtocolTiming::default()
     };
-    PublishedRetention {
-        boundary: Duration::from_secs(10 * 3_600),
-        timing,
-    }
-    .announce(&local.store)
-    .await
-    .unwrap();
+    let boundary = 10 * HOUR;
+    PublishedRetention { boundary, timing }
+        .announce(&local.store)
+        .await
+        .unwrap();
+    local
+}
+
+/// Puts a body, and fails if that waits for [`LONG_SETTLE`].
+async fn put_at_once(putter: &Putter, body: &Body) -> PutOutcome {
+    let put = tokio::time::timeout(LONG_SETTLE / 2, putter.put(body)).await;
+    put.expect("the publisher must not wait for the settle time")
+        .unwrap()
+        .put
+}
+
+#[tokio::test]
+async fn a_body_within_an_announced_boundary_is_renewed_without_a_wait() {
+    let local = swept_store(LONG_SETTLE).await;
+    let body = body();
     let putter = Putter::new(Arc::clone(&local.store), settings());
-    putter.put(&body).await.unwrap();
+    assert_eq!(put_at_once(&putter, &body).await, PutOutcome::Written);
+
     local.make_old(&body, 4 * HOUR);
-    assert_eq!(putter.put(&body).await.unwrap().put, PutOutcome::Present);
-    // No sweep can have found the body older than ten hours, so the publisher need not wait.
+    assert_eq!(put_at_once(&putter, &body).await, PutOutcome::Present);
+
+    // No sweep can have found the body older than ten hours.
     local.make_old(&body, 6 * HOUR);
+    assert_eq!(put_at_once(&putter, &body).await, PutOutcome::Renewed);
+}
+
+#[tokio::test]
+async fn a_body_beyond_an_announced_boundary_is_renewed_after_the_settle_time() {
+    let local = swept_store(SHORT_SETTLE).await;
+    let body = body();
+    local.put(&body, 11 * HOUR).await;
+    let putter = Putter::new(Arc::clone(&local.store), settings());
+
     let started = Instant::now();
     assert_eq!(putter.put(&body).await.unwrap().put, PutOutcome::Renewed);
-    assert!(started.elapsed() < Duration::from_secs(2));
-    // A sweep can have found the body older than the boundary, so the publisher must wait for the
-    // settle time.
-    local.make_old(&body, 11 * HOUR);
-    assert_eq!(putter.put(&body).await.unwrap().put, PutOutcome::Renewed);
+
     assert!(
-        started.elapsed() >= Duration::from_secs(2),
-        "the publisher must wait for the settle time"
+        started.elapsed() >= SHORT_SETTLE,
+        "a sweep can have found the body older than the boundary"
     );
 }
 
 #[tokio::test]
-async fn a_publisher_waits_before_it_relies_on_a_new_body_of_another_publisher_but_not_on_its_own()
-{
-    let local = AgedStore::new();
+async fn a_publisher_waits_before_it_relies_on_a_new_body_of_another_publisher() {
+    let local = swept_store(SHORT_SETTLE).await;
     let body = body();
-    let timing = ProtocolTiming {
-        settle_time: Duration::from_secs(2),
-        delete_deadline: Duration::from_secs(1),
-        ..ProtocolTiming::default()
-    };
-    PublishedRetention {
-        boundary: Duration::from_secs(10 * 3_600),
-        timing,
-    }
-    .announce(&local.store)
-    .await
-    .unwrap();
     let putter = || Putter::new(Arc::clone(&local.store), settings());
+
     let started = Instant::now();
     assert_eq!(putter().put(&body).await.unwrap().put, PutOutcome::Written);
-    assert!(started.elapsed() < Duration::from_secs(1));
     assert_eq!(putter().put(&body).await.unwrap().put, PutOutcome::Present);
+
     assert!(
-        started.elapsed() >= Duration::from_secs(2),
-        "the publisher must wait for the settle time"
+        started.elapsed() >= SHORT_SETTLE,
+        "the second publisher must wait for the settle time"
     );
 }
 

@@ -8,7 +8,14 @@ use geoclaim::{
     common::kafka::{KafkaSettings, group_state},
     topics::TopicPlace,
 };
-use geoclaim_tests::components::ports;
+use geoclaim_tests::{
+    components::ports,
+    kafka_proxy::{BrokerDisguise, KafkaProxy},
+};
+use rdkafka::{
+    ClientConfig,
+    consumer::{BaseConsumer, Consumer as _},
+};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -37,6 +44,28 @@ fn wait_for_group(site: &Site, members: usize, is_rebalancing: bool) {
     wait_until(&format!("the group has {members} members"), || {
         let state = group_state(kafka, group).ok().flatten();
         state.is_some_and(|it| (it.members, it.is_rebalancing) == (members, is_rebalancing))
+    });
+}
+
+/// Waits until this number of members have partitions.
+fn wait_for_working_members(site: &Site, count: usize) {
+    let brokers = &site.data.place().kafka().unwrap().brokers;
+    let client: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", brokers)
+        .create()
+        .unwrap();
+    // An assignment has its version in two bytes, and then the number of its topics.
+    let has_topic = |assignment: &[u8]| assignment.get(2..6).is_some_and(|topics| topics != [0; 4]);
+
+    wait_until(&format!("{count} members have partitions"), || {
+        let groups = client
+            .fetch_group_list(Some(site.data.topic_name()), Duration::from_secs(60))
+            .unwrap();
+        let members = groups.groups().iter().flat_map(|group| group.members());
+        members
+            .filter(|member| member.assignment().is_some_and(has_topic))
+            .count()
+            == count
     });
 }
 
@@ -69,7 +98,12 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
         (status, stop)
     };
     let (first, stop_first) = start(&kafka).await;
-    let (second, stop_second) = start(&kafka).await;
+    let proxy = KafkaProxy::before(&kafka.brokers, BrokerDisguise::TopicIds(&[])).unwrap();
+    let watched = KafkaSettings {
+        brokers: proxy.address(),
+        ..kafka.clone()
+    };
+    let (second, stop_second) = start(&watched).await;
     wait_until("both have joined", || {
         first.has_joined() && second.has_joined()
     });
@@ -79,9 +113,12 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
 
     // The group cannot complete a rebalance without this member.
     owner.signal("STOP");
+    let joins = proxy.joins();
     let (_, stop_third) = start(&kafka).await;
     wait_for_group(&site, 3, true);
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    wait_until("the second member takes part in the rebalance", || {
+        proxy.joins() > joins
+    });
     stop_second.await;
     owner.signal("CONT");
     wait_for_group(&site, 2, false);
@@ -113,8 +150,7 @@ async fn a_restore_while_a_killed_member_has_partitions_is_no_shared_group() {
     let living = start();
     wait_for_group(site, 2, false);
     // The new member gets its partition in a second rebalance.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    wait_for_group(site, 2, false);
+    wait_for_working_members(site, 2);
 
     killed.signal("KILL");
     copy.execute("UPDATE geoclaim_bookmarks SET next_offset = 1");
