@@ -20,6 +20,13 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Last time that RFC 3339 can express: 9999-12-31T23:59:59.999Z.
 const LATEST_MS: i64 = 253_402_300_799_999;
 
+/// Number by which tests divide long waits.
+#[cfg(any(feature = "cloud", feature = "kafka"))]
+pub(crate) static TEST_SPEED: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
+    let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
+    text.parse().unwrap_or(1).max(1)
+});
+
 /// Units of [`short_duration`] and of the durations in options, in seconds.
 pub const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 

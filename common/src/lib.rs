@@ -49,6 +49,8 @@ pub mod order;
 pub mod patch;
 #[doc(hidden)]
 pub mod platform;
+#[doc(hidden)]
+pub mod plumbing;
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub mod postgres;

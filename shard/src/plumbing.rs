@@ -1,4 +1,5 @@
-//! What the crate `geoclaim` needs for its publishers and datasets. It can change in any version.
+//! What the crate `geoclaim` needs for its publishers and datasets. What 0.1.4 had stays, and later
+//! items can change in any version.
 
 pub use crate::{
     base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
@@ -18,6 +19,7 @@ pub use crate::{
     base::{
         boxed::{BoxedJob, Shutdown, forward_shutdown},
         number::{number_of, shortened},
+        refusal::run_until_refused,
         selection::{Selection, handle::WantedSelection},
         stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
         variables::{KAFKA_PROPERTIES, expand_home},

@@ -18,7 +18,7 @@ use geoclaim_producer::{
     },
     read::{InputNote, InputNotes},
 };
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Shutdown, forward_shutdown};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Shutdown, run_until_refused};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -270,7 +270,8 @@ impl OpenPublish {
     ///   not all of it was published, or they exceed the limit.
     /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
-        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+        let connection = self.parts.deletions.connection.clone();
+        run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
     }
 
     #[inline(never)]

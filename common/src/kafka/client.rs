@@ -13,7 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use rdkafka::{
-    ClientConfig, ClientContext,
+    ClientConfig, ClientContext, Statistics,
     consumer::{BaseConsumer, Consumer as _, ConsumerContext},
     error::{KafkaError, KafkaResult},
     message::BorrowedMessage,
@@ -26,6 +26,7 @@ use super::{
     fault::{TopicAccess, code_of, is_unknown_topic, is_unreadable},
     iam::signs_tokens,
     pool::PooledClient,
+    reach::BrokerReach,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
 
@@ -80,11 +81,11 @@ impl SignalledEnd {
 }
 
 /// Context of a client that is no member of a group.
-#[derive(Default)]
 pub(super) struct BareContext {
     /// The broker's refusal to name the coordinator of the client's group. Requests to the
     /// coordinator only time out then.
     pub(super) group_refusal: OnceLock<KafkaError>,
+    pub(super) reach: BrokerReach,
     end: SignalledEnd,
 }
 
@@ -97,7 +98,12 @@ impl AsRef<SignalledEnd> for BareContext {
 impl ClientContext for BareContext {
     signs_tokens!();
 
+    fn stats(&self, statistics: Statistics) {
+        self.reach.note_statistics(&statistics);
+    }
+
     fn error(&self, error: KafkaError, reason: &str) {
+        self.reach.note_error(&error, reason);
         if code_of(&error) == Some(Code::GroupAuthorizationFailed) {
             let _ = self.group_refusal.set(error);
         } else {
@@ -112,8 +118,15 @@ impl ConsumerContext for BareContext {}
 pub(super) type BareClient = BaseConsumer<BareContext>;
 
 /// Creates a client.
-pub(super) fn connect(config: &ClientConfig) -> Result<BareClient, Fault> {
-    let client = config.create_with_context(BareContext::default())?;
+pub(super) fn connect(
+    settings: &KafkaSettings,
+    config: &ClientConfig,
+) -> Result<BareClient, Fault> {
+    let client = config.create_with_context(BareContext {
+        group_refusal: OnceLock::new(),
+        reach: BrokerReach::of(settings),
+        end: SignalledEnd::default(),
+    })?;
     serve_events(&client);
     Ok(client)
 }
@@ -125,7 +138,7 @@ pub(super) fn connect_reader(
 ) -> Result<BareClient, Fault> {
     let mut config = settings.reader_without_group();
     config.set("isolation.level", isolation);
-    connect(&config)
+    connect(settings, &config)
 }
 
 /// Sends requests with the job's client that has these further properties. Blocks.
@@ -139,7 +152,7 @@ pub(super) fn with_client<T>(
         for (name, value) in properties {
             config.set(*name, *value);
         }
-        connect(&config)
+        connect(settings, &config)
     })?;
     serve_events(&client);
     requests(&client).inspect_err(|_| settings.discard(&client))

@@ -28,7 +28,9 @@ use super::{
     client::{REQUEST_TIMEOUT, RETRY_PAUSE, is_new, serve_events, topic_metadata},
     fault::fault_of,
     iam::signs_tokens,
-    native, security,
+    native,
+    reach::BrokerReach,
+    security,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
 
@@ -54,13 +56,13 @@ pub(super) const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) type MetadataClient = BaseConsumer<KafkaErrorLog>;
 
 /// Client context that keeps the reason why a broker refuses the connection.
-#[derive(Default)]
 pub(super) struct KafkaErrorLog {
     config: ClientConfig,
+    reach: BrokerReach,
     reason: OnceLock<String>,
     /// Probable reason, from the first closed connection.
     guess: OnceLock<&'static str>,
-    /// Why the token server cannot issue a token now.
+    /// Why the broker or the token server cannot serve a login now.
     outage: OnceLock<String>,
     /// Result of the probe of the brokers. All threads that wait for this client share one probe.
     probe: OnceLock<Result<(), Fault>>,
@@ -71,7 +73,7 @@ pub(super) struct KafkaErrorLog {
 impl KafkaErrorLog {
     /// Keeps what a message of librdkafka says about the cause of a failed connection.
     fn keep(&self, message: &str) {
-        if let Some(outage) = security::token_outage(message) {
+        if let Some(outage) = security::login_outage(message) {
             let _ = self.outage.set(outage);
         }
 
@@ -97,7 +99,8 @@ impl ClientContext for KafkaErrorLog {
         self.keep(message);
     }
 
-    fn error(&self, _error: KafkaError, reason: &str) {
+    fn error(&self, error: KafkaError, reason: &str) {
+        self.reach.note_error(&error, reason);
         self.keep(reason);
     }
 }
@@ -112,7 +115,12 @@ pub(super) fn metadata_client(settings: &KafkaSettings) -> Result<Arc<MetadataCl
         config.set("log_level", "6");
         let context = KafkaErrorLog {
             config: config.clone(),
-            ..KafkaErrorLog::default()
+            reach: BrokerReach::of(settings),
+            reason: OnceLock::new(),
+            guess: OnceLock::new(),
+            outage: OnceLock::new(),
+            probe: OnceLock::new(),
+            has_responded: AtomicBool::new(false),
         };
         Ok(config.create_with_context(context)?)
     })?;
@@ -124,9 +132,9 @@ pub(super) fn metadata_client(settings: &KafkaSettings) -> Result<Arc<MetadataCl
 /// metadata to `requests`. Blocks for up to about 20 seconds before that.
 ///
 /// # Errors
-/// - [`crate::FaultKind::Configuration`]: the brokers refuse the connection, or the settings are
-///   wrong.
-/// - [`crate::FaultKind::Unavailable`]: no broker answers.
+/// - [`crate::FaultKind::Configuration`]: the brokers refuse the first connection of a job, or the
+///   settings are wrong.
+/// - [`crate::FaultKind::Unavailable`]: no broker answers, or they refuse a later connection.
 pub(super) fn with_metadata<T>(
     settings: &KafkaSettings,
     topic: &str,
@@ -199,6 +207,9 @@ fn first_metadata(
         |why: &str| format!("cannot connect to Kafka at {}: {why}", settings.brokers);
     let started = Stopwatch::start();
     let mut timeout = FIRST_TIMEOUT;
+    // For a running job, `login_check` decides when a refusal has lasted too long.
+    let is_starting = !log.reach.logins.has_succeeded();
+    let mut was_serving = false;
 
     loop {
         let response = client.fetch_metadata(Some(topic), timeout);
@@ -210,12 +221,13 @@ fn first_metadata(
         let error = match response {
             Ok(metadata) => {
                 log.has_responded.store(true, Ordering::Relaxed);
+                log.reach.logins.note_success();
                 return Ok(metadata);
             }
             Err(error) => error,
         };
 
-        if let Some(reason) = log.reason.get() {
+        if is_starting && let Some(reason) = log.reason.get() {
             return Err(Fault::configuration(cannot_connect(reason)));
         }
 
@@ -223,7 +235,7 @@ fn first_metadata(
         if error != KafkaError::MetadataFetch(Code::OperationTimedOut) {
             let probe = log.probe.get_or_init(|| {
                 probe_brokers(settings)?;
-                if security::lacks_tls(&log.config) {
+                if is_starting && security::lacks_tls(&log.config) {
                     return Err(Fault::configuration(cannot_connect(
                         "the broker demands TLS on this port; hint: set security.protocol to SSL or SASL_SSL",
                     )));
@@ -233,17 +245,21 @@ fn first_metadata(
             probe.clone()?;
         }
 
-        // A closed connection suggests wrong security settings only if the broker is up. A broker
-        // that is starting closes connections too, and so does a gateway without its broker.
-        if let Some(guess) = log.guess.get()
-            && started.elapsed() >= STARTUP_TIME
-            && security::is_serving(&log.config)
-        {
-            return Err(Fault::configuration(cannot_connect(guess)));
+        // A closed connection suggests wrong security settings only if the broker was up for a whole
+        // attempt. A broker that is starting closes connections too, and so does a gateway without its broker.
+        if is_starting && let Some(guess) = log.guess.get() {
+            if was_serving && started.elapsed() >= STARTUP_TIME {
+                return Err(Fault::configuration(cannot_connect(guess)));
+            }
+            was_serving = security::is_serving(&log.config);
         }
         if is_late {
             let fault = fault_of(&error);
-            let why = log.outage.get().unwrap_or(&fault.detail);
+            let why = log
+                .reason
+                .get()
+                .or(log.outage.get())
+                .unwrap_or(&fault.detail);
             return Err(Fault::new(fault.kind, cannot_connect(why)));
         }
     }

@@ -8,11 +8,13 @@ use rdkafka::{
 };
 use tokio::sync::mpsc;
 
-use super::{iam::signs_tokens, polled_producer::PolledProducer, statistics};
-use crate::{
-    stream::{Header, OutgoingRecord},
-    telemetry::JobGauges,
+use super::{
+    iam::signs_tokens,
+    polled_producer::PolledProducer,
+    reach::{BrokerReach, notes_errors},
+    statistics::ClientMetrics,
 };
+use crate::stream::{Header, OutgoingRecord};
 
 /// Producer that reports its deliveries, and whose statistics are exported as metrics.
 pub(super) type MeasuredProducer = PolledProducer<WriterContext>;
@@ -22,14 +24,23 @@ pub(super) type DeliveryReport = (usize, Result<(), KafkaError>);
 
 pub(super) struct WriterContext {
     pub(super) reports: mpsc::UnboundedSender<DeliveryReport>,
-    pub(super) gauges: JobGauges,
+    pub(super) metrics: ClientMetrics,
+    pub(super) reach: BrokerReach,
+}
+
+impl AsRef<BrokerReach> for WriterContext {
+    fn as_ref(&self) -> &BrokerReach {
+        &self.reach
+    }
 }
 
 impl ClientContext for WriterContext {
     signs_tokens!();
+    notes_errors!();
 
     fn stats(&self, statistics: Statistics) {
-        statistics::export(&statistics, &self.gauges);
+        self.reach.note_statistics(&statistics);
+        self.metrics.export(&statistics);
     }
 }
 

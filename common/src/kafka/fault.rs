@@ -155,8 +155,7 @@ fn kind_of(code: Code) -> FaultKind {
         | Code::InvalidConfig
         | Code::InvalidReplicationFactor
         | Code::AutoOffsetReset => FaultKind::Configuration,
-        // At the start, `contact` reports wrong credentials. Later, a new token can be missing for
-        // a while.
+        // At the start, `contact` reports wrong credentials. Later, `login_check` does.
         Code::Authentication => FaultKind::Unavailable,
         Code::MessageSizeTooLarge | Code::InvalidRecord => FaultKind::TooLarge,
         _ => FaultKind::Unavailable,

@@ -97,7 +97,7 @@ impl Follower {
             .set("fetch.message.max.bytes", "1024");
         let scan = OffsetScan {
             unread: [(partition, gap)].into(),
-            client: &connect(&config)?,
+            client: &connect(&self.settings, &config)?,
             settings: &self.settings,
             topic: &self.topic,
             isolation: "read_uncommitted",
@@ -122,6 +122,19 @@ impl Follower {
     /// Returns an error if no broker answers or a transaction stays open. The next call continues
     /// after the last visited record.
     pub fn catch_up(
+        &mut self,
+        visit: impl FnMut(StoredRecord),
+    ) -> Result<BTreeMap<i32, i64>, Fault> {
+        let starts = self.read_to_end(visit);
+        if starts.is_err() {
+            // All brokers can have changed their addresses, and only a new client asks for those.
+            self.reader = connect_reader(&self.settings, "read_committed")?;
+            self.end_reader = connect_reader(&self.settings, "read_uncommitted")?;
+        }
+        starts
+    }
+
+    fn read_to_end(
         &mut self,
         mut visit: impl FnMut(StoredRecord),
     ) -> Result<BTreeMap<i32, i64>, Fault> {

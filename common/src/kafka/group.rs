@@ -32,7 +32,9 @@ pub struct GroupState {
 /// Returns an error if no broker answers.
 pub fn group_state(settings: &KafkaSettings, group: &str) -> Result<Option<GroupState>, Fault> {
     let client = metadata_client(settings)?;
-    let groups = client.fetch_group_list(Some(group), REQUEST_TIMEOUT)?;
+    let groups = client
+        .fetch_group_list(Some(group), REQUEST_TIMEOUT)
+        .inspect_err(|_| settings.discard(&client))?;
     let info = groups.groups().iter().find(|info| info.name() == group);
     Ok(info.map(|info| GroupState {
         is_rebalancing: info.state().contains("Rebalance"),

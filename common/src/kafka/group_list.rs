@@ -14,7 +14,7 @@ use super::{
 use crate::{Fault, FaultKind, clock::Stopwatch};
 
 /// Topic in which the brokers keep the groups. The leader of a partition coordinates its groups.
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Number of groups that share one timeout. librdkafka sends up to four requests to describe a group,
 /// and a broker answers them one by one. A cluster can have thousands of groups.
@@ -51,6 +51,16 @@ pub fn list_groups(settings: &KafkaSettings) -> Result<Vec<ListedGroup>, Fault> 
         }
         std::thread::sleep(RETRY_PAUSE);
     }
+}
+
+/// Returns the names of the groups of all brokers. Blocks.
+///
+/// # Errors
+/// As [`list_groups`].
+#[deprecated(note = "use `list_groups`")]
+pub fn group_names(settings: &KafkaSettings) -> Result<Vec<String>, Fault> {
+    let groups = list_groups(settings)?;
+    Ok(groups.into_iter().map(|group| group.name).collect())
 }
 
 /// Makes one attempt to list all groups, each with the topics that its members are assigned.

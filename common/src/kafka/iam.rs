@@ -7,7 +7,7 @@ use std::error::Error;
 
 use rdkafka::{ClientConfig, client::OAuthToken};
 
-use super::KafkaProperties;
+use super::{KafkaProperties, token_file};
 use crate::{Fault, FaultKind, Setting};
 
 /// Value of `sasl.mechanism`, as in Java clients.
@@ -20,7 +20,7 @@ const REGION_PREFIX: &str = "awsRegion=";
 pub(super) const UNAVAILABLE: &str = "IAM is unavailable: ";
 
 /// Start of any other reason for a missing token.
-pub(super) const REFUSED: &str = "IAM refuses: ";
+pub(super) const REFUSED: &str = "no token: ";
 
 /// Defines the items of a `ClientContext` that give its client tokens.
 macro_rules! signs_tokens {
@@ -93,10 +93,15 @@ pub(super) fn complete(brokers: &str, properties: &KafkaProperties, config: &mut
 
 /// Returns a token for a client with this `sasl.oauthbearer.config`. Blocks.
 pub(super) fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-    let region = config
-        .and_then(|config| config.strip_prefix(REGION_PREFIX))
-        .ok_or("sasl.oauthbearer.method is not oidc")?;
-    sign_token(region).map_err(|fault| match fault.kind {
+    let config = config.unwrap_or_default();
+    let token = if let Some(region) = config.strip_prefix(REGION_PREFIX) {
+        sign_token(region)
+    } else if config.starts_with(token_file::SCHEME) {
+        token_file::read(config)
+    } else {
+        return Err("sasl.oauthbearer.method is not oidc".into());
+    };
+    token.map_err(|fault| match fault.kind {
         FaultKind::Unavailable => format!("{UNAVAILABLE}{fault}").into(),
         _ => format!("{REFUSED}{fault}").into(),
     })

@@ -27,6 +27,8 @@ mod group_list;
 mod iam;
 #[cfg(feature = "msk")]
 mod iam_token;
+pub(crate) mod login_check;
+mod logins;
 mod native;
 mod offsets;
 mod partitioner;
@@ -35,6 +37,7 @@ mod pool;
 mod progress;
 mod properties;
 mod ranges;
+mod reach;
 mod reader;
 mod record_times;
 mod replay;
@@ -44,6 +47,7 @@ mod settings;
 mod source;
 mod statistics;
 mod tail;
+mod token_file;
 mod topic;
 mod topics;
 mod transactions;
@@ -60,7 +64,8 @@ pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_state};
 #[doc(hidden)]
-pub use group_list::{ListedGroup, list_groups};
+#[allow(deprecated)]
+pub use group_list::{ListedGroup, group_names, list_groups};
 pub use offsets::OpenTransactions;
 pub use partitioner::{PARTITION_NOTICE_TIME, partition_of_key};
 pub use progress::{GroupReader, group_progress};

@@ -14,8 +14,10 @@ use rdkafka::{
     ClientConfig,
     config::FromClientConfigAndContext,
     error::{KafkaError, KafkaResult},
-    producer::{BaseProducer, ProducerContext},
+    producer::{BaseProducer, Producer as _, ProducerContext},
 };
+
+use super::reach::BrokerReach;
 
 /// Duration of one poll, and so the longest wait for the thread to end.
 ///
@@ -32,7 +34,9 @@ pub(super) struct PolledProducer<C: ProducerContext> {
     thread: Option<JoinHandle<()>>,
 }
 
-impl<C: ProducerContext + 'static> FromClientConfigAndContext<C> for PolledProducer<C> {
+impl<C: ProducerContext + AsRef<BrokerReach> + 'static> FromClientConfigAndContext<C>
+    for PolledProducer<C>
+{
     fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
         let producer: Arc<BaseProducer<C>> = Arc::new(config.create_with_context(context)?);
         let is_stopped = Arc::new(AtomicBool::new(false));
@@ -44,6 +48,7 @@ impl<C: ProducerContext + 'static> FromClientConfigAndContext<C> for PolledProdu
             .spawn(move || {
                 while !must_end.load(Ordering::Relaxed) {
                     polled.poll(POLL_TIMEOUT);
+                    C::as_ref(polled.context()).keep_brokers(polled.client());
                 }
             })
             .map_err(|error| {

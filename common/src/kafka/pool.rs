@@ -20,6 +20,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use super::logins::Logins;
 use crate::{Digest, Fault, clock::Stopwatch};
 
 /// Time without use after which a client is closed. An idle consumer sends a request at least once
@@ -44,6 +45,7 @@ pub(super) struct ClientPool {
     clients: AssertUnwindSafe<Mutex<KeptClients>>,
     /// Dropping this sender stops the thread that tends the clients.
     tending: AssertUnwindSafe<Mutex<Option<mpsc::Sender<()>>>>,
+    pub(super) logins: Arc<Logins>,
     process: u32,
 }
 
@@ -52,6 +54,7 @@ impl ClientPool {
         Arc::new(Self {
             clients: AssertUnwindSafe::default(),
             tending: AssertUnwindSafe::default(),
+            logins: Arc::default(),
             process: process::id(),
         })
     }

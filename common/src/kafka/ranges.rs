@@ -40,7 +40,7 @@ impl RangeClient {
             // The next read waits for the last fetch, which is at the end of a partition.
             .set("fetch.wait.max.ms", "10");
         Ok(Self {
-            client: connect(&config)?,
+            client: connect(settings, &config)?,
             topics: Mutex::default(),
         })
     }

@@ -37,6 +37,7 @@ pub fn record_times(
 
     // A broker still sends a batch that is larger than a fetch.
     let client = connect(
+        settings,
         settings
             .reader_without_group()
             .set("fetch.message.max.bytes", "16384")

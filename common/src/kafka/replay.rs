@@ -67,7 +67,7 @@ fn client_of(settings: &KafkaSettings, group: &str) -> Result<BareClient, Fault>
     config
         .set("group.id", group)
         .set("enable.auto.commit", "false");
-    connect(&settings.finish(config))
+    connect(settings, &settings.finish(config))
 }
 
 fn commit(

@@ -53,17 +53,11 @@ fn has_property(config: &ClientConfig, prefix: &str) -> bool {
         .any(|name| name.starts_with(prefix))
 }
 
-/// Messages of librdkafka, each with the cause and what to do.
-const REASONS: &[(&str, &str)] = &[
-    (
-        "invalid credentials",
-        "the broker refuses the user or the password; hint: check sasl.username and sasl.password",
-    ),
-    (
-        "SSL alert number",
-        "the broker refuses the client certificate; hint: set ssl.certificate.location and ssl.key.location to one that it accepts",
-    ),
-];
+/// Words of librdkafka for a broker that ends the TLS handshake.
+pub(super) const TLS_ALERT: &str = "SSL alert number";
+
+/// Words with which Amazon MSK refuses a login above its rate of new connections.
+const TOO_MANY_CONNECTS: &str = "Too many connects";
 
 /// Messages of librdkafka after the broker has closed the connection. A broker that is just
 /// starting does the same.
@@ -81,12 +75,7 @@ const GUESSES: &[(&str, &str)] = &[
 /// Returns the probable reason why a broker closes the connections, with what to do. It counts only
 /// if it stays the same for a while, and a broker [is serving](is_serving).
 pub(super) fn guess(message: &str) -> Option<&'static str> {
-    look_up(GUESSES, message)
-}
-
-/// Returns the reason of the first entry whose words are in the message.
-fn look_up(table: &[(&str, &'static str)], message: &str) -> Option<&'static str> {
-    let (_, reason) = table.iter().find(|(words, _)| message.contains(words))?;
+    let (_, reason) = GUESSES.iter().find(|(words, _)| message.contains(words))?;
     Some(reason)
 }
 
@@ -94,33 +83,40 @@ fn look_up(table: &[(&str, &'static str)], message: &str) -> Option<&'static str
 ///
 /// Returns `None` if the message is not about security. Then a later attempt can succeed.
 pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
+    if let Some((_, why)) = message.split_once(NO_TOKEN) {
+        let why = why.trim();
+        if let Some(why) = why.strip_prefix(iam::REFUSED) {
+            return Some(why.to_owned());
+        }
+        let advice = if why.contains("certificate") {
+            "if the token server has a private CA, name its PEM file in https.ca.location"
+        } else {
+            "check the properties sasl.oauthbearer.*"
+        };
+        return Some(format!("there is no OAuth token: {why}; hint: {advice}"));
+    }
+    // "Local" marks an error of the client, such as a connection that broke meanwhile.
+    if message.contains("Local: ") || message.contains(TOO_MANY_CONNECTS) {
+        return None;
+    }
+
     if let Some(mechanisms) = detail_after(message, "supported mechanisms: ") {
         return Some(format!(
             "the broker does not have this SASL mechanism; hint: set sasl.mechanism to one of {mechanisms}"
         ));
     }
-    if let Some((_, why)) = message.split_once(NO_TOKEN) {
-        let why = why.trim();
-        return Some(match why.strip_prefix(iam::REFUSED) {
-            Some(why) => why.to_owned(),
-            None => {
-                format!(
-                    "there is no OAuth token: {why}; hint: check the properties sasl.oauthbearer.*"
-                )
-            }
-        });
-    }
     if message.contains("certificate verify failed") {
         return Some(refused_certificate(message, config));
     }
-    if let Some(reason) = look_up(REASONS, message) {
-        return Some(reason.to_owned());
+    if message.contains(TLS_ALERT) {
+        return Some("the broker refuses the client certificate; hint: set ssl.certificate.location and ssl.key.location to one that it accepts".to_owned());
     }
 
     let why = detail_after(message, "SASL authentication error: ")?;
-    // "Local" marks an error of the client, such as a connection that broke meanwhile.
-    if why.contains("Local: ") {
-        return None;
+    if why.contains("invalid credentials") {
+        return Some(format!(
+            "the broker refuses the user or the password: {why}; hint: check sasl.username and sasl.password"
+        ));
     }
     Some(format!(
         "the broker refuses the authentication: {why}; hint: check the properties sasl.*"
@@ -136,8 +132,14 @@ fn detail_after<'a>(message: &'a str, label: &str) -> Option<&'a str> {
 /// Start of the error of librdkafka about a missing token.
 pub(super) const NO_TOKEN: &str = "Failed to acquire SASL OAUTHBEARER token: ";
 
-/// Returns why there is no token, if a message of librdkafka says that its server is down or busy.
-pub(super) fn token_outage(message: &str) -> Option<String> {
+/// Returns why there is no login, if a message of librdkafka says that the broker is busy, or that the
+/// server of the tokens is down or busy.
+pub(super) fn login_outage(message: &str) -> Option<String> {
+    if message.contains(TOO_MANY_CONNECTS) {
+        return Some(format!(
+            "the broker answers {TOO_MANY_CONNECTS:?}; hint: try again, and start fewer jobs at once"
+        ));
+    }
     if let Some((_, why)) = message.split_once(iam::UNAVAILABLE) {
         return Some(why.to_owned());
     }
@@ -275,5 +277,28 @@ mod tests {
 
         let broken = "SASL authentication error: Local: Broker transport failure (after 3ms)";
         assert_eq!(explain(broken, &config), None);
+    }
+
+    #[test]
+    fn a_cut_handshake_is_no_wrong_mechanism() {
+        let cut = "SASL PLAIN mechanism handshake failed: Local: Broker transport failure: \
+            broker's supported mechanisms: (n/a) (after 0ms in state DOWN)";
+        assert_eq!(explain(cut, &ClientConfig::new()), None);
+    }
+
+    #[test]
+    fn too_many_connects_are_an_outage() {
+        let busy =
+            "SASL authentication error: [1f]: Too many connects (after 3ms in state AUTH_REQ)";
+        assert_eq!(explain(busy, &ClientConfig::new()), None);
+        assert!(login_outage(busy).is_some());
+    }
+
+    #[test]
+    fn an_unknown_authority_of_the_token_server_names_its_property() {
+        let unknown =
+            format!("{NO_TOKEN}SSL certificate problem: unable to get local issuer certificate");
+        let reason = explain(&unknown, &ClientConfig::new()).unwrap();
+        assert!(reason.contains("https.ca.location"), "{reason}");
     }
 }

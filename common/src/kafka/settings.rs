@@ -6,10 +6,12 @@ use std::{sync::Arc, time::Duration};
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel};
 
 use super::{
-    KafkaProperties, iam, native,
+    KafkaProperties, iam,
+    logins::Logins,
+    native,
     partitioner::refresh_often,
     pool::{ClientPool, PooledClient},
-    security, statistics,
+    security, statistics, token_file,
 };
 use crate::{Digest, Fault, Setting, limits};
 
@@ -165,6 +167,20 @@ impl KafkaSettings {
         settings
     }
 
+    /// Returns the settings as a job has them before its start.
+    pub(super) fn without_job(&self) -> Self {
+        let mut settings = self.clone();
+        settings.properties.1 = None;
+        settings
+    }
+
+    /// Returns the logins of the job. Outside a job, each client has its own.
+    pub(super) fn logins(&self) -> Arc<Logins> {
+        self.pool()
+            .map(|pool| Arc::clone(&pool.logins))
+            .unwrap_or_default()
+    }
+
     fn pool(&self) -> Option<&Arc<ClientPool>> {
         self.properties
             .1
@@ -214,6 +230,9 @@ impl KafkaSettings {
         config
             .set("log_level", "3")
             .set("broker.address.ttl", "30000")
+            // When all brokers are down, librdkafka would forget them with their back-off, and depend on
+            // the bootstrap addresses (confluentinc/librdkafka#5600). `BrokerReach` adds those instead.
+            .set("metadata.recovery.strategy", "none")
             .set("reconnect.backoff.max.ms", "2000");
         config
     }
@@ -350,6 +369,7 @@ impl KafkaSettings {
             config.set(name, value);
         }
         iam::complete(&self.brokers, &self.properties, &mut config);
+        token_file::complete(&mut config);
         security::complete(&mut config);
         config
     }

@@ -52,13 +52,15 @@ pub fn tail_topic(
     // Few large responses cost the broker less time than many small ones.
     config
         .set("fetch.min.bytes", "1000000")
-        .set("fetch.wait.max.ms", LONGEST_FETCH_MS);
-    let consumer = connect(&config)?;
+        .set("fetch.wait.max.ms", LONGEST_FETCH_MS)
+        .set("statistics.interval.ms", super::statistics::INTERVAL_MS);
+    let consumer = connect(settings, &config)?;
     let mut next = start_offsets(&consumer, topic, partitions, start)?;
     assign(&consumer, topic, &next)?;
 
     let mut counted = Stopwatch::start();
     loop {
+        consumer.context().reach.keep_brokers(consumer.client());
         if counted.elapsed() > COUNT_INTERVAL {
             add_partitions(&consumer, topic, &mut next)?;
             counted = Stopwatch::start();
@@ -154,7 +156,7 @@ pub fn read_record(
     config.set("queued.min.messages", "1");
     // A larger record is still fetched as a whole.
     config.set("fetch.message.max.bytes", "65536");
-    let consumer = connect(&config)?;
+    let consumer = connect(settings, &config)?;
     assign(&consumer, topic, &BTreeMap::from([(partition, offset)]))?;
 
     let waiting = Stopwatch::start();

@@ -347,6 +347,9 @@ fn create_topic(
         // Another topic has as many replicas, so brokers are down.
         Code::InvalidReplicationFactor if replicas.is_some() => Fault::unavailable(fault.detail),
         Code::InvalidRequest => Fault::configuration(fault.detail),
+        Code::UnsupportedFeature => Fault::configuration(
+            "the broker has no request CreateTopics; hint: create the topic with the tools of its provider",
+        ),
         _ => fault,
     };
     Err(cannot_create(name, topic, &fault))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{consumer::Consumer as _, error::KafkaError};
+use rdkafka::{consumer::Consumer as _, error::KafkaError, types::RDKafkaErrorCode as Code};
 
 use super::{
     KafkaSettings,
@@ -56,10 +56,20 @@ pub fn delete_records(
     let list = offset_list(topic, before)?;
 
     let result = with_client(settings, &[], |client| {
-        retry_request(client, TopicAccess::to("Delete", topic), || {
-            native::delete_records(client.client(), &list, REQUEST_TIMEOUT)
-                .map_err(KafkaError::AdminOp)
-        })
+        retry_request(
+            client,
+            TopicAccess::to("Delete", topic),
+            || match native::delete_records(client.client(), &list, REQUEST_TIMEOUT) {
+                Err(
+                    code @ (Code::UnsupportedFeature
+                    | Code::UnsupportedVersion
+                    | Code::PolicyViolation),
+                ) => Ok(Err(Fault::configuration(format!(
+                    "the broker refuses DeleteRecords ({code}); hint: give the topic a finite retention.ms, so that the broker deletes them, and sweep much more often than that"
+                )))),
+                response => response.map(Ok).map_err(KafkaError::AdminOp),
+            },
+        )?
     });
     result.map_err(|fault| {
         let detail = format!(

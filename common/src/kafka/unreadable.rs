@@ -105,7 +105,7 @@ impl Finder {
         config
             .set("auto.offset.reset", "error")
             .set("isolation.level", isolation);
-        let client = connect(&config)?;
+        let client = connect(settings, &config)?;
         Ok(Self {
             client,
             topic: topic.to_owned(),

@@ -36,12 +36,14 @@ use super::{
     fault::{TopicAccess, is_unknown_topic},
     native,
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
+    reach::BrokerReach,
+    statistics::ClientMetrics,
 };
 use crate::{
     Fault, FaultKind,
     clock::Stopwatch,
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
-    telemetry::{self, JobGauges},
+    telemetry,
 };
 
 /// Maximum records in flight. [`EnvelopeWriter::send`] waits for room.
@@ -127,6 +129,7 @@ impl KafkaWriter {
 
         let (report_sender, reports) = mpsc::unbounded_channel();
         let factory = ProducerFactory {
+            settings: settings.clone(),
             config,
             topic: topic.to_owned(),
             reports: report_sender,
@@ -226,6 +229,7 @@ impl EnvelopeWriter for KafkaWriter {
 
 /// Configuration from which producers are created.
 struct ProducerFactory {
+    settings: KafkaSettings,
     config: rdkafka::ClientConfig,
     topic: String,
     reports: mpsc::UnboundedSender<DeliveryReport>,
@@ -235,7 +239,8 @@ impl ProducerFactory {
     fn build(&self) -> Result<Arc<MeasuredProducer>, Fault> {
         let context = WriterContext {
             reports: self.reports.clone(),
-            gauges: JobGauges::default(),
+            metrics: ClientMetrics::default(),
+            reach: BrokerReach::of(&self.settings),
         };
         self.config
             .create_with_context(context)

@@ -1,7 +1,10 @@
 //! Converts errors of PostgreSQL into faults.
 
 use crate::{Fault, FaultKind, fault::with_sources, message::escape_marks};
-use tokio_postgres::{Error, error::SqlState};
+use tokio_postgres::{
+    Error,
+    error::{DbError, Severity, SqlState},
+};
 
 /// Converts an error into a fault. [`FaultKind::Rejected`] means that at least one row of the batch
 /// cannot be stored.
@@ -41,7 +44,7 @@ pub(super) fn cause_of(error: &Error) -> String {
         .unwrap_or_default();
     let advice = match *database_error.code() {
         SqlState::DUPLICATE_PSTATEMENT | SqlState::INVALID_SQL_STATEMENT_NAME => {
-            "; hint: a connection pooler such as PgBouncer needs pool_mode=session, or connect to the server directly"
+            "; hint: a connection pooler such as PgBouncer needs max_prepared_statements above 0, or pool_mode=session"
         }
         _ => "",
     };
@@ -52,11 +55,23 @@ pub(super) fn cause_of(error: &Error) -> String {
 
 fn describe(error: &Error) -> Fault {
     let detail = format!("{SERVER}{}", cause_of(error));
-    let kind = match error.code() {
-        Some(code) => kind_of(code),
+    let kind = match error.as_db_error() {
+        Some(answer) => match kind_of(answer.code()) {
+            // The session has ended, as when a pooler loses its server. That says nothing about a row.
+            FaultKind::Rejected if ends_session(answer) => FaultKind::Unavailable,
+            kind => kind,
+        },
         None => kind_without_code(error),
     };
     Fault::new(kind, detail)
+}
+
+fn ends_session(answer: &DbError) -> bool {
+    // A server translates the word, and a pooler can send nothing else.
+    matches!(
+        answer.parsed_severity(),
+        Some(Severity::Fatal | Severity::Panic)
+    ) || answer.severity() == "FATAL"
 }
 
 /// Converts an error at startup into a fault. `what` is the action that failed. Every kind except

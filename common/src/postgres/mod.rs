@@ -13,6 +13,7 @@ mod service_file;
 mod session;
 mod tls;
 mod tls_files;
+pub(crate) mod transactions;
 mod verifier;
 
 use std::{fmt, path::PathBuf, time::Duration};
@@ -23,6 +24,7 @@ use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode}
 pub use fault::{cannot, fault_of};
 #[doc(hidden)]
 pub use fault::{has_code, lacks_action};
+#[allow(deprecated)]
 pub use query::QueryClient;
 
 use servers::{DatabaseServer, ServerList, ServerRole};
@@ -91,7 +93,7 @@ impl Database {
         })
     }
 
-    /// Connects, and applies the session settings.
+    /// Connects, and applies the session settings. Behind a pooler, those need the session mode.
     pub async fn connect(&self) -> Result<Client, Fault> {
         self.connect_with(SESSION).await
     }

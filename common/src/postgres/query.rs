@@ -1,4 +1,5 @@
 //! Connection for single queries, which connects again after the server was restarted.
+#![allow(deprecated)]
 
 use crate::Fault;
 use tokio::sync::{Mutex, MutexGuard};
@@ -7,6 +8,7 @@ use tokio_postgres::{Client, Row, types::ToSql};
 use super::{Database, cannot};
 
 /// Client that runs single queries.
+#[deprecated(note = "its settings outlast their transaction; use a client of `tokio_postgres`")]
 #[derive(Debug)]
 pub struct QueryClient {
     database: Database,

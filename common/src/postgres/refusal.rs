@@ -15,6 +15,19 @@ use super::{authorities::UncheckedRevocation, fault::cause_of, fault_of, servers
 const SET_PASSWORD: &str =
     "hint: set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
 
+/// Words with which a pooler refuses a wrong setting, each with its advice.
+const POOLER_REFUSALS: [(&str, &str); 3] = [
+    ("authentication failed", SET_PASSWORD),
+    (
+        "no such ",
+        "hint: check the database and the user in the URL",
+    ),
+    (
+        "does not exist",
+        "hint: check the database and the user in the URL",
+    ),
+];
+
 /// Converts the error of a connection attempt.
 pub(super) fn refused(error: Error, config: &Config) -> Fault {
     let advice = advice(&error);
@@ -78,6 +91,13 @@ fn advice(error: &Error) -> Option<&'static str> {
             code if *code == SqlState::INVALID_PASSWORD => Some(SET_PASSWORD),
             code if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION && is_plain => {
                 Some("the server demands TLS; hint: add ?sslmode=require to the URL")
+            }
+            // PgBouncer has this code for all its errors.
+            code if *code == SqlState::PROTOCOL_VIOLATION => {
+                let (_, advice) = POOLER_REFUSALS
+                    .iter()
+                    .find(|(words, _)| database_error.message().contains(words))?;
+                Some(advice)
             }
             _ => None,
         };

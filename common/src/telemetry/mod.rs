@@ -18,6 +18,7 @@ use ::metrics::counter;
 
 use crate::{
     Fault,
+    clock::Stopwatch,
     fault::{RetrySettings, pause},
     message::unmarked,
 };
@@ -259,7 +260,17 @@ pub fn rejected(feature_id: &str, event_id: &str, why: &str) {
 }
 
 /// Logs a temporary error of the Kafka client or a broker.
+///
+/// Each failed connection of each client can cause one, so a process logs one in five seconds as a warning.
 pub fn kafka_retried(error: &impl Display) {
+    const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+    static LAST_WARNING: parking_lot::Mutex<Option<Stopwatch>> = parking_lot::Mutex::new(None);
+
+    let mut last_warning = LAST_WARNING.lock();
+    if last_warning.is_some_and(|warning| warning.elapsed() < WARNING_INTERVAL) {
+        return minor_failure("use the Kafka client", error);
+    }
+    *last_warning = Some(Stopwatch::start());
     tracing::warn!(error = %unmarked(&error.to_string()), "temporary Kafka error; retrying");
 }
 

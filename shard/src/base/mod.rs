@@ -12,6 +12,8 @@ pub(crate) mod pause;
 #[cfg(feature = "prometheus")]
 pub(crate) mod prometheus;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub(crate) mod refusal;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod rings;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod selection;

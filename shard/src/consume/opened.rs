@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     JobFuture,
-    base::boxed::{Shutdown, forward_shutdown},
+    base::{boxed::Shutdown, refusal::run_until_refused},
 };
 
 /// Consume job whose topics, store and sink are open. Made by
@@ -40,7 +40,8 @@ impl OpenConsume {
     /// # Errors
     /// The errors of [`Consumer::run_until`](crate::Consumer::run_until).
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
-        forward_shutdown(shutdown, |shutdown| self.boxed_run(shutdown)).await
+        let connection = self.status().connection;
+        run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
     }
 
     #[inline(never)]

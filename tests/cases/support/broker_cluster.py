@@ -14,7 +14,7 @@ CLUSTER_ID = "Z2VvY2xhaW0tdGVzdHMtMg"
 JVM = ["-Xms64m", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
 SETTINGS = """
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT
 auto.create.topics.enable=false
 offsets.topic.num.partitions=1
 transaction.state.log.num.partitions=1
@@ -25,6 +25,15 @@ initial.broker.registration.timeout.ms=600000
 log.cleaner.dedupe.buffer.size=8388608
 metadata.max.idle.interval.ms=0
 """
+MODULES = "org.apache.kafka.common.security"
+# The broker takes each token that has no signature and has not expired.
+SASL = {
+    "sasl.enabled.mechanisms": "SCRAM-SHA-256,OAUTHBEARER",
+    "listener.name.sasl.scram-sha-256.sasl.jaas.config": f"{MODULES}.scram.ScramLoginModule required;",
+    "listener.name.sasl.oauthbearer.sasl.jaas.config": (
+        f'{MODULES}.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";'
+    ),
+}
 
 
 def free_ports(count):
@@ -39,12 +48,16 @@ def is_listening(port):
 
 
 class BrokerCluster:
-    """Has brokers with the numbers from 1 within its `with` block. As many as a topic has replicas are also controllers."""
+    """Has brokers with the numbers from 1 within its `with` block. As many as a topic has replicas are also controllers.
 
-    def __init__(self, folder, brokers, replicas):
+    With `has_sasl`, each also has a port in `sasl_ports`, which demands a login.
+    """
+
+    def __init__(self, folder, brokers, replicas, has_sasl=False):
         self.folder, self.replicas = folder, replicas
-        ports = free_ports(brokers + replicas)
-        self.ports, self.controller_ports = ports[:brokers], ports[brokers:]
+        ports = free_ports(2 * brokers + replicas)
+        self.ports, self.controller_ports = ports[:brokers], ports[2 * brokers :]
+        self.sasl_ports = ports[brokers : 2 * brokers] if has_sasl else []
         self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         self.processes = {}
 
@@ -95,6 +108,8 @@ class BrokerCluster:
             # This is all that formatting writes for a fixed quorum, and saves the start of a further Java program.
             (folder / "data/meta.properties").write_text(f"version=1\ncluster.id={CLUSTER_ID}\nnode.id={number}\n")
         listener = f"PLAINTEXT://127.0.0.1:{self.ports[number - 1]}"
+        if self.sasl_ports:
+            listener += f",SASL://127.0.0.1:{self.sasl_ports[number - 1]}"
         controllers = {voter: f"127.0.0.1:{port}" for voter, port in enumerate(self.controller_ports, 1)}
         own = {
             "node.id": number,
@@ -107,6 +122,8 @@ class BrokerCluster:
             "offsets.topic.replication.factor": self.replicas,
             "transaction.state.log.replication.factor": self.replicas,
         }
+        if self.sasl_ports:
+            own |= SASL
         (folder / "settings").write_text(SETTINGS + "".join(f"{name}={value}\n" for name, value in own.items()))
         jars = max(Path(os.environ["GEOCLAIM_CACHE"]).glob("kafka-[0-9]*"))
         java = shutil.which("java", path=f"{os.environ.get('JAVA_HOME', '')}/bin:{os.environ['PATH']}")

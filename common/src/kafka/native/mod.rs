@@ -18,7 +18,8 @@ use std::{
 
 use bytes::Bytes;
 use rdkafka::{
-    bindings,
+    ClientContext, bindings,
+    client::Client,
     consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::IsError as _,
     message::BorrowedMessage,
@@ -83,10 +84,10 @@ pub(super) fn member_id<C: ConsumerContext>(consumer: &BaseConsumer<C>) -> Optio
 }
 
 /// Gives a client further addresses to bootstrap from.
-pub(super) fn add_brokers<C: ConsumerContext>(consumer: &BaseConsumer<C>, brokers: &str) {
+pub(super) fn add_brokers<C: ClientContext>(client: &Client<C>, brokers: &str) {
     if let Ok(brokers) = CString::new(brokers) {
         // SAFETY: the client is alive for the whole call, and copies the list.
-        unsafe { bindings::rd_kafka_brokers_add(consumer.client().native_ptr(), brokers.as_ptr()) };
+        unsafe { bindings::rd_kafka_brokers_add(client.native_ptr(), brokers.as_ptr()) };
     }
 }
 

@@ -20,13 +20,19 @@ use tokio::sync::mpsc;
 
 use super::{membership::Membership, partitions::PartitionTable, start};
 use crate::{
-    Fault,
+    Fault, FaultKind,
     clock::Stopwatch,
     kafka::{
-        KafkaSettings, client::SignalledEnd, iam::signs_tokens, native, offsets::offset_in,
-        statistics, unreadable,
+        KafkaSettings,
+        client::SignalledEnd,
+        iam::signs_tokens,
+        native,
+        offsets::offset_in,
+        reach::BrokerReach,
+        statistics::{self, ClientMetrics},
+        unreadable,
     },
-    stream::SourceItem,
+    stream::{SourceEnd, SourceItem},
     telemetry,
 };
 
@@ -50,13 +56,12 @@ pub(super) struct GroupContext {
     pub(super) stop: Arc<AtomicBool>,
     end: SignalledEnd,
     lag: Mutex<telemetry::JobGauges>,
-    client_gauges: telemetry::JobGauges,
+    metrics: ClientMetrics,
+    pub(super) reach: BrokerReach,
     /// Whether the work of the client has ended. It then ignores rebalances.
     is_closed: AtomicBool,
     /// Whether the coordinator has refused the session timeout.
     is_session_refused: AtomicBool,
-    /// Whether the last statistics of the client had no address of a broker.
-    has_no_broker: AtomicBool,
 }
 
 impl AsRef<SignalledEnd> for GroupContext {
@@ -74,7 +79,8 @@ impl GroupContext {
     ) -> Self {
         Self {
             lag: Mutex::default(),
-            client_gauges: telemetry::JobGauges::default(),
+            metrics: ClientMetrics::default(),
+            reach: BrokerReach::of(&kafka),
             state: Mutex::new(state),
             membership,
             kafka,
@@ -82,7 +88,6 @@ impl GroupContext {
             end: SignalledEnd::default(),
             is_closed: AtomicBool::new(false),
             is_session_refused: AtomicBool::new(false),
-            has_no_broker: AtomicBool::new(false),
         }
     }
 
@@ -102,18 +107,13 @@ impl GroupContext {
         } else if has_fenced_itself(consumer) {
             tracing::warn!("the session in the group has timed out; joining the group again");
             Some(self.kafka.clone())
+        } else if self.reach.has_lost_coordinator() {
+            tracing::warn!(
+                "the coordinator of the group has moved or is away; joining the group again"
+            );
+            Some(self.kafka.clone())
         } else {
             None
-        }
-    }
-
-    /// Bootstraps again if the client has forgotten all brokers.
-    ///
-    /// A broker that has stalled for some seconds first responds with an empty list of brokers. librdkafka
-    /// then drops all addresses, and never connects again (confluentinc/librdkafka#5301).
-    pub(super) fn keep_brokers(&self, consumer: &BaseConsumer<Self>) {
-        if self.has_no_broker.swap(false, Ordering::Relaxed) {
-            native::add_brokers(consumer, &self.kafka.brokers);
         }
     }
 
@@ -318,7 +318,7 @@ impl GroupContext {
         }
     }
 
-    /// Begins to read new partitions. If their offsets cannot be read, ignores them and ends the source.
+    /// Begins to read new partitions. If their offsets cannot be read, ignores them, and ends the source or its client.
     fn take_over(&self, consumer: &BaseConsumer<Self>, assigned: &TopicPartitionList) {
         let partitions = ids(assigned);
         telemetry::rebalanced("assigned", &partitions);
@@ -343,6 +343,14 @@ impl GroupContext {
             }
             // The source was stopped during the request.
             Ok(None) => {}
+            // No poll happens during that request, so the client cannot find brokers that have moved.
+            Err(fault)
+                if fault.kind == FaultKind::Unavailable
+                    && state.settings.end != SourceEnd::EndOfTopic =>
+            {
+                telemetry::kafka_retried(&fault);
+                self.reach.note_lost_coordinator();
+            }
             Err(fault) => {
                 state.send(SourceItem::Failed(fault));
                 self.stop.store(true, Ordering::Release);
@@ -375,18 +383,14 @@ impl ClientContext for GroupContext {
         if error.rdkafka_error_code() == Some(Code::InvalidSessionTimeout) {
             self.is_session_refused.store(true, Ordering::Relaxed);
         }
+        self.reach.note_error(&error, reason);
         self.end.note(&error, reason);
     }
 
     fn stats(&self, report: Statistics) {
-        let has_broker = report
-            .brokers
-            .values()
-            .any(|broker| matches!(broker.source.as_str(), "learned" | "configured"));
-        self.has_no_broker.store(!has_broker, Ordering::Relaxed);
-
+        self.reach.note_statistics(&report);
         let state = self.state();
-        statistics::export(&report, &self.client_gauges);
+        self.metrics.export(&report);
         *self.lag.lock() = statistics::export_lag(&report, &state.topic, &state.done_offsets());
     }
 

@@ -55,7 +55,7 @@ pub(super) fn poll_until_ended(
     let mut owners = OwnerCheck::new(group);
     while !stop.load(Ordering::Acquire) {
         group.membership.polled();
-        group.keep_brokers(consumer);
+        group.reach.keep_brokers(consumer.client());
         group.store_offsets(consumer);
         if group.membership.is_starting_over() {
             group.state().start_over();
@@ -89,6 +89,9 @@ pub(super) fn poll_until_ended(
         }
 
         let mut polled = poll_burst(consumer, group, access);
+        if group.reach.has_lost_coordinator() {
+            polled = polled.and(Err(Fault::unavailable("cannot reach the coordinator")));
+        }
         if polled.is_ok() && since_confirmation.elapsed() >= CONFIRM_INTERVAL {
             // Two statements, because the check of the owners locks the state again.
             polled = confirm_ends(consumer, &mut group.state());

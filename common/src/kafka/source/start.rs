@@ -99,7 +99,7 @@ pub(super) fn confirm_ends<C: ConsumerContext>(
 /// stopped first.
 ///
 /// # Errors
-/// Returns an error that no retry can cure. A source with an end also gives up after [`STALL_TIMEOUT`],
+/// Returns an error that no retry can cure. Also gives up after [`STALL_TIMEOUT`],
 /// which outlasts the open transaction of a crashed member.
 pub(super) fn group_offsets<C: ConsumerContext>(
     consumer: &BaseConsumer<C>,
@@ -131,7 +131,7 @@ pub(super) fn group_offsets<C: ConsumerContext>(
         let fault = Fault::unavailable(format!(
             "cannot read the offsets of the group {group}: its coordinator does not answer, or waits for the open transaction of a crashed member ({cause}); hint: if that lasts more than a minute, check the brokers"
         ));
-        if table.settings.end == SourceEnd::EndOfTopic && waiting.elapsed() > STALL_TIMEOUT {
+        if waiting.elapsed() > STALL_TIMEOUT {
             return Err(fault);
         }
         telemetry::kafka_retried(&fault);

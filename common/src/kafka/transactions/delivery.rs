@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rdkafka::{
-    ClientContext, Message,
+    ClientContext, Message, Statistics,
     producer::{DeliveryResult, ProducerContext},
 };
 
-use crate::kafka::{iam::signs_tokens, polled_producer::PolledProducer};
+use crate::kafka::{
+    iam::signs_tokens,
+    polled_producer::PolledProducer,
+    reach::{BrokerReach, notes_errors},
+};
 
 /// Partition and offset of a delivered record. `None` if the broker did not report them, for
 /// example after a retry.
@@ -27,8 +31,9 @@ pub(super) struct RecordAmount {
 
 /// Producer context that stores the position of each record. The opaque value of a record is its
 /// number in the transaction.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct DeliveryReports {
+    pub(super) reach: BrokerReach,
     reported: Mutex<Reported>,
     /// Notified when the reports reach `Reported::awaited`.
     is_complete: Condvar,
@@ -49,6 +54,14 @@ impl Reported {
 }
 
 impl DeliveryReports {
+    pub(super) fn new(reach: BrokerReach) -> Self {
+        Self {
+            reach,
+            reported: Mutex::default(),
+            is_complete: Condvar::new(),
+        }
+    }
+
     fn reported(&self) -> MutexGuard<'_, Reported> {
         self.reported.lock()
     }
@@ -72,8 +85,19 @@ impl DeliveryReports {
     }
 }
 
+impl AsRef<BrokerReach> for DeliveryReports {
+    fn as_ref(&self) -> &BrokerReach {
+        &self.reach
+    }
+}
+
 impl ClientContext for DeliveryReports {
     signs_tokens!();
+    notes_errors!();
+
+    fn stats(&self, statistics: Statistics) {
+        self.reach.note_statistics(&statistics);
+    }
 }
 
 impl ProducerContext for DeliveryReports {

@@ -18,6 +18,7 @@ use super::{
     fault::TopicAccess,
     native,
     partitioner::{PartitionCheck, refresh_often},
+    reach::BrokerReach,
     source::Membership,
 };
 use crate::{Fault, FaultKind, Setting, clock::Stopwatch, stream::PartitionProgress, telemetry};
@@ -225,10 +226,9 @@ impl TransactionalWriter {
             ));
         }
 
-        if slot
-            .as_ref()
-            .is_some_and(|producer| self.is_recreated(producer))
-        {
+        if slot.as_ref().is_some_and(|producer| {
+            producer.context().reach.has_lost_coordinator() || self.is_recreated(producer)
+        }) {
             *slot = None;
         }
         let producer = self.connected(slot.take())?;
@@ -392,7 +392,7 @@ impl TransactionalWriter {
     fn initialize(&self, id: &str, timeout: Duration) -> Result<TransactionalProducer, Fault> {
         let producer: TransactionalProducer = self
             .config(id)
-            .create_with_context(DeliveryReports::default())?;
+            .create_with_context(DeliveryReports::new(BrokerReach::of(&self.settings)))?;
         producer
             .init_transactions(timeout)
             .map_err(|error| self.fault_for("initialize transactions", &error))?;

@@ -1,7 +1,7 @@
 //! Retries and timeouts for the server of an input. They apply whether the status or the body of a
 //! response names the failure.
 
-use std::{pin::pin, sync::LazyLock, time::Duration};
+use std::{pin::pin, time::Duration};
 
 use super::{
     request::WebInput,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Fault,
-    clock::Stopwatch,
+    clock::{Stopwatch, TEST_SPEED},
     fault::{RetrySettings, pause},
     message::without_advice,
 };
@@ -44,15 +44,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Number of retries while the server has never responded. The URL is probably wrong.
 const RETRIES_WITHOUT_RESPONSE: u32 = 3;
 
-/// Number by which tests divide all pauses and timeouts.
-static SPEED: LazyLock<u32> = LazyLock::new(|| {
-    let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
-    text.parse().unwrap_or(1).max(1)
-});
-
 /// Returns the real length of a timeout. Even in a test, a busy machine must not reach it.
 pub(super) fn real_timeout(timeout: Duration) -> Duration {
-    (timeout / *SPEED).max(Duration::from_secs(5))
+    (timeout / *TEST_SPEED).max(Duration::from_secs(5))
 }
 
 /// The failures of one request so far.
@@ -140,7 +134,7 @@ impl Patience<'_> {
         }
 
         // Only tests shorten the pauses. The time that they skip still counts as waited.
-        let real_pause = pause / *SPEED;
+        let real_pause = pause / *TEST_SPEED;
         self.skipped += pause - real_pause;
         tokio::time::sleep(real_pause).await;
         Ok(())
@@ -182,7 +176,7 @@ impl WebInput {
         start: impl Future<Output = T>,
     ) -> Result<T, WebFailure> {
         let mut start = pin!(start);
-        let until_warning = LONG_SILENCE / *SPEED;
+        let until_warning = LONG_SILENCE / *TEST_SPEED;
         if let Ok(started) = tokio::time::timeout(until_warning, &mut start).await {
             return Ok(started);
         }

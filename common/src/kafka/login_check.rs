@@ -1,0 +1,57 @@
+//! Finds out that the brokers no longer accept a running job, as after a change of its password.
+//!
+//! librdkafka reports a refusal, a cut handshake and a busy token server with the same code, and reports
+//! no successful login. So after any of these errors, the job logs in as a starting one would.
+
+use std::time::Duration;
+
+use super::{KafkaSettings, contact::with_metadata, group_list::OFFSETS_TOPIC};
+use crate::{
+    Fault, FaultKind,
+    clock::{Stopwatch, TEST_SPEED, short_duration},
+    task::blocking,
+};
+
+/// Time for which refused logins count as an outage.
+const REFUSAL_TIME: Duration = Duration::from_secs(300);
+
+/// Pause between two trial logins.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Completes with the brokers' refusal when they have refused the logins of a job for five minutes, and
+/// none has succeeded. Opens no connection while the clients of the job report no failed login.
+pub async fn refused_logins(settings: KafkaSettings) -> Fault {
+    let logins = settings.logins();
+    let refusal_time = REFUSAL_TIME / *TEST_SPEED;
+    let limit = short_duration(refusal_time);
+    let mut first_refusal: Option<Stopwatch> = None;
+
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !logins.take_failure() && first_refusal.is_none() {
+            continue;
+        }
+
+        let trial = settings.without_job();
+        // The answer about the topic does not matter, so the login needs no permission.
+        match blocking(move || with_metadata(&trial, OFFSETS_TOPIC, |_, _| Ok(()))).await {
+            Ok(()) => first_refusal = None,
+            Err(fault) if fault.kind == FaultKind::Configuration => {
+                let refused = first_refusal.get_or_insert_with(|| {
+                    tracing::warn!(
+                        detail = fault.one_line(),
+                        "the brokers refuse the login; the job ends if that lasts for {limit}"
+                    );
+                    Stopwatch::start()
+                });
+                if refused.elapsed() >= refusal_time {
+                    return fault.adding(&format!(
+                        "hint: each login has been refused for {limit}, and only a restart reads a changed secret"
+                    ));
+                }
+            }
+            // An outage neither ends the refusal nor proves it.
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Clients that keep no state in their session, so that a pooler can give each of their transactions
+//! another connection to the server.
+
+use futures_util::FutureExt as _;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio_postgres::{Client, Error, IsolationLevel, Row, Transaction, types::ToSql};
+
+use super::{Database, FIND_POSTGIS_LOCALLY, cannot};
+use crate::Fault;
+
+/// Settings of each transaction. Its commit is durable, whatever the server's default is. It is ended when
+/// it is idle for 60 seconds, so that a stalled owner releases its locks. The JIT compiler would compile the
+/// statements of each large batch anew.
+const SETTINGS: &str = "SET LOCAL synchronous_commit = on; SET LOCAL idle_in_transaction_session_timeout = '60s';
+  SET LOCAL client_min_messages = warning; SET LOCAL standard_conforming_strings = on; SET LOCAL jit = off";
+
+type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
+
+/// Client whose statements all run in transactions at READ COMMITTED, in which PostGIS is found.
+#[derive(Debug)]
+pub struct TransactionClient {
+    client: Client,
+    /// The first statements of each transaction.
+    beginning: String,
+}
+
+impl TransactionClient {
+    /// Connects to the database.
+    pub async fn connect(database: &Database) -> Result<Self, Fault> {
+        // A pooler can accept the login, and report a wrong database only for the first statement.
+        let client = database.connect_with("SELECT").await?;
+        Ok(Self {
+            client,
+            beginning: format!("{SETTINGS}; {FIND_POSTGIS_LOCALLY}"),
+        })
+    }
+
+    /// Begins each later transaction with these statements too. Their effect must end with it.
+    pub fn begin_with(&mut self, statements: &str) {
+        self.beginning = format!("{}; {statements}", self.beginning);
+    }
+
+    /// Returns whether the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.client.is_closed()
+    }
+
+    /// Begins a transaction, in one round trip.
+    pub async fn transaction(&mut self) -> Result<Transaction<'_>, Error> {
+        let builder = self.client.build_transaction();
+        let transaction = builder
+            .isolation_level(IsolationLevel::ReadCommitted)
+            .start()
+            .await?;
+        // The first poll sends the statements, ahead of all later ones. If they fail, so do those.
+        transaction
+            .batch_execute(&self.beginning)
+            .now_or_never()
+            .transpose()?;
+        Ok(transaction)
+    }
+
+    /// Runs statements without a result in a transaction of their own.
+    pub async fn batch_execute(&mut self, sql: &str) -> Result<(), Error> {
+        let transaction = self.transaction().await?;
+        transaction.batch_execute(sql).await?;
+        transaction.commit().await
+    }
+
+    /// Runs a statement in a transaction of its own, and returns the number of rows that it has changed.
+    pub async fn execute(&mut self, sql: &str, parameters: Parameters<'_>) -> Result<u64, Error> {
+        let transaction = self.transaction().await?;
+        let changed_rows = transaction.execute(sql, parameters).await?;
+        transaction.commit().await.map(|()| changed_rows)
+    }
+
+    /// Runs a query in a transaction of its own.
+    pub async fn query(
+        &mut self,
+        sql: &str,
+        parameters: Parameters<'_>,
+    ) -> Result<Vec<Row>, Error> {
+        let transaction = self.transaction().await?;
+        let rows = transaction.query(sql, parameters).await?;
+        transaction.commit().await.map(|()| rows)
+    }
+
+    /// Runs a query for exactly one row in a transaction of its own.
+    pub async fn query_one(&mut self, sql: &str, parameters: Parameters<'_>) -> Result<Row, Error> {
+        let transaction = self.transaction().await?;
+        let row = transaction.query_one(sql, parameters).await?;
+        transaction.commit().await.map(|()| row)
+    }
+}
+
+/// [`TransactionClient`] that tasks share, and that connects again after the server was restarted.
+#[derive(Debug)]
+pub struct ReconnectingClient {
+    database: Database,
+    client: Mutex<TransactionClient>,
+}
+
+impl ReconnectingClient {
+    /// Connects to the database.
+    pub async fn open(url: &str) -> Result<Self, Fault> {
+        let database = Database::parse(url)?;
+        let client = Mutex::new(TransactionClient::connect(&database).await?);
+        Ok(Self { database, client })
+    }
+
+    /// Waits until no other task uses the client, and returns it.
+    pub async fn lock(&self) -> Result<MutexGuard<'_, TransactionClient>, Fault> {
+        let mut client = self.client.lock().await;
+        if client.is_closed() {
+            *client = TransactionClient::connect(&self.database).await?;
+        }
+        Ok(client)
+    }
+
+    /// Returns the rows of a query. `what` describes the query in an error, such as "read the ledger".
+    pub async fn rows<T>(
+        &self,
+        what: &str,
+        sql: &str,
+        parameters: Parameters<'_>,
+        read: impl Fn(&Row) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Fault> {
+        let rows = self.lock().await?.query(sql, parameters).await;
+        rows.and_then(|rows| rows.iter().map(read).collect())
+            .map_err(|error| cannot(what, &error))
+    }
+
+    /// Runs statements without a result.
+    pub async fn execute(&self, what: &str, sql: &str) -> Result<(), Fault> {
+        let executed = self.lock().await?.batch_execute(sql).await;
+        executed.map_err(|error| cannot(what, &error))
+    }
+}
+
+/// Returns a query with a text that no other has. A pooler shares the prepared statement of equal texts, and
+/// PostgreSQL refuses that statement once a column of its result has another type.
+pub fn unshared(sql: &str) -> String {
+    format!("{sql}\n-- {}", uuid::Uuid::now_v7())
+}

@@ -1,0 +1,62 @@
+"""Running jobs outlast the loss of their bootstrap address, and find brokers that have all moved."""
+
+import contextlib
+import os
+
+import pytest
+
+from gates import AREAS, Gate, Pipeline
+from program import wait_until
+from regional import RoutedTopic
+
+pytestmark = pytest.mark.kafka
+
+
+@pytest.fixture
+def scene(program):
+    """Yields running jobs, their bootstrap address, the address of their broker, and a further one."""
+    world = RoutedTopic(program, AREAS).create()
+    world.route()
+    port = int(os.environ["TEST_BROKERS"].rpartition(":")[2])
+    with contextlib.ExitStack() as stack:
+        bootstrap, first, second = (stack.enter_context(Gate(port)) for _ in range(3))
+        bootstrap.announces = {port: first.port}
+        pipeline = Pipeline(world, stack, dict.fromkeys(["listener", "router", "consumer"], (bootstrap.option,)))
+        pipeline.pass_on("before")
+        yield pipeline, bootstrap, first, second
+
+
+def test_jobs_go_on_without_their_bootstrap_address_and_keep_counting(scene):
+    pipeline, bootstrap, broker, _ = scene
+    # A count that began again at 0 would need as long to get back here.
+    wait_until(lambda: pipeline.requests_counted("consumer") > 50, 0.5)
+
+    bootstrap.is_down = True
+    for gate in [bootstrap, broker]:
+        gate.cut()
+
+    pipeline.pass_on("after")
+    for job in ["consumer", "listener"]:
+        counted = pipeline.requests_counted(job)
+        wait_until(lambda job=job, counted=counted: pipeline.requests_counted(job) > counted, 0.5)
+
+
+def test_jobs_find_a_broker_that_has_changed_its_address(program, scene):
+    pipeline, bootstrap, first, second = scene
+    world = pipeline.world
+    output = f"{world.name}.out"
+    copy = ["consume", "--aoi=0,0,4,4", f"--sink=kafka:{output}", "--create-topic", f"--group={output}", bootstrap.option]
+
+    def has_copied(name):
+        assert not sink.has_ended(), sink.output(1)
+        return world.topic_id(output) and name in [record.key() for record in world.records(output)]
+
+    with program.start(*copy) as sink:
+        wait_until(lambda: has_copied(b"before"), 1)
+        bootstrap.announces = {bootstrap.broker_port: second.port}
+        first.is_down = True
+        for gate in [bootstrap, first]:
+            gate.cut()
+
+        pipeline.pass_on("after")
+        wait_until(lambda: has_copied(b"after"), 1)
