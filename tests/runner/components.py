@@ -52,6 +52,14 @@ def with_prometheus() -> dict[str, str]:
     return {"TEST_PROMETHEUS": str(program)}
 
 
+def with_pooler() -> dict[str, str]:
+    """Returns TEST_PGBOUNCER, the program of a PgBouncer that keeps prepared statements."""
+    program = cache_folder() / "pgbouncer/pgbouncer"
+    if not program.exists():
+        raise UnavailableError(f"pooler: {program} does not exist; run tests/setup")
+    return {"TEST_PGBOUNCER": str(program)}
+
+
 def with_debezium() -> dict[str, str]:
     """Returns TEST_DEBEZIUM, the folder with the jars of the connector."""
     require_program("javac")

@@ -12,6 +12,7 @@
 | `debezium`      | TEST_DEBEZIUM, the folder with the jars of that connector                             |
 | `express`       | TEST_EXPRESS, the folder of Node's modules that has Express                           |
 | `prometheus`    | TEST_PROMETHEUS, the program of that server                                           |
+| `pooler`        | TEST_PGBOUNCER, the program of PgBouncer 1.24 or newer                                |
 | `newest_gdal`   | the GDAL of conda-forge first in PATH, unless GEOCLAIM_TEST_GDAL is `system`          |
 
 The first four marks name servers, so `tests/run --quick` leaves their cases out.
@@ -33,6 +34,7 @@ from .components import (
     with_duckdb,
     with_express,
     with_newest_gdal,
+    with_pooler,
     with_prometheus,
 )
 from .filters import ROOT, Filters, name_of
@@ -51,7 +53,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for mark in [*COMPONENTS, "nginx", "program", "debezium", "duckdb", "express", "prometheus", "newest_gdal"]:
+    for mark in [*COMPONENTS, "nginx", "program", "debezium", "duckdb", "express", "prometheus", "pooler", "newest_gdal"]:
         config.addinivalue_line("markers", mark)
 
 
@@ -83,6 +85,8 @@ def variables_for(item: pytest.Item) -> dict[str, str]:
             variables.update(with_duckdb())
         if mark.name == "express":
             variables.update(with_express())
+        if mark.name == "pooler":
+            variables.update(with_pooler())
         if mark.name == "prometheus":
             variables.update(with_prometheus())
         if mark.name == "newest_gdal" and os.environ.get("GEOCLAIM_TEST_GDAL") != "system":

@@ -1,19 +1,16 @@
 //! Reads the features of a consumer from PostGIS.
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, plumbing::ReconnectingClient};
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{FeatureReader, StoredFeature};
-use crate::{
-    postgres::{FIND_POSTGIS, QueryClient},
-    sink::{DEFAULT_LAYER, tables::LayerTables},
-};
+use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
 
 /// Read-only access to the features that a sink has written to PostGIS.
 #[derive(Debug)]
 pub struct PostgisFeatures {
-    client: QueryClient,
+    client: ReconnectingClient,
     consumer: String,
     sql: String,
 }
@@ -38,8 +35,7 @@ impl PostgisFeatures {
         consumer: impl Into<String>,
     ) -> Result<Self, Fault> {
         let tables = LayerTables::of_postgis(layer)?;
-        let client = QueryClient::open(url).await?;
-        client.execute("find PostGIS", FIND_POSTGIS).await?;
+        let client = ReconnectingClient::open(url).await?;
 
         // Tables of earlier versions lack this column.
         let find_column = "SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass({features_name}) AND attname = 'clipped_to')";

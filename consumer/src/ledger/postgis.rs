@@ -1,19 +1,16 @@
 //! Reads the ledger of a PostGIS database.
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, Timestamp};
+use geoclaim_common::{Fault, Timestamp, plumbing::ReconnectingClient};
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{LedgerEntry, LedgerKey, LedgerReader, WriteLog};
-use crate::{
-    postgres::QueryClient,
-    sink::{DEFAULT_LAYER, tables::LayerTables},
-};
+use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
 
 /// Read-only access to the ledger of a PostGIS database.
 #[derive(Debug)]
 pub struct PostgisLedger {
-    client: QueryClient,
+    client: ReconnectingClient,
     tables: LayerTables,
 }
 
@@ -33,7 +30,7 @@ impl PostgisLedger {
     /// Also if no table can have this name.
     pub async fn open_layer(url: &str, layer: &str) -> Result<Self, Fault> {
         let tables = LayerTables::of_postgis(layer)?;
-        let client = QueryClient::open(url).await?;
+        let client = ReconnectingClient::open(url).await?;
         Ok(Self { client, tables })
     }
 
@@ -108,7 +105,7 @@ impl LedgerReader for PostgisLedger {
 /// Log of all writes of features in a PostGIS database.
 #[derive(Debug)]
 pub struct PostgisWrites {
-    client: QueryClient,
+    client: ReconnectingClient,
     table: String,
 }
 
@@ -120,7 +117,7 @@ impl PostgisWrites {
     /// Returns an error if the database refuses, for example because the user does not own the
     /// table `features`.
     pub async fn install(url: &str, name: &str) -> Result<Self, Fault> {
-        let client = QueryClient::open(url).await?;
+        let client = ReconnectingClient::open(url).await?;
         let table = format!("geoclaim_writes_{name}");
         let sql = format!(
             "CREATE TABLE {table} (consumer text, event_id text, feature_id text);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
+    plumbing::unshared,
     postgres::{Database, fault_of, has_code},
 };
 use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
@@ -106,7 +107,7 @@ impl Session {
         sql: &str,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        self.0.query(sql, values).await.map_err(pg_fault)
+        self.0.query(&unshared(sql), values).await.map_err(pg_fault)
     }
 
     pub(super) async fn has_row(

@@ -4,16 +4,14 @@ import contextlib
 import os
 import shutil
 import subprocess
-import tempfile
 import uuid
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 
 from copies import PostGis
-from nginx import free_port
 from places import TOPIC
+from pooler import pooler
 from program import changes, tool, wait_until
 
 pytestmark = pytest.mark.postgis
@@ -48,28 +46,6 @@ def open_transaction(database, sql):
     with subprocess.Popen(["psql", "-XqAt", database.url], stdin=pipe, stdout=pipe, text=True) as session:
         print(f"BEGIN; {sql}; SELECT pg_backend_pid();", file=session.stdin, flush=True)
         yield session.stdout.readline().strip()
-
-
-@contextlib.contextmanager
-def pooler(database):
-    """Yields the URL of PgBouncer in transaction mode, with one connection to the server."""
-    server, port = urlsplit(database.url), free_port()
-    with tempfile.TemporaryDirectory() as folder:
-        os.chmod(folder, 0o755)
-        settings = Path(folder, "pgbouncer.ini")
-        settings.write_text(
-            f"[databases]\n* = host={server.hostname} port={server.port} user={server.username}\n[pgbouncer]\n"
-            f"listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
-            "pool_mode = transaction\ndefault_pool_size = 1\n"
-        )
-        program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
-        with subprocess.Popen([program, "-q", *["-u", "nobody"] * (os.getuid() == 0), settings]) as process:
-            try:
-                url = f"postgres://{server.username}@127.0.0.1:{port}{server.path}"
-                wait_until(lambda: subprocess.run(["psql", "-Xc", "SELECT", url], capture_output=True).returncode == 0)
-                yield url
-            finally:
-                process.kill()
 
 
 def test_a_policy_stops_a_push_until_it_is_accepted(program, source, file):
@@ -186,7 +162,7 @@ def test_a_role_that_may_only_change_rows_pulls_and_one_that_may_only_read_verif
 @pytest.mark.program("pgbouncer")
 def test_no_setting_reaches_the_next_client_of_a_pooler(program, source):
     source.execute(f"ALTER DATABASE {name_of(source)} SET default_transaction_isolation = serializable")
-    with pooler(source) as url:
+    with pooler(source, shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")) as url:
         settings = lambda: tool("psql", "-XAtc", "SELECT name, setting FROM pg_settings ORDER BY 1", url)  # noqa: E731
         before = settings()
         for night in range(2):

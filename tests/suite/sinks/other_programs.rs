@@ -148,6 +148,39 @@ impl PostgisHook for LostSession {
 
 #[cfg(feature = "servers")]
 #[tokio::test]
+async fn each_write_of_a_lease_has_read_committed_and_a_durable_commit() {
+    use geoclaim_common::Digest;
+    use geoclaim_consumer::lease::{LeaseResult, Leases as _, PostgresLeases};
+
+    let Some(database) = SinkDatabase::postgis() else {
+        return;
+    };
+    let defaults =
+        "options=-cdefault_transaction_isolation%3Dserializable%20-csynchronous_commit%3Doff";
+    let url = format!("{}?{defaults}", database.url());
+    let leases = PostgresLeases::open(&url, "c", std::time::Duration::from_secs(600))
+        .await
+        .unwrap();
+    database.query(
+        "CREATE TABLE seen (isolation text, commit_mode text);
+         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+           INSERT INTO seen VALUES (current_setting('transaction_isolation'), current_setting('synchronous_commit'));
+           RETURN NULL; END $$;
+         CREATE TRIGGER note AFTER INSERT OR UPDATE ON geoclaim_leases FOR EACH ROW EXECUTE FUNCTION note()",
+    );
+
+    let LeaseResult::Won(lease) = leases.claim(Digest::of(b"job")).await.unwrap() else {
+        panic!("nobody else has claimed the job");
+    };
+    leases.renew(&lease).await.unwrap();
+    leases.commit(lease).await.unwrap();
+
+    let seen = database.query("SELECT isolation, commit_mode, count(*) FROM seen GROUP BY 1, 2");
+    assert_eq!(seen, "read committed|on|3");
+}
+
+#[cfg(feature = "servers")]
+#[tokio::test]
 async fn a_lost_session_names_the_mode_that_a_pooler_needs() {
     let Some(database) = SinkDatabase::postgis() else {
         return;

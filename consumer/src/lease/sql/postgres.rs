@@ -3,15 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Digest, Fault};
-use tokio::sync::Mutex;
-use tokio_postgres::{Client, Error, GenericClient, types::ToSql};
+use geoclaim_common::{Digest, Fault, plumbing::ReconnectingClient};
+use tokio_postgres::{Error, GenericClient, types::ToSql};
 use uuid::Uuid;
 
 use super::{JobRow, LeaseSql, TABLE, fence_of, pending_of};
 use crate::{
     lease::{Intents, Lease, LeaseResult, Leases, PendingIntent},
-    postgres::{Database, cannot, fault_of},
+    postgres::fault_of,
 };
 
 /// Current time of PostgreSQL's clock when the statement runs, not when its transaction began.
@@ -24,12 +23,10 @@ const LOCK: i64 = 0x0067_656f_6c65_6173;
 /// Grants leases in a PostgreSQL database, which can be the database of a sink.
 #[derive(Clone, Debug)]
 pub struct PostgresLeases {
-    database: Database,
     consumer: String,
     lasts: Duration,
     statements: LeaseSql,
-    /// `None` after the connection is lost, until the next use.
-    connection: Arc<Mutex<Option<Arc<Client>>>>,
+    client: Arc<ReconnectingClient>,
 }
 
 impl PostgresLeases {
@@ -44,21 +41,17 @@ impl PostgresLeases {
         consumer: impl Into<String>,
         lasts: Duration,
     ) -> Result<Self, Fault> {
-        let database = Database::parse(url)?;
-        let client = database.connect().await?;
-        let create = format!("BEGIN; SELECT pg_advisory_xact_lock({LOCK}); {TABLE} COMMIT");
+        let client = Arc::new(ReconnectingClient::open(url).await?);
+        let create = format!("SELECT pg_advisory_xact_lock({LOCK}); {TABLE}");
         client
-            .batch_execute(&create)
-            .await
-            .map_err(|error| cannot("create the table of leases", &error))?;
+            .execute("create the table of leases", &create)
+            .await?;
 
-        let connection = Arc::new(Mutex::new(Some(Arc::new(client))));
         Ok(Self {
-            database,
             consumer: consumer.into(),
             lasts,
             statements: LeaseSql::new(NOW, "$"),
-            connection,
+            client,
         })
     }
 
@@ -107,18 +100,18 @@ impl PostgresLeases {
         }))
     }
 
-    async fn client(&self) -> Result<Arc<Client>, Fault> {
-        let mut slot = self.connection.lock().await;
-        if let Some(open) = slot.as_ref().filter(|client| !client.is_closed()) {
-            return Ok(Arc::clone(open));
-        }
-        let client = Arc::new(self.database.connect().await?);
-        Ok(Arc::clone(slot.insert(client)))
+    /// Reads the row of a job in a transaction of its own.
+    async fn find_alone(&self, job: Digest) -> Result<Option<JobRow>, Fault> {
+        let mut client = self.client.lock().await?;
+        let transaction = client.transaction().await.map_err(fault_of)?;
+        let row = self.find(&transaction, job).await.map_err(fault_of)?;
+        transaction.commit().await.map_err(fault_of)?;
+        Ok(row)
     }
 
     /// Runs a statement, and returns the number of rows that it has changed.
     async fn execute(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<u64, Fault> {
-        let client = self.client().await?;
+        let mut client = self.client.lock().await?;
         client.execute(sql, values).await.map_err(fault_of)
     }
 }
@@ -159,45 +152,49 @@ impl Leases for PostgresLeases {
 #[async_trait]
 impl Intents for PostgresLeases {
     async fn intend(&self, job: Digest, about: &str) -> Result<LeaseResult, Fault> {
-        let client = self.client().await?;
         let token = Uuid::now_v7().to_string();
         let name = job.to_string();
         let lasts = self.lasts.as_secs_f64();
 
-        let won = client
-            .query_opt(
+        let won = self
+            .client
+            .lock()
+            .await?
+            .query(
                 &self.statements.claim,
                 &[&self.consumer, &name, &token, &about, &lasts],
             )
             .await
             .map_err(fault_of)?;
-        if let Some(row) = won {
+        if let Some(row) = won.first() {
             let fence = row.try_get(0).map_err(fault_of)?;
             return Ok(LeaseResult::Won(Lease::new(job, fence_of(fence), token)));
         }
 
-        let row = self.find(&*client, job).await.map_err(fault_of)?;
+        let row = self.find_alone(job).await?;
         Ok(row.map_or(LeaseResult::Held, JobRow::failed_claim))
     }
 
     async fn commit_with(&self, lease: Lease, result: &str) -> Result<(), Fault> {
+        let mut client = self.client.lock().await?;
+        let transaction = client.transaction().await.map_err(fault_of)?;
         let is_done = self
-            .commit_in(&*self.client().await?, &lease, result)
+            .commit_in(&transaction, &lease, result)
             .await
             .map_err(fault_of)?;
+        transaction.commit().await.map_err(fault_of)?;
         if is_done { Ok(()) } else { Err(lease.lost()) }
     }
 
     async fn result(&self, job: Digest) -> Result<Option<String>, Fault> {
-        let client = self.client().await?;
-        let row = self.find(&*client, job).await.map_err(fault_of)?;
+        let row = self.find_alone(job).await?;
         Ok(row.and_then(|row| row.result))
     }
 
     async fn pending(&self, older_than: Duration, most: u32) -> Result<Vec<PendingIntent>, Fault> {
         let age = older_than.as_secs_f64();
         let values: [&(dyn ToSql + Sync); 3] = [&self.consumer, &age, &i64::from(most)];
-        let client = self.client().await?;
+        let mut client = self.client.lock().await?;
         let rows = client
             .query(&self.statements.pending, &values)
             .await

@@ -1,13 +1,14 @@
 //! Bookmarks in PostgreSQL.
 
-use tokio_postgres::{Client, Error, Row};
+use geoclaim_common::plumbing::TransactionClient;
+use tokio_postgres::{Error, Row};
 
 use super::statements::PreparedConnection;
 use crate::sink::{Bookmark, BookmarkMove, binding::Binding, tables::LayerTables};
 
 /// Returns the bookmarks of a consumer in a topic.
 pub(super) async fn read(
-    client: &Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     consumer: &str,
     topic: &str,
@@ -16,7 +17,7 @@ pub(super) async fn read(
         "SELECT partition, first_offset, next_offset, areas FROM {geoclaim_bookmarks}
       WHERE consumer = $1 AND topic = $2";
     let rows = client
-        .query(&*tables.sql(READ), &[&consumer, &topic])
+        .query(&tables.sql(READ), &[&consumer, &topic])
         .await?;
     rows.iter().map(bookmark_in).collect()
 }

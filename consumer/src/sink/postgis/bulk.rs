@@ -8,7 +8,7 @@ use std::{collections::HashSet, pin::pin};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use geoclaim_common::{Fault, Spool, Timestamp};
+use geoclaim_common::{Fault, Spool, Timestamp, plumbing::unshared};
 use tokio_postgres::{Error, Transaction};
 
 use super::{
@@ -101,7 +101,7 @@ async fn has_expected_types(
         names_of(columns),
         tables.table("features")
     );
-    let probe = transaction.prepare(&sql).await?;
+    let probe = transaction.prepare(&unshared(&sql)).await?;
 
     let declared = probe.columns().iter().map(|column| column.type_().name());
     let expected = ["int8", "timestamptz", "jsonb"]

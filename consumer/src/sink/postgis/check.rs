@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
-use tokio_postgres::{Client, Error, Transaction};
+use geoclaim_common::{Fault, plumbing::TransactionClient};
+use tokio_postgres::{Error, Transaction};
 
 use super::{
     PostgisSink,
@@ -37,8 +37,8 @@ impl LayerCheck for PostgisSink {
           JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
           WHERE indrelid = {features_name}::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
-        let row = client.query_one(&*self.tables.sql(IS_VALID), &[]).await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        let row = client.query_one(&self.tables.sql(IS_VALID), &[]).await;
         let is_valid = row.and_then(|row| row.try_get(0)).map_err(fault_of)?;
         Ok(match is_valid {
             Some(true) => None,
@@ -49,7 +49,7 @@ impl LayerCheck for PostgisSink {
 
     async fn rebuild_index(&self) -> Result<(), Fault> {
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
+        let client = &mut self.connected(&mut slot).await?.client;
         let statements = format!(
             "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
             index::rebuilding(&self.tables)
@@ -65,7 +65,7 @@ impl LayerCheck for PostgisSink {
           FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE attrelid = {features_name}::regclass AND attname = 'geom' AND postgis_typmod_srid(atttypmod) NOT IN (0, 4326)";
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
+        let client = &mut self.connected(&mut slot).await?.client;
         let statements = format!(
             "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
             self.tables.sql(RESTORE)
@@ -152,7 +152,10 @@ impl PostgisSink {
     }
 
     /// Makes the repairs that are due while no other session can write. Returns the refused ones.
-    async fn repair_columns(&self, client: &mut Client) -> Result<Vec<ColumnFlaw>, Error> {
+    async fn repair_columns(
+        &self,
+        client: &mut TransactionClient,
+    ) -> Result<Vec<ColumnFlaw>, Error> {
         let mut transaction = client.transaction().await?;
         let lock = columns::LOCK;
         let features = self.tables.table("features");

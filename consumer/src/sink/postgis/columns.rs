@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, telemetry};
+use geoclaim_common::{Fault, plumbing::TransactionClient, telemetry};
 use serde_json::{Map, Value};
-use tokio_postgres::{Client, Error, GenericClient, error::SqlState};
+use tokio_postgres::{Error, GenericClient, error::SqlState};
 
 use super::{dependents::change_type, lost_columns::adopt};
 use crate::{
@@ -90,6 +90,16 @@ pub(super) async fn load(
     Ok(read_list(client, tables).await?.0)
 }
 
+/// Reads the columns in a transaction of its own.
+pub(super) async fn load_alone(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<AttributeColumns, Error> {
+    let transaction = client.transaction().await?;
+    let columns = load(&transaction, tables).await?;
+    transaction.commit().await.map(|()| columns)
+}
+
 /// Returns the columns, and the properties whose entry in the list does not count.
 async fn read_list(
     client: &impl GenericClient,
@@ -126,13 +136,13 @@ async fn read_list(
 /// # Errors
 /// Returns an error if the server cannot be reached. A refusal of the server is no error.
 pub(super) async fn fit(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     before: &AttributeColumns,
     batch: &[Change],
 ) -> Result<(AttributeColumns, RefusedChanges), Fault> {
     // Another consumer can have changed the columns meanwhile.
-    let mut columns = load(client, tables)
+    let mut columns = load_alone(client, tables)
         .await
         .map_err(fault_of)?
         .refusing_as(before);
@@ -216,7 +226,7 @@ impl ColumnAttempt {
     /// Adds and widens columns, so that they can hold the attributes.
     pub(super) async fn fit(
         &mut self,
-        client: &mut Client,
+        client: &mut TransactionClient,
         tables: &LayerTables,
         columns: &mut AttributeColumns,
         attributes: &FeatureAttributes<'_>,
@@ -244,7 +254,7 @@ impl ColumnAttempt {
             }
 
             // Another consumer has changed the columns since they were read.
-            *columns = load(client, tables)
+            *columns = load_alone(client, tables)
                 .await
                 .map_err(fault_of)?
                 .refusing_as(columns);
@@ -255,7 +265,7 @@ impl ColumnAttempt {
     /// Tries the refused changes again. Returns whether one of them is no longer refused.
     pub(super) async fn repeat(
         &mut self,
-        client: &mut Client,
+        client: &mut TransactionClient,
         tables: &LayerTables,
     ) -> Result<bool, Fault> {
         for change in self.refused.clone().values() {
@@ -274,7 +284,7 @@ impl ColumnAttempt {
     /// Runs [`change_column`], and tells a refusal of the server from a lost connection.
     async fn apply(
         &mut self,
-        client: &mut Client,
+        client: &mut TransactionClient,
         tables: &LayerTables,
         change: &ColumnChange,
     ) -> Result<ColumnOutcome, Fault> {
@@ -307,7 +317,7 @@ impl ColumnAttempt {
 
 /// Adds or widens a column in a transaction of its own. A refusal of the server is an error here.
 async fn change_column(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     change: &ColumnChange,
     lock_timeout: &str,

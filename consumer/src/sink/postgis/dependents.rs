@@ -71,8 +71,6 @@ async fn dependents(
     tables: &LayerTables,
     column: &str,
 ) -> Result<Vec<Row>, Error> {
-    // The planner overestimates the query, and would compile it.
-    transaction.batch_execute("SET LOCAL jit = off").await?;
     transaction
         .query(&*tables.sql(DEPENDENTS), &[&column])
         .await

@@ -4,7 +4,8 @@
 //! not do: overlapping writers could starve that change, and two writers that doubt the copy would
 //! deadlock.
 
-use tokio_postgres::{Client, Error, GenericClient, Row, Statement, Transaction, types::ToSql};
+use geoclaim_common::plumbing::TransactionClient;
+use tokio_postgres::{Error, Row, Statement, Transaction, types::ToSql};
 
 use crate::{
     feature_index::hash,
@@ -28,14 +29,17 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    pub(super) async fn prepare(client: &Client, tables: &LayerTables) -> Result<Self, Error> {
+    pub(super) async fn prepare(
+        transaction: &Transaction<'_>,
+        tables: &LayerTables,
+    ) -> Result<Self, Error> {
         let status = tables.sql(STATUS);
         let share = format!(
             "SELECT pg_advisory_xact_lock_shared({})",
             tables.sql(LOCK_KEY)
         );
         let (share, status) =
-            futures_util::try_join!(client.prepare(&share), client.prepare(&status))?;
+            futures_util::try_join!(transaction.prepare(&share), transaction.prepare(&status))?;
         Ok(Self { share, status })
     }
 
@@ -93,12 +97,12 @@ fn status_of(row: &Row) -> Result<CopyStatus, Error> {
 }
 
 pub(super) async fn status(
-    client: &impl GenericClient,
+    transaction: &Transaction<'_>,
     tables: &LayerTables,
     consumer: &str,
     dataset: i64,
 ) -> Result<Option<CopyStatus>, Error> {
-    let row = client
+    let row = transaction
         .query_opt(&*tables.sql(STATUS), &[&consumer, &dataset])
         .await?;
     row.as_ref().map(status_of).transpose()
@@ -107,7 +111,7 @@ pub(super) async fn status(
 /// Stores a status if the stored one equals `old`. With `forgets`, also deletes the notes, and the
 /// bookmarks in that topic.
 pub(super) async fn replace_status(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     consumer: &str,
     dataset: i64,

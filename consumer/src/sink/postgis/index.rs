@@ -5,8 +5,8 @@
 //! The unique keys stay. They keep other writers of the table right, a load appends to them in their
 //! order, and adding a primary key would have to wait for all readers.
 
-use geoclaim_common::{Fault, telemetry};
-use tokio_postgres::{Client, Error};
+use geoclaim_common::{Fault, plumbing::TransactionClient, telemetry};
+use tokio_postgres::Error;
 
 use crate::{
     postgres::{WHOLE_TABLE, fault_of},
@@ -30,7 +30,7 @@ fn qualified_name(tables: &LayerTables, index: &'static str) -> String {
 /// Runs statements that build an index, in one transaction. With the time limits of the role, a large
 /// table would never get it.
 pub(super) async fn build(
-    client: &Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     statements: &[&'static str],
 ) -> Result<(), Error> {
@@ -52,7 +52,10 @@ pub(super) fn rebuilding(tables: &LayerTables) -> String {
 }
 
 /// Drops the indexes of an empty table. Does nothing if someone uses the table, or a privilege is missing.
-pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
+pub(super) async fn defer(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<(), Fault> {
     match drop_if_empty(client, tables).await {
         // An error without an SQLSTATE is no refusal of the server.
         Err(error) if error.code().is_none() => Err(fault_of(error)),
@@ -61,11 +64,11 @@ pub(super) async fn defer(client: &mut Client, tables: &LayerTables) -> Result<(
 }
 
 /// Drops the indexes of an empty table that this role owns, and records that they are missing.
-async fn drop_if_empty(client: &mut Client, tables: &LayerTables) -> Result<(), Error> {
+async fn drop_if_empty(client: &mut TransactionClient, tables: &LayerTables) -> Result<(), Error> {
     const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE NOT lacks_index
       AND NOT EXISTS (SELECT FROM {features})
       AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = {features_name}::regclass)";
-    if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
+    if client.query(&tables.sql(IS_DUE), &[]).await?.is_empty() {
         return Ok(());
     }
 
@@ -96,7 +99,10 @@ async fn drop_if_empty(client: &mut Client, tables: &LayerTables) -> Result<(), 
 }
 
 /// Creates the indexes if a load has dropped them.
-pub(super) async fn complete(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
+pub(super) async fn complete(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<(), Fault> {
     match build_if_lacking(client, tables).await {
         // The features are right without it, and the next consumer tries again.
         Err(error) if error.code().is_some() => {
@@ -107,9 +113,12 @@ pub(super) async fn complete(client: &mut Client, tables: &LayerTables) -> Resul
     }
 }
 
-async fn build_if_lacking(client: &Client, tables: &LayerTables) -> Result<(), Error> {
+async fn build_if_lacking(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<(), Error> {
     const IS_DUE: &str = "SELECT FROM {geoclaim_schema} WHERE lacks_index";
-    if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
+    if client.query(&tables.sql(IS_DUE), &[]).await?.is_empty() {
         return Ok(());
     }
 
@@ -123,12 +132,12 @@ async fn build_if_lacking(client: &Client, tables: &LayerTables) -> Result<(), E
 
 /// Creates the dropped indexes, unless a load is running or has been killed.
 pub(super) async fn complete_if_idle(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
 ) -> Result<(), Fault> {
     let sql = tables.sql("SELECT FROM {geoclaim_copies} WHERE phase = $1");
     let loads = client
-        .query(&*sql, &[&CopyPhase::Loading.name()])
+        .query(&sql, &[&CopyPhase::Loading.name()])
         .await
         .map_err(fault_of)?;
     if loads.is_empty() {

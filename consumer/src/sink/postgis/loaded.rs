@@ -4,14 +4,14 @@
 //! moves to the ledger before the next batch with its feature. Layers of earlier releases lack the column,
 //! so a load writes their ledger.
 
-use tokio_postgres::{Client, Error, Statement};
+use tokio_postgres::{Error, Statement, Transaction};
 
 use crate::sink::tables::LayerTables;
 
 /// Prepares the statement that writes the loaded events of the consumer `$1` and the features `$2` to the
 /// ledger. Returns `None` if the layer lacks the column.
 pub(super) async fn prepare_recording(
-    client: &Client,
+    transaction: &Transaction<'_>,
     tables: &LayerTables,
 ) -> Result<Option<Statement>, Error> {
     const FIND: &str =
@@ -24,8 +24,8 @@ pub(super) async fn prepare_recording(
       WHERE loaded_at IS NOT NULL AND event_id IS NOT NULL ON CONFLICT (consumer, event_id, feature_id) DO NOTHING";
 
     let table = tables.table("geoclaim_features");
-    if client.query_opt(FIND, &[&table]).await?.is_none() {
+    if transaction.query_opt(FIND, &[&table]).await?.is_none() {
         return Ok(None);
     }
-    client.prepare(&tables.sql(RECORD)).await.map(Some)
+    transaction.prepare(&tables.sql(RECORD)).await.map(Some)
 }

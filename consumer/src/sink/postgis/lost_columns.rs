@@ -1,7 +1,7 @@
 //! Finds the column of a property whose entry in `geoclaim_columns` is lost.
 
-use geoclaim_common::Fault;
-use tokio_postgres::{Client, Error};
+use geoclaim_common::{Fault, plumbing::TransactionClient};
+use tokio_postgres::Error;
 
 use crate::{
     postgres::fault_of,
@@ -14,7 +14,7 @@ use crate::{
 /// Adds the first of these columns that has the values of its property to `geoclaim_columns` again.
 /// Returns whether there is one.
 pub(super) async fn adopt(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     candidates: &[ColumnChange],
 ) -> Result<bool, Fault> {
@@ -32,7 +32,7 @@ pub(super) async fn adopt(
 /// Lists a column again if it has the value of the property in each row with one. Returns whether
 /// it has.
 async fn try_column(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     ColumnChange {
         property, column, ..

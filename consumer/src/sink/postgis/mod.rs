@@ -19,6 +19,8 @@
 //! `roads`, `geoclaim_roads_ledger` and so on. They are in the schema of the layer, or else in the
 //! first schema of the search path.
 //!
+//! Each statement runs in a transaction that brings its own settings, so the sink works behind a pooler.
+//!
 //! A batch is one transaction at READ COMMITTED. Serialisation failures, deadlocks and lost
 //! connections are [`geoclaim_common::FaultKind::Unavailable`]: the consumer retries the whole
 //! batch. If the response to a COMMIT is lost, the transaction may have been committed. The consumer
@@ -61,7 +63,7 @@ mod write;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind, Spool};
+use geoclaim_common::{Fault, FaultKind, Spool, plumbing::TransactionClient};
 use tokio::sync::Mutex;
 pub use tokio_postgres;
 use tokio_postgres::Transaction;
@@ -147,7 +149,7 @@ impl PostgisSink {
         let consumer = consumer.into();
         let database = Database::parse(url)?;
 
-        let mut client = database.connect().await?;
+        let mut client = TransactionClient::connect(&database).await?;
         schema::prepare(&mut client, &tables, &consumer).await?;
         schema::hide_heights(&mut client, &tables).await?;
         let refill = RefillTask::start(&mut client, &database, &tables).await?;
@@ -168,7 +170,7 @@ impl PostgisSink {
     pub async fn open_to_read(url: &str, layer: &str, consumer: &str) -> Result<Self, Fault> {
         let requested = LayerTables::of_postgis(layer)?;
         let database = Database::parse(url)?;
-        let layers = reading::list_layers(&database.connect().await?).await?;
+        let layers = reading::list_layers(&database).await?;
         let tables = reading::find_layer(layers, &requested)?;
         let connection = reading::connect(&database, &tables).await?;
         Ok(Self {
@@ -185,7 +187,7 @@ impl PostgisSink {
     pub async fn check_layer(url: &str, layer: &str) -> Result<(), Fault> {
         let requested = LayerTables::of_postgis(layer)?;
         let database = Database::parse(url)?;
-        let layers = reading::list_layers(&database.connect().await?).await?;
+        let layers = reading::list_layers(&database).await?;
         if layers.is_empty() {
             return Ok(());
         }
@@ -199,7 +201,7 @@ impl PostgisSink {
     /// Returns an error if the database cannot be read.
     #[doc(hidden)]
     pub async fn layers(url: &str, only: Option<&str>) -> Result<Vec<String>, Fault> {
-        reading::layer_names(&Database::parse(url)?.connect().await?, only).await
+        reading::layer_names(&Database::parse(url)?, only).await
     }
 
     fn new(database: Database, connection: PreparedConnection, consumer: String) -> Self {
@@ -296,7 +298,7 @@ impl PostgisSink {
 
             // A value can also fail because a repair has narrowed its column meanwhile.
             let is_stale = fault.kind != FaultKind::Unavailable
-                && columns::load(client, &self.tables)
+                && columns::load_alone(client, &self.tables)
                     .await
                     .is_ok_and(|columns| !columns.is_same(&prepared.columns));
             if !is_stale {
@@ -322,7 +324,13 @@ impl PostgisSink {
         }
         let connection = match &self.read_only {
             Some(tables) => reading::connect(&self.database, tables).await?,
-            None => PreparedConnection::new(self.database.connect().await?, &self.tables).await?,
+            None => {
+                PreparedConnection::new(
+                    TransactionClient::connect(&self.database).await?,
+                    &self.tables,
+                )
+                .await?
+            }
         };
         Ok(slot.insert(connection))
     }
@@ -427,7 +435,7 @@ impl Sink for PostgisSink {
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
         let mut slot = self.connection.lock().await;
         let connection = self.connected(&mut slot).await?;
-        bookmarks::read(&connection.client, &self.tables, &self.consumer, topic)
+        bookmarks::read(&mut connection.client, &self.tables, &self.consumer, topic)
             .await
             .map(Some)
             .map_err(fault_of)

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use tokio_postgres::{Client, Error};
+use geoclaim_common::plumbing::TransactionClient;
+use tokio_postgres::Error;
 
 use super::index;
 use crate::{
@@ -14,7 +15,7 @@ use crate::{
 
 /// The bookkeeping of one consumer, on an open connection.
 pub(super) struct ConsumerBookkeeping<'a> {
-    pub(super) client: &'a mut Client,
+    pub(super) client: &'a mut TransactionClient,
     pub(super) tables: &'a LayerTables,
     pub(super) consumer: &'a str,
     pub(super) note_sizes: &'a NoteSizes,
@@ -35,7 +36,7 @@ impl ConsumerBookkeeping<'_> {
         let mut features = Features::since(cursor);
         let sql = self.tables.sql(SINCE);
         let since = cursor.to_string();
-        for row in self.client.query(&*sql, &[&self.consumer, &since]).await? {
+        for row in self.client.query(&sql, &[&self.consumer, &since]).await? {
             features.cursor = row.try_get::<_, &str>(0)?.parse().unwrap_or(cursor);
             if let Some(feature) = row.try_get::<_, Option<&str>>(1)? {
                 features.add(feature);
@@ -51,12 +52,12 @@ impl ConsumerBookkeeping<'_> {
           SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
             WHERE consumer = $1) AS notes WHERE newer > $2)";
         self.client
-            .execute(&*self.tables.sql(STORE), &[&self.consumer, &note])
+            .execute(&self.tables.sql(STORE), &[&self.consumer, &note])
             .await?;
         if self.note_sizes.add(note, max_bytes) {
             let kept = i64::try_from(max_bytes).unwrap_or(i64::MAX);
             self.client
-                .execute(&*self.tables.sql(FORGET), &[&self.consumer, &kept])
+                .execute(&self.tables.sql(FORGET), &[&self.consumer, &kept])
                 .await?;
         }
         Ok(())
@@ -66,7 +67,7 @@ impl ConsumerBookkeeping<'_> {
     pub(super) async fn load_discarded(self) -> Result<Vec<Vec<u8>>, Error> {
         const READ: &str = "SELECT note FROM {geoclaim_notes} WHERE consumer = $1 ORDER BY number";
         let sql = self.tables.sql(READ);
-        let rows = self.client.query(&*sql, &[&self.consumer]).await?;
+        let rows = self.client.query(&sql, &[&self.consumer]).await?;
         let notes = rows
             .iter()
             .map(|row| row.try_get(0))
@@ -79,7 +80,7 @@ impl ConsumerBookkeeping<'_> {
     pub(super) async fn areas(self) -> Result<Option<Vec<u64>>, Error> {
         const AREAS: &str = "SELECT digests FROM {geoclaim_areas} WHERE consumer = $1";
         let sql = self.tables.sql(AREAS);
-        let row = self.client.query_opt(&*sql, &[&self.consumer]).await?;
+        let row = self.client.query(&sql, &[&self.consumer]).await?.pop();
         row.map(|row| row.try_get(0).map(digests_of)).transpose()
     }
 
@@ -89,7 +90,7 @@ impl ConsumerBookkeeping<'_> {
           ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
         let sql = self.tables.sql(STORE);
         self.client
-            .execute(&*sql, &[&self.consumer, &bytes_of(digests)])
+            .execute(&sql, &[&self.consumer, &bytes_of(digests)])
             .await
             .map(drop)
     }
@@ -110,14 +111,14 @@ impl ConsumerBookkeeping<'_> {
 
         let ledger = self.tables.table("geoclaim_ledger");
         let index = self.tables.name_of("geoclaim_ledger_ages");
-        let existing = self.client.query_opt(HAS_INDEX, &[&ledger, &index]).await?;
-        if existing.is_none() {
+        let existing = self.client.query(HAS_INDEX, &[&ledger, &index]).await?;
+        if existing.is_empty() {
             index::build(self.client, self.tables, &[LOCK_TIMEOUT, CREATE]).await?;
         }
 
         self.client
             .execute(
-                &*self.tables.sql(FORGET),
+                &self.tables.sql(FORGET),
                 &[&self.consumer, &older_than.as_secs_f64(), &i64::from(most)],
             )
             .await

@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 
-use tokio_postgres::{Client, Error, GenericClient, Row, types::ToSql};
+use geoclaim_common::plumbing::TransactionClient;
+use tokio_postgres::{Error, GenericClient, Row, types::ToSql};
 
 use super::{fence, statements::PreparedStatements};
 use crate::sink::{
@@ -72,7 +73,10 @@ pub(super) async fn foreign_entries(
     Ok(entries)
 }
 
-pub(super) async fn list(client: &Client, tables: &LayerTables) -> Result<Vec<StoredOwner>, Error> {
+pub(super) async fn list(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<Vec<StoredOwner>, Error> {
     // Steps from one name to the next in the index.
     const LIST: &str = "WITH RECURSIVE names (consumer) AS (SELECT min(consumer) FROM {features}
         UNION ALL SELECT (SELECT min(consumer) FROM {features} WHERE consumer > names.consumer) FROM names WHERE consumer IS NOT NULL)
@@ -82,7 +86,7 @@ pub(super) async fn list(client: &Client, tables: &LayerTables) -> Result<Vec<St
         FROM (SELECT DISTINCT consumer, topic, areas FROM {geoclaim_bookmarks}) AS marks GROUP BY consumer) AS marks USING (consumer)
       WHERE consumer IS NOT NULL ORDER BY 1, 2";
 
-    let rows = client.query(&*tables.sql(LIST), &[]).await?;
+    let rows = client.query(&tables.sql(LIST), &[]).await?;
     rows.iter().map(owner_in).collect()
 }
 
@@ -100,7 +104,7 @@ fn owner_in(row: &Row) -> Result<StoredOwner, Error> {
 }
 
 pub(super) async fn rows_of(
-    client: &Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     owner: &OwnerKey,
 ) -> Result<u64, Error> {
@@ -115,7 +119,7 @@ pub(super) async fn rows_of(
 
 /// Deletes the rows and the bookkeeping of an owner, and returns the number of rows.
 pub(super) async fn remove(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     owner: &OwnerKey,
 ) -> Result<u64, Error> {
@@ -166,7 +170,7 @@ pub(super) async fn remove(
 
 /// Gives the rows and the status of other datasets of a consumer to this dataset.
 pub(super) async fn take_over(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     consumer: &str,
     dataset: i64,

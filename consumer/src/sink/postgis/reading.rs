@@ -1,30 +1,36 @@
 //! Connects to a layer in PostgreSQL without changing the database.
 //!
-//! Where the bookkeeping of an earlier release lacks a table or a column, a temporary table stands in
-//! for that table. PostgreSQL looks for a name without a schema among the temporary ones first.
+//! Where the bookkeeping of an earlier release lacks a table or a column, a temporary view stands in
+//! for that table. PostgreSQL looks for a name without a schema among the temporary ones first. Each
+//! transaction creates these views anew, because the next one can have another session.
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, postgres::has_code};
-use tokio_postgres::{Client, Error, error::SqlState};
+use geoclaim_common::{Fault, FaultKind, plumbing::TransactionClient, postgres::has_code};
+use tokio_postgres::{Error, Transaction, error::SqlState};
 
-use super::{schema, statements::PreparedConnection};
+use super::{
+    schema,
+    statements::{PreparedConnection, PreparedStatements},
+};
 use crate::{
-    postgres::{Database, FIND_POSTGIS, cannot, fault_of},
+    postgres::{Database, FIND_POSTGIS_LOCALLY, cannot, fault_of},
     sink::{attributes::quoted, tables::LayerTables},
 };
 
 /// Returns the layers that a sink has created, each with its name as `--layer` takes it.
-pub(super) async fn list_layers(client: &Client) -> Result<Vec<(String, LayerTables)>, Fault> {
+pub(super) async fn list_layers(database: &Database) -> Result<Vec<(String, LayerTables)>, Fault> {
     const FIND: &str = "SELECT nspname::text, relname::text, nspname = current_schema() IS TRUE
       FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
       WHERE relkind IN ('r', 'p') AND (SELECT count(*) = 4 FROM pg_attribute
         WHERE attrelid = pg_class.oid AND attname IN ('consumer', 'feature_id', 'event_id', 'geom'))
       ORDER BY 3 DESC, 1, 2";
 
+    let mut client = TransactionClient::connect(database).await?;
     let list = async {
+        let transaction = client.transaction().await?;
         let mut layers = Vec::new();
-        for row in client.query(FIND, &[]).await? {
+        for row in transaction.query(FIND, &[]).await? {
             let schema: &str = row.try_get(0)?;
             let name: &str = row.try_get(1)?;
             let is_current_schema: bool = row.try_get(2)?;
@@ -32,7 +38,10 @@ pub(super) async fn list_layers(client: &Client) -> Result<Vec<(String, LayerTab
                 continue;
             };
             let tables = tables.in_schema(Some(schema));
-            if schema::present_tables(client, &tables).await?.is_empty() {
+            if schema::present_tables(&transaction, &tables)
+                .await?
+                .is_empty()
+            {
                 continue;
             }
 
@@ -43,14 +52,17 @@ pub(super) async fn list_layers(client: &Client) -> Result<Vec<(String, LayerTab
             };
             layers.push((layer, tables));
         }
-        Ok(layers)
+        transaction.commit().await.map(|()| layers)
     };
     list.await.map_err(fault_of)
 }
 
 /// Returns the names of the layers that a sink has created; with `only`, just that one.
-pub(super) async fn layer_names(client: &Client, only: Option<&str>) -> Result<Vec<String>, Fault> {
-    let layers = list_layers(client).await?;
+pub(super) async fn layer_names(
+    database: &Database,
+    only: Option<&str>,
+) -> Result<Vec<String>, Fault> {
+    let layers = list_layers(database).await?;
     let Some(only) = only else {
         return Ok(layers.into_iter().map(|(name, _)| name).collect());
     };
@@ -85,16 +97,18 @@ pub(super) async fn connect(
     tables: &LayerTables,
 ) -> Result<PreparedConnection, Fault> {
     let bare = Arc::new(tables.clone().in_schema(None));
-    let client = connect_to_schema(database, tables).await?;
+    let mut client = connect_to_schema(database, tables).await?;
     let version = format!("SELECT version FROM {}", tables.table("geoclaim_schema"));
     if let Ok(row) = client.query_one(&version, &[]).await {
         schema::check_version(row.try_get(0).map_err(fault_of)?)?;
     }
 
     // If all tables exist, only the preparation of the statements shows a missing column.
-    let present = schema::present_tables(&client, tables)
+    let transaction = client.transaction().await.map_err(fault_of)?;
+    let present = schema::present_tables(&transaction, tables)
         .await
         .map_err(fault_of)?;
+    transaction.commit().await.map_err(fault_of)?;
     if schema::first_lacking_step(&present).is_none() {
         match PreparedConnection::new(client, &bare).await {
             Err(fault) if fault.kind == FaultKind::Configuration => {}
@@ -102,11 +116,26 @@ pub(super) async fn connect(
         }
     }
 
-    // The layer lacks a table or a column. Temporary tables stand in, so that it stays unchanged.
+    // The layer lacks a table or a column. The statements are prepared on a temporary model, which is
+    // rolled back. Views stand in for it from then on, so that the layer stays unchanged.
     let mut client = connect_to_schema(database, tables).await?;
-    match create_stand_ins(&mut client, tables, &bare).await {
-        Ok(true) => PreparedConnection::new(client, &bare).await,
-        Ok(false) => Err(tables.outdated("its table lacks a column")),
+    let prepare = async {
+        let transaction = client.transaction().await?;
+        let Some(stand_ins) = create_model(&transaction, tables, &bare).await? else {
+            return Ok(None);
+        };
+        let prepared = PreparedStatements::prepare(&transaction, &bare).await?;
+        transaction
+            .rollback()
+            .await
+            .map(|()| Some((prepared, stand_ins)))
+    };
+    match prepare.await {
+        Ok(Some((prepared, stand_ins))) => {
+            client.begin_with(&stand_ins);
+            Ok(PreparedConnection { client, prepared })
+        }
+        Ok(None) => Err(tables.outdated("its table lacks a column")),
         Err(error) => {
             let fault = cannot("prepare temporary tables", &error);
             if fault.kind == FaultKind::Unavailable && !is_read_only(&fault) {
@@ -119,57 +148,70 @@ pub(super) async fn connect(
 }
 
 /// Connects with the schema of the tables, and that of PostGIS, as the search path.
-async fn connect_to_schema(database: &Database, tables: &LayerTables) -> Result<Client, Fault> {
-    let client = database.connect().await?;
+async fn connect_to_schema(
+    database: &Database,
+    tables: &LayerTables,
+) -> Result<TransactionClient, Fault> {
+    let mut client = TransactionClient::connect(database).await?;
     let schema = quoted(tables.schema().unwrap_or_default());
-    let path = format!("SET search_path = {schema}; {FIND_POSTGIS}");
-    client.batch_execute(&path).await.map_err(fault_of)?;
+    client.begin_with(&format!(
+        "SET LOCAL search_path = {schema}; {FIND_POSTGIS_LOCALLY}"
+    ));
     Ok(client)
 }
 
-/// Creates a temporary layer, and keeps those of its tables that the stored layer lacks in part or
-/// whole. Returns `false` if that is so for the table of the features.
-async fn create_stand_ins(
-    client: &mut Client,
+/// Creates a temporary layer, and keeps those of its tables that the stored layer lacks in part or whole.
+/// Returns the statements that create views in their place; `None` if the table of the features is among them.
+async fn create_model(
+    transaction: &Transaction<'_>,
     tables: &LayerTables,
     bare: &LayerTables,
-) -> Result<bool, Error> {
-    const COMPARE: &str = "SELECT model.relname::text, bool_and(stored.attname IS NOT NULL),
-        string_agg(quote_ident(stored.attname), ', ')
+) -> Result<Option<String>, Error> {
+    // A missing column has its default. The session of a pooler can have temporary tables of other clients.
+    const COMPARE: &str = "SELECT model.relname::text, bool_and(stored.attname IS NOT NULL), bool_or(stored.attname IS NOT NULL),
+        string_agg(coalesce(quote_ident(stored.attname), format('(%s)::%s AS %I', coalesce(pg_get_expr(adbin, adrelid), 'NULL'),
+          format_type(wanted.atttypid, wanted.atttypmod), wanted.attname)), ', ')
       FROM pg_class AS model JOIN pg_attribute AS wanted ON wanted.attrelid = model.oid AND wanted.attnum > 0
+      LEFT JOIN pg_attrdef ON (adrelid, adnum) = (model.oid, wanted.attnum)
       LEFT JOIN pg_attribute AS stored ON stored.attname = wanted.attname
         AND stored.attrelid = to_regclass(format('%I.%I', $1::text, model.relname))
-      WHERE relnamespace = pg_my_temp_schema() AND relkind = 'r' GROUP BY 1";
+      WHERE relnamespace = pg_my_temp_schema() AND relkind = 'r' AND model.xmin = pg_current_xact_id()::xid GROUP BY 1";
+    // Only a table can end with its transaction. Each view names this empty one, and so is dropped with it.
+    const ANCHOR: &str = "CREATE TEMPORARY TABLE geoclaim_anchor () ON COMMIT DROP";
 
     let schema = tables.schema().unwrap_or_default();
-    let transaction = client.transaction().await?;
     let path =
         "SELECT set_config('search_path', 'pg_temp, ' || current_setting('search_path'), true)";
     transaction.batch_execute(path).await?;
-    schema::version(&transaction, bare).await?;
-    schema::migrate(&transaction, bare, 0..schema::NEEDED_STEPS).await?;
+    schema::version(transaction, bare).await?;
+    schema::migrate(transaction, bare, 0..schema::NEEDED_STEPS).await?;
 
+    let mut stand_ins = ANCHOR.to_owned();
     for row in transaction.query(COMPARE, &[&schema]).await? {
         let name = quoted(row.try_get(0)?);
         let is_complete: bool = row.try_get(1)?;
-        let stored_columns: Option<&str> = row.try_get(2)?;
+        let is_stored: bool = row.try_get(2)?;
+        let columns: &str = row.try_get(3)?;
 
         if is_complete {
             transaction
                 .batch_execute(&format!("DROP TABLE pg_temp.{name}"))
                 .await?;
         } else if name == quoted(tables.name()) {
-            return Ok(false);
-        } else if let Some(columns) = stored_columns {
-            let schema = quoted(schema);
-            let copy = format!(
-                "DELETE FROM pg_temp.{name}; INSERT INTO pg_temp.{name} ({columns})
-                 OVERRIDING SYSTEM VALUE SELECT {columns} FROM {schema}.{name}"
-            );
-            transaction.batch_execute(&copy).await?;
+            return Ok(None);
+        } else {
+            let rows = if is_stored {
+                format!(
+                    "FROM {}.{name} WHERE NOT EXISTS (TABLE geoclaim_anchor)",
+                    quoted(schema)
+                )
+            } else {
+                "FROM geoclaim_anchor".to_owned()
+            };
+            stand_ins += &format!("; CREATE TEMPORARY VIEW {name} AS SELECT {columns} {rows}");
         }
     }
-    transaction.commit().await.map(|()| true)
+    Ok(Some(stand_ins))
 }
 
 /// Returns whether a fault comes from a session that may not write, not even to a temporary table. A

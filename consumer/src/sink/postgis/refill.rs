@@ -6,14 +6,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, plumbing::TransactionClient, telemetry};
 use parking_lot::Mutex;
 use tokio::{sync::mpsc, task::JoinHandle};
-use tokio_postgres::{Client, Error};
+use tokio_postgres::Error;
 
 use super::columns::{self, ColumnAttempt, MAX_COLUMNS, RefusedChanges};
 use crate::{
-    postgres::{Database, FIND_POSTGIS, fault_of},
+    postgres::{Database, fault_of},
     sink::{
         attributes::{AttributeColumns, attributes, quoted},
         tables::LayerTables,
@@ -44,13 +44,16 @@ pub(super) struct RefillTask(
 impl RefillTask {
     /// Fills the gaps that earlier runs have left, and starts the task.
     pub(super) async fn start(
-        client: &mut Client,
+        client: &mut TransactionClient,
         database: &Database,
         tables: &Arc<LayerTables>,
     ) -> Result<Self, Fault> {
-        columns::forget_dropped(client, tables)
+        let transaction = client.transaction().await.map_err(fault_of)?;
+        columns::forget_dropped(&transaction, tables)
             .await
             .map_err(fault_of)?;
+        transaction.commit().await.map_err(fault_of)?;
+
         let mut attempt = ColumnAttempt::patient();
         let is_due = match refill(client, tables, &mut attempt).await {
             Ok(()) => !attempt.refused.is_empty(),
@@ -112,10 +115,9 @@ async fn run(
             let started = Stopwatch::start();
             let mut attempt = ColumnAttempt::repeating(refused, closed.is_some());
             let refilled = async {
-                let mut client = database.connect().await?;
+                let mut client = TransactionClient::connect(&database).await?;
                 // A user's open transaction must not keep the sink from closing.
-                let settings = format!("SET lock_timeout = '5s'; {FIND_POSTGIS}");
-                client.batch_execute(&settings).await.map_err(fault_of)?;
+                client.begin_with("SET LOCAL lock_timeout = '5s'");
                 refill(&mut client, &tables, &mut attempt).await
             };
 
@@ -140,13 +142,23 @@ async fn run(
 /// Changes the columns that rows need, and fills their gaps. Reads no rows while the server refuses all
 /// changes of the attempt again.
 async fn refill(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     attempt: &mut ColumnAttempt,
 ) -> Result<(), Fault> {
     let sql = tables.sql("SELECT unfilled FROM {geoclaim_schema}");
-    let unfilled: i64 = client.query_one(&*sql, &[]).await.map_err(fault_of)?.get(0);
-    if unfilled == 0 || !columns::may_add(client, tables).await.map_err(fault_of)? {
+    let transaction = client.transaction().await.map_err(fault_of)?;
+    let unfilled: i64 = transaction
+        .query_one(&*sql, &[])
+        .await
+        .map_err(fault_of)?
+        .get(0);
+    let is_due = unfilled != 0
+        && columns::may_add(&transaction, tables)
+            .await
+            .map_err(fault_of)?;
+    transaction.commit().await.map_err(fault_of)?;
+    if !is_due {
         attempt.refused.clear();
         return Ok(());
     }
@@ -155,7 +167,9 @@ async fn refill(
     }
     attempt.refused.clear();
 
-    let mut columns = columns::load(client, tables).await.map_err(fault_of)?;
+    let mut columns = columns::load_alone(client, tables)
+        .await
+        .map_err(fault_of)?;
     let mut last_fid = i64::MIN;
     loop {
         let query = gaps_query(tables, &columns);
@@ -188,7 +202,7 @@ async fn refill(
     if attempt.refused.is_empty() {
         let reset = tables.sql("UPDATE {geoclaim_schema} SET unfilled = 0 WHERE unfilled = $1");
         client
-            .execute(&*reset, &[&unfilled])
+            .execute(&reset, &[&unfilled])
             .await
             .map_err(fault_of)?;
     }
@@ -225,7 +239,7 @@ fn gaps_query(tables: &LayerTables, columns: &AttributeColumns) -> String {
 
 /// Writes the missing values of the rows of [`gaps_query`].
 async fn fill(
-    client: &Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     columns: &AttributeColumns,
     rows: &[RowWithGaps<'_>],

@@ -22,16 +22,19 @@ use crate::{
 };
 
 /// Without statistics, as after a first load, PostgreSQL would sort all later rows for each page.
-const BY_INDEX: &str = "SET LOCAL enable_sort = off; SET LOCAL jit = off";
+const BY_INDEX: &str = "SET LOCAL enable_sort = off";
 
 #[async_trait]
 impl Replica for PostgisSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
         let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        fence::status(&connection.client, &self.tables, &self.consumer, dataset)
-            .await
-            .map_err(fault_of)
+        let client = &mut self.connected(&mut slot).await?.client;
+        let read = async {
+            let transaction = client.transaction().await?;
+            let status = fence::status(&transaction, &self.tables, &self.consumer, dataset).await?;
+            transaction.commit().await.map(|()| status)
+        };
+        read.await.map_err(fault_of)
     }
 
     async fn replace_status(
@@ -70,8 +73,8 @@ impl Replica for PostgisSink {
             .tables
             .sql("SELECT consumer, dataset FROM {geoclaim_copies}");
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
-        let rows = client.query(&*sql, &[]).await.map_err(fault_of)?;
+        let client = &mut self.connected(&mut slot).await?.client;
+        let rows = client.query(&sql, &[]).await.map_err(fault_of)?;
         rows.iter()
             .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
             .collect::<Result<_, _>>()
@@ -196,20 +199,20 @@ impl Bookkeeping for PostgisSink {
     async fn table_identity(&self) -> Result<String, Fault> {
         const READ: &str = "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = {features_name}::regclass";
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
-        let row = client.query_one(&*self.tables.sql(READ), &[]).await;
+        let client = &mut self.connected(&mut slot).await?.client;
+        let row = client.query_one(&self.tables.sql(READ), &[]).await;
         row.and_then(|row| row.try_get(0)).map_err(fault_of)
     }
 
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
+        let client = &mut self.connected(&mut slot).await?.client;
         owners::list(client, &self.tables).await.map_err(fault_of)
     }
 
     async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault> {
         let mut slot = self.connection.lock().await;
-        let client = &self.connected(&mut slot).await?.client;
+        let client = &mut self.connected(&mut slot).await?.client;
         owners::rows_of(client, &self.tables, &owner)
             .await
             .map_err(fault_of)

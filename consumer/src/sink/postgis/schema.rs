@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use geoclaim_common::{Fault, Setting, telemetry};
-use tokio_postgres::{Client, Error, GenericClient, Transaction, error::SqlState};
+use geoclaim_common::{Fault, Setting, plumbing::TransactionClient, telemetry};
+use tokio_postgres::{Error, GenericClient, Transaction, error::SqlState};
 
 use super::dependents::{change_type, would_refresh};
 use crate::{
-    postgres::{FIND_POSTGIS, cannot, fault_of},
+    postgres::{FIND_POSTGIS_LOCALLY, cannot, fault_of},
     sink::{
         attributes::quoted,
         tables::{BOOKKEEPING, LayerTables},
@@ -137,7 +137,7 @@ const LOCK: i64 = 0x0067_656f_636c_6169;
 /// Returns an error if a newer geoclaim has migrated the tables, or if PostgreSQL or PostGIS cannot
 /// be used.
 pub(super) async fn prepare(
-    client: &mut Client,
+    client: &mut TransactionClient,
     tables: &LayerTables,
     consumer: &str,
 ) -> Result<(), Fault> {
@@ -295,19 +295,20 @@ pub(super) fn first_lacking_step(present: &[String]) -> Option<usize> {
 /// Removes the SRID from the type of `geom_z`, which rewrites no row. Tile servers serve a column whose
 /// type has one, and some only the last one of a table. If the server refuses, or a materialized view
 /// has the column, the next start tries again.
-pub(super) async fn hide_heights(client: &mut Client, tables: &LayerTables) -> Result<(), Fault> {
+pub(super) async fn hide_heights(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<(), Fault> {
     const IS_DUE: &str = "SELECT FROM pg_attribute JOIN pg_class ON oid = attrelid
       WHERE oid = {features_name}::regclass AND attname = 'geom_z' AND atttypmod >= 0 AND pg_has_role(relowner, 'USAGE')";
 
     let hidden = async {
-        if client.query(&*tables.sql(IS_DUE), &[]).await?.is_empty() {
+        if client.query(&tables.sql(IS_DUE), &[]).await?.is_empty() {
             return Ok(());
         }
 
         let transaction = client.transaction().await?;
-        let begin = format!(
-            "SET LOCAL lock_timeout = '2s'; SELECT pg_advisory_xact_lock({LOCK}); {FIND_POSTGIS}"
-        );
+        let begin = format!("SET LOCAL lock_timeout = '2s'; SELECT pg_advisory_xact_lock({LOCK})");
         transaction.batch_execute(&begin).await?;
         if would_refresh(&transaction, tables, "geom_z").await? {
             return Ok(());
@@ -456,7 +457,7 @@ async fn create_extension(transaction: &Transaction<'_>) -> Result<(), Fault> {
         ""
     };
 
-    let create = format!("CREATE EXTENSION IF NOT EXISTS postgis {schema}; {FIND_POSTGIS}");
+    let create = format!("CREATE EXTENSION IF NOT EXISTS postgis {schema}; {FIND_POSTGIS_LOCALLY}");
     transaction.batch_execute(&create).await.map_err(|error| {
         let fault = cannot("create the extension postgis", &error);
         Fault::configuration(format!(

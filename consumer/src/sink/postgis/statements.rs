@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::Fault;
-use tokio_postgres::{Client, Statement};
+use geoclaim_common::{Fault, plumbing::TransactionClient};
+use tokio_postgres::{Error, Statement, Transaction};
 
 use super::{
     columns::{self, RefusedChanges},
@@ -11,7 +11,7 @@ use super::{
     loaded, schema, upload,
 };
 use crate::{
-    postgres::{FIND_POSTGIS, fault_of},
+    postgres::fault_of,
     sink::{
         Change,
         attributes::{AttributeColumns, quoted},
@@ -22,25 +22,22 @@ use crate::{
 /// Connection with its prepared statements.
 #[derive(Debug)]
 pub(super) struct PreparedConnection {
-    pub(super) client: Client,
+    pub(super) client: TransactionClient,
     pub(super) prepared: PreparedStatements,
 }
 
 impl PreparedConnection {
     /// Prepares the statements. The tables must exist.
-    pub(super) async fn new(client: Client, tables: &Arc<LayerTables>) -> Result<Self, Fault> {
+    pub(super) async fn new(
+        mut client: TransactionClient,
+        tables: &Arc<LayerTables>,
+    ) -> Result<Self, Fault> {
         let unusable = |error| schema::unusable(tables, &error);
-        client.batch_execute(FIND_POSTGIS).await.map_err(unusable)?;
-        // The server would compile the statements of each large batch anew.
-        client
-            .batch_execute("SET jit = off")
+        let transaction = client.transaction().await.map_err(unusable)?;
+        let prepared = PreparedStatements::prepare(&transaction, tables)
             .await
             .map_err(unusable)?;
-
-        let columns = columns::load(&client, tables).await.map_err(unusable)?;
-        let prepared = PreparedStatements::prepare(&client, tables, columns)
-            .await
-            .map_err(unusable)?;
+        transaction.commit().await.map_err(unusable)?;
         Ok(Self { client, prepared })
     }
 
@@ -54,7 +51,9 @@ impl PreparedConnection {
         let has_changed = !columns.is_same(&self.prepared.columns);
         if has_changed {
             let sql = write_into(tables, &columns, false);
-            self.prepared.write = self.client.prepare(&sql).await.map_err(fault_of)?;
+            let transaction = self.client.transaction().await.map_err(fault_of)?;
+            self.prepared.write = transaction.prepare(&sql).await.map_err(fault_of)?;
+            transaction.commit().await.map_err(fault_of)?;
         }
         self.prepared.columns = columns;
         self.prepared.leaves_gaps = !refused.is_empty();
@@ -253,14 +252,14 @@ const OUTCOME: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, featur
   ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome";
 
 impl PreparedStatements {
-    async fn prepare(
-        client: &Client,
+    pub(super) async fn prepare(
+        transaction: &Transaction<'_>,
         tables: &Arc<LayerTables>,
-        columns: AttributeColumns,
-    ) -> Result<Self, tokio_postgres::Error> {
-        let prepare = |sql| async move { client.prepare(&tables.sql(sql)).await };
+    ) -> Result<Self, Error> {
+        let columns = columns::load(transaction, tables).await?;
+        let prepare = |sql| async move { transaction.prepare(&tables.sql(sql)).await };
         let write = write_into(tables, &columns, false);
-        let record_loaded = loaded::prepare_recording(client, tables).await?;
+        let record_loaded = loaded::prepare_recording(transaction, tables).await?;
         let mut keep = tables.sql(KEEP).to_string();
         // A batch first moves the events of a load to the ledger, so `loaded_at` no longer stands
         // for an entry.
@@ -273,9 +272,9 @@ impl PreparedStatements {
             claim: prepare(CLAIM).await?,
             enter: prepare(ENTER).await?,
             lock: prepare(LOCK).await?,
-            keep: client.prepare(&keep).await?,
+            keep: transaction.prepare(&keep).await?,
             remove: prepare(REMOVE).await?,
-            write: client.prepare(&write).await?,
+            write: transaction.prepare(&write).await?,
             mark: prepare(MARK).await?,
             areas: prepare(AREAS).await?,
             outcome: prepare(OUTCOME).await?,
@@ -283,7 +282,7 @@ impl PreparedStatements {
             hold: prepare(HOLD).await?,
             marks: prepare(MARKS).await?,
             datasets: prepare(DATASETS).await?,
-            fence: Fence::prepare(client, tables).await?,
+            fence: Fence::prepare(transaction, tables).await?,
             tables: Arc::clone(tables),
             columns,
             leaves_gaps: false,

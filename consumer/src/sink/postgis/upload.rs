@@ -7,10 +7,10 @@ use std::pin::pin;
 
 use tokio_postgres::{Error, Transaction, binary_copy::BinaryCopyInWriter, types::Type};
 
-/// Table of the pieces. It exists once per connection, and is empty outside of transactions. A
-/// transaction that compares and then writes fills it twice.
+/// Table of the pieces. It ends with its transaction. A transaction that compares and then writes
+/// fills it twice.
 const TABLE: &str = "CREATE TEMPORARY TABLE IF NOT EXISTS geoclaim_pieces
-  (feature_id text NOT NULL, number integer NOT NULL, piece bytea NOT NULL) ON COMMIT DELETE ROWS;
+  (feature_id text NOT NULL, number integer NOT NULL, piece bytea NOT NULL) ON COMMIT DROP;
   DELETE FROM pg_temp.geoclaim_pieces";
 
 /// Expression for the geometry of a row that was sent in pieces.

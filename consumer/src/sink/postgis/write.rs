@@ -12,8 +12,10 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use geoclaim_common::{Fault, Timestamp, order::FeatureHistory, stream::LogPosition};
-use tokio_postgres::{Client, Error, Row, Statement, Transaction, types::ToSql};
+use geoclaim_common::{
+    Fault, Timestamp, order::FeatureHistory, plumbing::TransactionClient, stream::LogPosition,
+};
+use tokio_postgres::{Error, Row, Statement, Transaction, types::ToSql};
 
 use super::{
     bulk, columns, compare,
@@ -57,7 +59,7 @@ impl From<Fault> for WriteError {
 /// # Errors
 /// Nothing was applied. If the connection ends before the response to COMMIT, the outcome is unknown.
 pub(super) async fn apply(
-    client: &mut Client,
+    client: &mut TransactionClient,
     prepared: &PreparedStatements,
     settings: &BatchSettings<'_>,
     batch: &[Change],
@@ -364,7 +366,7 @@ fn digest_in(row: &Row, column: usize) -> Result<Option<AreaSetDigest>, Error> {
 /// Returns for each event whether the ledger or the last change has it, and its body would change
 /// nothing.
 pub(super) async fn has_applied(
-    PreparedConnection { client, prepared }: &PreparedConnection,
+    PreparedConnection { client, prepared }: &mut PreparedConnection,
     consumer: &str,
     binding: Option<Binding>,
     events: &[MatchedEnvelope],
@@ -374,10 +376,11 @@ pub(super) async fn has_applied(
         .map(|event| (&*event.envelope.event_id, &*event.envelope.feature_id))
         .unzip();
     let parameters: [&(dyn ToSql + Sync); 3] = [&consumer, &event_ids, &feature_ids];
-    let (rows, foreign) = futures_util::try_join!(
-        client.query(&prepared.recorded, &parameters),
-        owners::foreign_entries(client, prepared, consumer, binding, &feature_ids)
-    )?;
+    let transaction = client.transaction().await?;
+    let recorded = transaction.query(&prepared.recorded, &parameters);
+    let foreign = owners::foreign_entries(&transaction, prepared, consumer, binding, &feature_ids);
+    let (rows, foreign) = pipelined!(recorded, foreign)?;
+    transaction.commit().await?;
 
     events
         .iter()

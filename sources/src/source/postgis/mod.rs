@@ -12,6 +12,7 @@ mod schema;
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
+    plumbing::unshared,
     postgres::{Database, fault_of},
     schema::SchemaColumn,
     values::{Cell, Column},
@@ -391,7 +392,7 @@ impl DatabaseRows {
             .query
             .statement(self.is_transformed, straightens_curves);
         // The statement has no parameters, but the empty list needs a type.
-        let rows = client.query_raw(&statement, [0_i32; 0]).await;
+        let rows = client.query_raw(&unshared(&statement), [0_i32; 0]).await;
         let mut rows = pin!(rows.map_err(read_error)?);
         while let Some(row) = rows.try_next().await.map_err(read_error)? {
             let cells = self.query.cells(&row, writer).map_err(read_error)?;

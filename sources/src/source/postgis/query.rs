@@ -2,6 +2,7 @@
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
+    plumbing::unshared,
     postgres::fault_of,
     schema::{ColumnType, Schema, SchemaColumn},
     values::{self, Cell},
@@ -134,7 +135,7 @@ impl TableQuery {
         needs_geometry: bool,
     ) -> Result<Self, Fault> {
         // Alone first, so that it is known to be one whole statement.
-        let statement = client.prepare(&sql).await.map_err(query_error)?;
+        let statement = client.prepare(&unshared(&sql)).await.map_err(query_error)?;
         let columns = statement.columns();
         let geometry = columns.iter().position(|column| {
             is_spatial(column.type_())
@@ -202,7 +203,10 @@ impl TableQuery {
             "{} LIMIT 0",
             self.statement(is_transformed, straightens_curves)
         );
-        client.query(&trial, &[]).await.map_err(query_error)?;
+        client
+            .query(&unshared(&trial), &[])
+            .await
+            .map_err(query_error)?;
 
         // This comes last, because its error ends the transaction.
         let unfiltered = format!("{}; {trial}", super::WITHOUT_POLICIES);
@@ -303,7 +307,10 @@ impl TableQuery {
 
     /// Returns whether the query still has the columns that it was described with.
     pub(super) async fn is_current(&self, client: &Client) -> Result<bool, Fault> {
-        let statement = client.prepare(&self.sql).await.map_err(query_error)?;
+        let statement = client
+            .prepare(&unshared(&self.sql))
+            .await
+            .map_err(query_error)?;
         Ok(result_columns_of(statement.columns()) == self.result_columns)
     }
 
@@ -414,7 +421,7 @@ impl TableQuery {
             );
             results = Some(
                 client
-                    .query_one(&statement, &[])
+                    .query_one(&unshared(&statement), &[])
                     .await
                     .map_err(query_error)?,
             );
