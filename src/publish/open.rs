@@ -100,6 +100,7 @@ impl PublishJob {
                     "the topic keeps no state, so copies ignore a deleted row that returns with its old event id; publish without event ids, or give the topic a state"
                 );
             }
+            geoclaim_common::plumbing::warn_of_unusable_spool(&settings.spool);
             let progress = StateProgress::default().in_spool(&settings.spool);
             let gate = (uses_state && has_sources)
                 .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));

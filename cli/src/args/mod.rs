@@ -141,7 +141,7 @@ impl InlineLimitArgs {
 #[group(skip)]
 pub(crate) struct SpoolArgs {
     /// Directory for temporary files, which hold large bodies and data being sorted [default:
-    /// TMPDIR, or /var/tmp]
+    /// TMPDIR, or /var/tmp, or /tmp]
     #[arg(long, value_name = "DIR", env = "GEOCLAIM_SPOOL")]
     spool: Option<PathBuf>,
 }

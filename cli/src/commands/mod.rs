@@ -108,7 +108,7 @@ pub(crate) enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Find the releases, records, snapshots and bodies that nothing needs, and with --delete, delete them
     #[command(after_help = examples::SWEEP, mut_arg("topic", |topic| topic.visible_alias("dataset")), mut_arg("spool", |spool| {
-        spool.help("Directory for temporary files, which need 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp]")
+        spool.help("Directory for temporary files, which need 57 bytes per body and 17 per reference [default: TMPDIR, or /var/tmp, or /tmp]")
     }))]
     #[command(
         override_usage = "geoclaim sweep [OPTIONS] [URL]",

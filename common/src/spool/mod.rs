@@ -21,7 +21,7 @@ use bytes::Bytes;
 use memmap2::{Mmap, MmapOptions};
 use serde::{Deserialize, Serialize};
 
-use crate::{Fault, limits};
+use crate::{Fault, Setting, limits};
 
 pub use buffer::SpoolBuffer;
 
@@ -30,7 +30,7 @@ pub use buffer::SpoolBuffer;
 #[serde(default)]
 pub struct Spool {
     /// Directory of the files. It must be on a disk, because files in a memory file system save no
-    /// memory. Default: `TMPDIR`, or else `/var/tmp`; on Windows, `TMP`.
+    /// memory. Default: `TMPDIR`, or else `/var/tmp` if that is writable, or else `/tmp`; on Windows, `TMP`.
     pub directory: PathBuf,
     /// Minimum length of a body that is kept in a file, in bytes. Default: 64 MiB.
     pub from_bytes: u64,
@@ -84,13 +84,11 @@ impl Spool {
 }
 
 fn naming_directory(directory: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(
-        error.kind(),
-        format!(
-            "cannot keep large bodies in directory {}: {error}",
-            directory.display()
-        ),
-    )
+    let text = format!(
+        "cannot keep large bodies in directory {}: {error}; hint: name a writable directory on a disk with room",
+        directory.display()
+    );
+    io::Error::new(error.kind(), Setting::SpoolDirectory.after(text))
 }
 
 /// Temporary file to which bytes are appended.

@@ -179,6 +179,21 @@ impl ClientText {
         self.says(&["<Code>KMS"]) || message.contains("kms:") || message.contains(" KMS")
     }
 
+    /// Returns whether the server refuses an upload without a checksum.
+    pub(super) fn wants_checksum(&self) -> bool {
+        let message = element(&self.whole, "Message").unwrap_or_default();
+        self.says(&["<Code>MissingContentMD5<"]) || message.contains("Object Lock")
+    }
+
+    /// Returns whether a policy explicitly denies an upload.
+    pub(super) fn is_write_denied_by_policy(&self) -> bool {
+        let message = element(&self.whole, "Message").unwrap_or_default();
+        message.contains("explicit deny")
+            && self
+                .request()
+                .is_some_and(|request| request.starts_with("PUT") || request.starts_with("POST"))
+    }
+
     /// Returns the explanation if the client has found no credentials.
     pub(super) fn lack_of_credentials(&self) -> Option<&'static str> {
         let (_, explanation) = METADATA_URLS

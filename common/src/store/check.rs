@@ -9,7 +9,7 @@ use object_store::{
 
 use super::{
     Store,
-    cause::{StoreCause, StoreFailure},
+    cause::{ClientText, StoreCause, StoreFailure},
     fault_of,
     layout::{BODIES, SELF_TESTS},
     outlast_busy,
@@ -189,7 +189,10 @@ fn write_fault(error: &Error) -> Fault {
 fn refused(action: &str, permission: &str, error: &Error) -> Fault {
     let fault = fault_of(error);
     let advice = match error {
-        Error::PermissionDenied { .. } if StoreCause::of(error) == StoreCause::Denied => {
+        Error::PermissionDenied { .. }
+            if StoreCause::of(error) == StoreCause::Denied
+                && !ClientText::of(error).is_write_denied_by_policy() =>
+        {
             format!("; hint: grant {permission} for all objects of the store")
         }
         _ => String::new(),

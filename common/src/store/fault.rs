@@ -41,7 +41,9 @@ fn kind_of(error: &Error, text: &ClientText) -> FaultKind {
         Error::Generic { .. } if text.says(&["403 Forbidden"]) && !can_pass => {
             FaultKind::Configuration
         }
-        Error::Generic { .. } if text.says(&WRONG_SETTINGS) || text.says(&WRONG_REGION) => {
+        Error::Generic { .. }
+            if text.says(&WRONG_SETTINGS) || text.says(&WRONG_REGION) || text.wants_checksum() =>
+        {
             FaultKind::Configuration
         }
         // `Error` can get new variants. Retry on unknown errors, and never treat them as a missing
@@ -218,6 +220,21 @@ pub(crate) fn explained(error: &ClientText) -> String {
             "{NO_KEY} for {request}{in_brackets}; hint: grant kms:Decrypt, and for writing also kms:GenerateDataKey"
         );
     }
+    if error.wants_checksum() {
+        return format!(
+            "the bucket demands a checksum for {request}, as with Object Lock{in_brackets}; hint: set AWS_CHECKSUM_ALGORITHM=sha256"
+        );
+    }
+    if error.is_write_denied_by_policy() {
+        return format!(
+            "a policy forbids {request}{in_brackets}; hint: if it demands SSE-KMS, set AWS_SERVER_SIDE_ENCRYPTION=aws:kms and AWS_SSE_KMS_KEY_ID"
+        );
+    }
+    if let Some(status @ (500 | 502..=504)) = error.status() {
+        return format!(
+            "cannot complete {request}: the server answers with the status {status}{in_brackets}; hint: try again, and check the server if that lasts"
+        );
+    }
     if error.says(&WRONG_REGION) {
         return format!("the bucket is in another region{in_brackets}; hint: set AWS_REGION to it");
     }
@@ -372,6 +389,32 @@ mod tests {
             fault.detail,
             "Generic S3 error: GET http://h/k?… - 400: Odd: Is it 'x'?"
         );
+    }
+
+    #[test]
+    fn a_bucket_with_object_lock_is_a_setting_with_its_variable() {
+        let fault = fault_for_text(
+            "Error performing PUT http://h/b/k in 2ms - 400 Bad Request: <Code>InvalidRequest</Code><Message>Content-MD5 OR \
+             x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters</Message>",
+        );
+        assert_eq!(fault.kind, FaultKind::Configuration);
+        assert!(
+            fault.detail.contains("AWS_CHECKSUM_ALGORITHM=sha256"),
+            "{fault}"
+        );
+    }
+
+    #[test]
+    fn only_a_write_that_a_policy_denies_gets_the_variables_of_encryption() {
+        let detail_for = |method: &str| {
+            let text = format!(
+                "Error performing {method} http://h/b/k in 2ms - 403 Forbidden: <Code>AccessDenied</Code>\
+                 <Message>not authorized with an explicit deny in a resource-based policy</Message>"
+            );
+            fault_for_text(&text).detail
+        };
+        assert!(detail_for("PUT").contains("AWS_SERVER_SIDE_ENCRYPTION"));
+        assert!(detail_for("GET").starts_with(DENIED));
     }
 
     #[test]

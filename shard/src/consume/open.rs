@@ -82,6 +82,9 @@ impl ConsumeJob {
         #[cfg(feature = "http")]
         self.open_service()?;
         self.check()?;
+        if !self.has_end() {
+            geoclaim_common::plumbing::warn_of_unusable_spool(&self.settings.spool);
+        }
         if let Some(handler) = self.handler.clone() {
             self.sink = Some(Arc::new(HandlerSink {
                 handler,
