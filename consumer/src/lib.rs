@@ -81,6 +81,9 @@ pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
 #[doc(hidden)]
+#[allow(deprecated)]
+pub use engine::call_once;
+#[doc(hidden)]
 pub use engine::{
     Admission, OrderingFilter, OrderingFilter as Referee, RemovalGuard, RowFaults, RowPurpose,
     StateRow, SubmittedRecord,

@@ -18,7 +18,7 @@
 //!
 //! A step that would lose something of the user fails, and with it the transaction.
 //!
-//! This crate is plumbing of the crate `geoclaim`, and can change in any version.
+//! This crate is plumbing of the crate `geoclaim`. Its released items stay all the same.
 
 // Both databases share the steps, and not every database is compiled in.
 #![cfg_attr(

@@ -66,6 +66,8 @@ use crate::{
     resolve::{BodyBudgets, BodyCache},
     sink::Sink,
 };
+#[allow(deprecated)]
+pub use calls::call_once;
 pub use ordering::{Admission, OrderingFilter, SubmittedRecord};
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;

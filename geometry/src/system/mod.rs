@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 #[doc(hidden)]
-pub use antimeridian::cut_at_antimeridian;
+#[allow(deprecated)]
+pub use antimeridian::{cut_at_antimeridian, cut_long_edges};
 pub use conversion::Conversion;
 #[doc(hidden)]
 pub use registry::epsg_of_esri;
