@@ -21,6 +21,7 @@ spec:
     spec:
       # A consumer stops within 30 seconds. A sink http://… can add twice its sink-timeout, by default a minute.
       terminationGracePeriodSeconds: 100
+      serviceAccountName: geoclaim
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

@@ -11,6 +11,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      serviceAccountName: geoclaim
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true

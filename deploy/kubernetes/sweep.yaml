@@ -14,6 +14,7 @@ spec:
       template:
         spec:
           restartPolicy: Never
+          serviceAccountName: geoclaim
           automountServiceAccountToken: false
           securityContext:
             runAsNonRoot: true
