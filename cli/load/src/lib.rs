@@ -12,11 +12,13 @@
 //! ```
 //!
 //! The consumers are separate processes, with the usual options. The test only reads their ledger.
+//! Of groups without a ledger, it follows the committed offsets.
 
 mod ahead;
 mod check;
 mod deletions;
 mod fleet;
+mod groups;
 mod latency;
 mod plot;
 mod recording;
@@ -34,3 +36,13 @@ pub use plot::plot;
 pub use report::LoadReport;
 pub use run::{LoadSettings, LoadTarget, LoadTest};
 pub use sent::LoadProgress;
+
+/// Items for the program. They promise nothing.
+#[doc(hidden)]
+pub mod plumbing {
+    pub use crate::{
+        groups::{FollowedGroup, GroupResult, GroupTestReport, PositionReader, test_groups},
+        plot::plot_lags,
+        run::LoadPublisher,
+    };
+}

@@ -1,14 +1,17 @@
-//! Draws a load test as an SVG image: events per second, and latencies on a logarithmic scale.
+//! Draws a load test as an SVG image: events per second and latencies, or the lag of each group.
 
 use std::fmt::Write as _;
 
-use crate::SecondOfRun;
+use crate::{SecondOfRun, groups::GroupResult};
 
-/// Size of the image, in pixels.
+/// Width of the image, in pixels.
 const WIDTH: f64 = 960.0;
-const HEIGHT: f64 = 520.0;
 
-/// Left and right edge of both panels.
+/// Top of the first panel, and the distance to that of the next.
+const TOP: f64 = 40.0;
+const PANEL_HEIGHT: f64 = 250.0;
+
+/// Left and right edge of all panels.
 const LEFT: f64 = 70.0;
 const RIGHT: f64 = WIDTH - 20.0;
 
@@ -24,18 +27,34 @@ type PlotLine<'a> = (&'a str, &'a str, Vec<Option<f64>>);
 
 /// Returns the SVG image of a test.
 pub fn plot(seconds: &[SecondOfRun]) -> String {
-    let mut svg = format!(
-        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" role="img"><style>{STYLE}</style>"#
-    );
-    rate_panel(&mut svg, seconds);
-    latency_panel(&mut svg, seconds);
-    let _ = write!(
-        svg,
-        r#"<text x="{LEFT}" y="{y}">0 s</text><text x="{RIGHT}" y="{y}" text-anchor="end">{} s</text></svg>"#,
-        seconds.len(),
-        y = HEIGHT - 10.0
-    );
-    svg
+    let mut panels = String::new();
+    rate_panel(&mut panels, seconds);
+    latency_panel(&mut panels, seconds);
+    image(&panels, 2, seconds.len())
+}
+
+/// Returns an SVG image with the lag of each group.
+pub fn plot_lags(groups: &[GroupResult]) -> String {
+    let seconds = groups.iter().map(|group| group.lags.len()).max();
+    let seconds = seconds.unwrap_or(0);
+
+    let mut panels = String::new();
+    for (index, group) in groups.iter().enumerate() {
+        let lags = (0..seconds).map(|second| Some((*group.lags.get(second)?)? as f64));
+        let name = group.group.replace('&', "&amp;").replace('<', "&lt;");
+        let top = TOP + index as f64 * PANEL_HEIGHT;
+        count_panel(&mut panels, "Lag", top, &[("c", &name, lags.collect())]);
+    }
+    image(&panels, groups.len(), seconds)
+}
+
+/// Puts a number of panels into an image, above the axis of time.
+fn image(panels: &str, count: usize, seconds: usize) -> String {
+    let height = count as f64 * PANEL_HEIGHT + 20.0;
+    format!(
+        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" role="img"><style>{STYLE}</style>{panels}<text x="{LEFT}" y="{y}">0 s</text><text x="{RIGHT}" y="{y}" text-anchor="end">{seconds} s</text></svg>"#,
+        y = height - 10.0
+    )
 }
 
 fn rate_panel(svg: &mut String, seconds: &[SecondOfRun]) {
@@ -49,8 +68,12 @@ fn rate_panel(svg: &mut String, seconds: &[SecondOfRun]) {
         ("a", "acknowledged", values(|second| second.acknowledged)),
         ("b", "applied", values(|second| second.applied)),
     ];
+    count_panel(svg, "Events per second", TOP, &rates);
+}
 
-    let highest = rates
+/// Draws a panel with a linear scale from 0.
+fn count_panel(svg: &mut String, title: &str, top: f64, lines: &[PlotLine<'_>]) {
+    let highest = lines
         .iter()
         .flat_map(|(_, _, values)| values.iter().flatten())
         .copied()
@@ -61,9 +84,7 @@ fn rate_panel(svg: &mut String, seconds: &[SecondOfRun]) {
         .map(|tick| (tick / (4.0 * step), tick.to_string()))
         .collect();
 
-    panel(svg, "Events per second", 40.0, &ticks, &rates, |value| {
-        value / (4.0 * step)
-    });
+    panel(svg, title, top, &ticks, lines, |value| value / (4.0 * step));
 }
 
 fn latency_panel(svg: &mut String, seconds: &[SecondOfRun]) {
@@ -91,7 +112,7 @@ fn latency_panel(svg: &mut String, seconds: &[SecondOfRun]) {
     panel(
         svg,
         "Latency until the sink has recorded an event",
-        290.0,
+        TOP + PANEL_HEIGHT,
         &ticks,
         &latencies,
         |value| value.max(1.0).log10() / 6.0,

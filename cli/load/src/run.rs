@@ -34,7 +34,7 @@ use crate::{
     recording::RecordingWriter,
     report::LoadReport,
     sent::{EventTables, ExpectedState, LoadProgress, PlannedEvent, SentEvents},
-    synthetic::{EventKind, EventMix, EventStream},
+    synthetic::{EventKind, EventMix, EventStream, FixedProperties},
 };
 
 /// Interval at which a waiting test checks whether it can continue.
@@ -73,12 +73,9 @@ pub struct LoadTarget {
 /// Load test that publishes events and reads the ledger of a sink.
 #[derive(Debug)]
 pub struct LoadTest {
-    settings: LoadSettings,
-    order: EventOrder,
+    publisher: LoadPublisher,
     target: LoadTarget,
     checked: Vec<CheckedSink>,
-    regions: Option<Arc<AreaSet>>,
-    events: Arc<SentEvents>,
     small_latencies: Arc<Mutex<Latencies>>,
 }
 
@@ -87,37 +84,30 @@ impl LoadTest {
     ///
     /// # Errors
     /// [`geoclaim_common::FaultKind::Configuration`] if the mix or the rate is impossible.
-    pub fn new(settings: LoadSettings, mut target: LoadTarget) -> Result<Self, Fault> {
-        settings.mix.validate()?;
-        if settings
-            .rate
-            .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
-        {
-            return Err(Fault::configuration(
-                "cannot start the load test: the rate is not above 0; hint: raise it",
-            ));
-        }
+    pub fn new(settings: LoadSettings, target: LoadTarget) -> Result<Self, Fault> {
+        let publisher = LoadPublisher::new(settings, EventOrder::default(), None)?;
+        Ok(publisher.into_test(target))
+    }
 
+    fn of(publisher: LoadPublisher, mut target: LoadTarget) -> Self {
         let checked = target.check.take().map(|(features, writes)| {
             let consumer = target.consumer.clone();
             let copies = vec![CheckedCopy { consumer, features }];
             CheckedSink { writes, copies }
         });
-        Ok(Self {
-            settings,
-            order: EventOrder::default(),
+        Self {
+            publisher,
             target,
             checked: checked.into_iter().collect(),
-            regions: None,
-            events: Arc::default(),
             small_latencies: Arc::default(),
-        })
+        }
     }
 
     /// Sets the order in which the publisher sends the events. Default: [`EventOrder::Input`].
     #[must_use]
-    pub fn order(self, order: EventOrder) -> Self {
-        Self { order, ..self }
+    pub fn order(mut self, order: EventOrder) -> Self {
+        self.publisher.order = order;
+        self
     }
 
     /// Adds a sink to the check. Several copies need [`Self::check_regions`].
@@ -129,13 +119,13 @@ impl LoadTest {
     /// Says whether a router is in front of the consumers. It passes no late event on.
     #[doc(hidden)]
     pub fn set_router(&self, has_router: bool) {
-        self.events.tables().has_router = has_router;
+        self.publisher.events.tables().has_router = has_router;
     }
 
     /// Lets the check judge each copy by its own area, whose id is the name of its consumer.
     #[doc(hidden)]
     pub fn check_regions(&mut self, regions: AreaSet) {
-        self.regions = Some(Arc::new(regions));
+        self.publisher.regions = Some(Arc::new(regions));
     }
 
     /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
@@ -146,8 +136,7 @@ impl LoadTest {
 
     /// Returns a function that reads the progress while the test runs.
     pub fn progress(&self) -> impl Fn() -> LoadProgress + Send + use<> {
-        let events = Arc::clone(&self.events);
-        move || events.tables().progress
+        self.publisher.progress()
     }
 
     /// Publishes events for the set duration or until `shutdown` completes, waits until the sink
@@ -200,11 +189,17 @@ impl LoadTest {
     ) -> Result<LoadReport, Fault> {
         let consumer = &self.target.consumer;
         let ledger = &self.target.ledger;
-        let mut following = pin!(follow(ledger.as_ref(), consumer, Arc::clone(&self.events)));
+        let mut following = pin!(follow(
+            ledger.as_ref(),
+            consumer,
+            Arc::clone(&self.publisher.events)
+        ));
         let mut report = LoadReport::default();
         let started = SystemClock.now();
 
-        let publishing = self.publish(store, topic, started, shutdown, &mut report);
+        let publishing = self
+            .publisher
+            .publish(store, topic, started, shutdown, &mut report);
         tokio::select! {
             published = publishing => published?,
             fault = &mut following => return Err(fault),
@@ -214,17 +209,115 @@ impl LoadTest {
             fault = &mut following => return Err(fault),
         }
 
-        let tables = std::mem::take(&mut *self.events.tables());
+        let tables = std::mem::take(&mut *self.publisher.events.tables());
         self.summarize(&tables, started, &mut report);
         drained.await?;
         if !self.checked.is_empty() {
-            let fleet = self.regions.is_some().then_some(ledger.as_ref());
-            report.set_differences(check(&tables, &self.settings.run, &self.checked, fleet).await?);
+            let fleet = self.publisher.regions.is_some().then_some(ledger.as_ref());
+            report.set_differences(
+                check(&tables, &self.publisher.settings.run, &self.checked, fleet).await?,
+            );
         }
         Ok(report)
     }
 
-    async fn publish(
+    /// Waits until the sink has recorded all events, or records no more.
+    async fn settle(&self) {
+        let mut waiting = Stopwatch::start();
+        let mut before = 0;
+        loop {
+            let LoadProgress {
+                applied, awaited, ..
+            } = self.publisher.events.tables().progress;
+            if awaited == 0 || waiting.elapsed() > self.publisher.settings.patience {
+                return;
+            }
+            if applied > before {
+                waiting = Stopwatch::start();
+                before = applied;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn summarize(&self, tables: &EventTables, started: Timestamp, report: &mut LoadReport) {
+        let acknowledged = tables.sent.values().filter(|event| event.is_acknowledged);
+        let expected = acknowledged.clone().filter(|event| event.is_expected());
+        let recorded = expected.clone().filter(|event| event.recorded.is_some());
+        let (latencies, seconds) = summarize(tables, started);
+        let last = recorded.clone().filter_map(|event| event.recorded).max();
+        let consume_seconds = last.map_or(0.0, |last| last.since(started).as_secs_f64());
+        let stored_bytes: u64 = recorded.clone().map(|event| event.planned.bytes).sum();
+
+        report.run.clone_from(&self.publisher.settings.run);
+        report.sent = tables.sent.len() as u64;
+        report.acknowledged = acknowledged.count() as u64;
+        report.expected = expected.count() as u64;
+        report.applied = recorded.count() as u64;
+        report.lost = report.expected - report.applied;
+        report.consume_seconds = consume_seconds;
+        if consume_seconds > 0.0 {
+            report.consume_events_per_second = report.acknowledged as f64 / consume_seconds;
+            report.consume_megabytes_per_second = stored_bytes as f64 / 1e6 / consume_seconds;
+        }
+        report.set_latencies(&latencies);
+        *self.small_latencies.lock() = of_small_events(tables);
+        report.seconds = seconds;
+    }
+}
+
+/// Publisher of the synthetic events of a test.
+#[derive(Debug)]
+pub struct LoadPublisher {
+    pub(crate) settings: LoadSettings,
+    order: EventOrder,
+    properties: FixedProperties,
+    regions: Option<Arc<AreaSet>>,
+    events: Arc<SentEvents>,
+}
+
+impl LoadPublisher {
+    /// Creates a publisher. Each feature also gets the members of `properties`, a JSON object.
+    ///
+    /// # Errors
+    /// [`geoclaim_common::FaultKind::Configuration`] if the mix, the rate or the properties are
+    /// impossible.
+    pub fn new(
+        settings: LoadSettings,
+        order: EventOrder,
+        properties: Option<&str>,
+    ) -> Result<Self, Fault> {
+        settings.mix.validate()?;
+        if settings
+            .rate
+            .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
+        {
+            return Err(Fault::configuration(
+                "cannot start the load test: the rate is not above 0; hint: raise it",
+            ));
+        }
+
+        Ok(Self {
+            settings,
+            order,
+            properties: properties.unwrap_or("{}").parse()?,
+            regions: None,
+            events: Arc::default(),
+        })
+    }
+
+    /// Returns the test that reads the ledger of `target`.
+    pub fn into_test(self, target: LoadTarget) -> LoadTest {
+        LoadTest::of(self, target)
+    }
+
+    /// Returns a function that reads the progress while the test runs.
+    pub fn progress(&self) -> impl Fn() -> LoadProgress + Send + use<> {
+        let events = Arc::clone(&self.events);
+        move || events.tables().progress
+    }
+
+    pub(crate) async fn publish(
         &self,
         store: Store,
         topic: Arc<dyn EnvelopeWriter>,
@@ -255,7 +348,8 @@ impl LoadTest {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let source = PacedEvents {
             stream: ahead(
-                EventStream::new(mix.clone(), run, Arc::clone(areas)),
+                EventStream::new(mix.clone(), run, Arc::clone(areas))
+                    .properties(self.properties.clone()),
                 self.regions.clone(),
             ),
             settings: self.settings.clone(),
@@ -287,50 +381,6 @@ impl LoadTest {
         report.publish_megabytes_per_second =
             published.bytes_read as f64 / 1e6 / report.publish_seconds;
         Ok(())
-    }
-
-    /// Waits until the sink has recorded all events, or records no more.
-    async fn settle(&self) {
-        let mut waiting = Stopwatch::start();
-        let mut before = 0;
-        loop {
-            let LoadProgress {
-                applied, awaited, ..
-            } = self.events.tables().progress;
-            if awaited == 0 || waiting.elapsed() > self.settings.patience {
-                return;
-            }
-            if applied > before {
-                waiting = Stopwatch::start();
-                before = applied;
-            }
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
-    }
-
-    fn summarize(&self, tables: &EventTables, started: Timestamp, report: &mut LoadReport) {
-        let acknowledged = tables.sent.values().filter(|event| event.is_acknowledged);
-        let expected = acknowledged.clone().filter(|event| event.is_expected());
-        let recorded = expected.clone().filter(|event| event.recorded.is_some());
-        let (latencies, seconds) = summarize(tables, started);
-        let last = recorded.clone().filter_map(|event| event.recorded).max();
-        let consume_seconds = last.map_or(0.0, |last| last.since(started).as_secs_f64());
-        let stored_bytes: u64 = recorded.clone().map(|event| event.planned.bytes).sum();
-
-        report.run.clone_from(&self.settings.run);
-        report.sent = tables.sent.len() as u64;
-        report.acknowledged = acknowledged.count() as u64;
-        report.expected = expected.count() as u64;
-        report.applied = recorded.count() as u64;
-        report.lost = report.expected - report.applied;
-        report.consume_seconds = consume_seconds;
-        if consume_seconds > 0.0 {
-            report.consume_events_per_second = report.acknowledged as f64 / consume_seconds;
-            report.consume_megabytes_per_second = stored_bytes as f64 / 1e6 / consume_seconds;
-        }
-        report.set_latencies(&latencies);
-        *self.small_latencies.lock() = of_small_events(tables);
-        report.seconds = seconds;
     }
 }
 

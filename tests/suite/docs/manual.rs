@@ -6,19 +6,19 @@ use geoclaim_tests::{binary, components::workspace};
 
 use crate::support::{Components, site::Site};
 
-fn page(name: &str) -> String {
+pub(super) fn page(name: &str) -> String {
     fs::read_to_string(workspace().join(name)).unwrap()
 }
 
 /// Returns the blocks of a page that are in a language.
-fn blocks(page: &str, language: &str) -> Vec<String> {
+pub(super) fn blocks(page: &str, language: &str) -> Vec<String> {
     let blocks = page.split("```").skip(1).step_by(2);
     let texts = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     texts.map(str::to_owned).collect()
 }
 
 /// Runs commands in a folder with the sample and the program, and returns what they print.
-fn run(commands: &[String], env: &[(String, String)]) -> String {
+pub(super) fn run(commands: &[String], env: &[(String, String)]) -> String {
     let folder = tempfile::tempdir().unwrap();
     symlink(workspace().join("cli"), folder.path().join("cli")).unwrap();
     symlink(binary::path(), folder.path().join("geoclaim")).unwrap();

@@ -3,6 +3,7 @@
 #[cfg(feature = "servers")]
 mod compose;
 mod examples;
+mod load_test;
 mod manual;
 #[cfg(feature = "servers")]
 mod services;

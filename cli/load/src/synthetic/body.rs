@@ -78,11 +78,11 @@ impl Shape {
     }
 }
 
-/// Returns the GeoJSON of a feature.
-pub(super) fn write_feature(id: &str, version: u32, shape: &Shape) -> Vec<u8> {
+/// Returns the GeoJSON of a feature. `fixed` has its further properties, each after a comma.
+pub(super) fn write_feature(id: &str, version: u32, fixed: &str, shape: &Shape) -> Vec<u8> {
     let mut text = Vec::with_capacity(shape.bytes + shape.bytes / 8 + 256);
     text.extend_from_slice(
-        format!(r#"{{"type":"Feature","id":"{id}","properties":{{"version":{version},"islands":{}}},"geometry":{{"type":"MultiPolygon","coordinates":["#, shape.islands())
+        format!(r#"{{"type":"Feature","id":"{id}","properties":{{"version":{version},"islands":{}{fixed}}},"geometry":{{"type":"MultiPolygon","coordinates":["#, shape.islands())
             .as_bytes(),
     );
 
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn a_body_has_about_the_wanted_size() {
         for bytes in [400, 4_000, 300_000, 5_000_000] {
-            let written = write_feature("load-1", 3, &Shape::of_size(bytes, 9)).len();
+            let written = write_feature("load-1", 3, "", &Shape::of_size(bytes, 9)).len();
             assert!(
                 (bytes * 8 / 10..bytes * 12 / 10).contains(&written),
                 "{bytes}: {written}"

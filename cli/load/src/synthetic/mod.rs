@@ -2,6 +2,7 @@
 
 mod body;
 mod places;
+mod properties;
 mod sizes;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use geoclaim_consumer::areas::AreaSet;
 
 use body::{Shape, write_feature};
 use places::Places;
+pub(crate) use properties::FixedProperties;
 pub use sizes::SizeMix;
 
 /// Mix of synthetic events. Shares are from 0 to 1.
@@ -122,6 +124,7 @@ pub enum EventKind {
 pub struct EventStream {
     mix: EventMix,
     prefix: String,
+    properties: FixedProperties,
     places: Places,
     random: fastrand::Rng,
     features: Vec<KnownFeature>,
@@ -150,13 +153,18 @@ impl EventStream {
             features: vec![KnownFeature::default(); mix.features as usize],
             places: Places::new(areas),
             prefix: prefix.to_owned(),
+            properties: FixedProperties::default(),
             mix,
         }
     }
 
+    pub(crate) fn properties(self, properties: FixedProperties) -> Self {
+        Self { properties, ..self }
+    }
+
     fn body(&self, feature: u32, version: u32, shape: &Shape) -> Vec<u8> {
         let id = format!("{}-{feature}", self.prefix);
-        write_feature(&id, version, shape)
+        write_feature(&id, version, &self.properties.0, shape)
     }
 
     /// Draws a new shape and its position.

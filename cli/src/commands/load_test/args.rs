@@ -24,8 +24,8 @@ pub(crate) struct LoadTestArgs {
     /// Order in which the events are sent, as for publish
     #[arg(long, value_name = "ORDER", default_value = "input")]
     pub(super) order: EventOrder,
-    /// Number of consumers to start. With 0, first start your own with the same --aoi, --sink and
-    /// --group
+    /// Number of consumers to start. With 0, first start your own, and name each with --group.
+    /// Without --sink, the test then follows their committed offsets, so they can be any handler
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) consumers: u16,
     /// Split the bounding box of --aoi into this many regions, each with its own consumer, group
@@ -54,17 +54,19 @@ pub(crate) struct LoadTestArgs {
     /// stay in it [default: a temporary GeoPackage]
     #[arg(long)]
     pub(super) sink: Option<SinkUrl>,
-    /// Consumer group, and name of the consumer in the ledger [default: a new name]
+    /// Consumer group, and name of the consumer in the ledger. With --consumers 0 and no --sink,
+    /// repeat it for several groups, also behind a router [default: a new name]
     #[arg(long, value_name = "NAME")]
-    pub(super) group: Option<String>,
+    pub(super) group: Vec<String>,
     /// At the end, compare the sink with what was sent, and name each lost, duplicated or wrong
     /// event. During the test, the table of features has an additional trigger
     #[arg(long)]
     pub(super) check: bool,
-    /// Stop waiting if the sink has recorded no event for this time
+    /// Stop waiting if the sink has recorded no event for this time. With --consumers 0 and no
+    /// --sink, the time in which the groups must catch up after the last event
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "90s")]
     pub(super) patience: Duration,
-    /// Write a plot of rates and latencies to this SVG file
+    /// Write a plot of rates and latencies, or of the lag of your groups, to this SVG file
     #[arg(long, value_name = "FILE")]
     pub(super) plot: Option<PathBuf>,
     /// Number of partitions, if the topic does not exist yet
@@ -132,6 +134,9 @@ pub(super) struct MixArgs {
     /// be read
     #[arg(long, value_name = "PERCENT", default_value = "1")]
     dirty: f64,
+    /// Further properties of each feature, as a JSON object such as '{"risk": 3}'
+    #[arg(long, value_name = "JSON")]
+    pub(super) properties: Option<String>,
     /// Seed of the random numbers. The same seed gives the same events
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
@@ -160,17 +165,41 @@ impl MixArgs {
 }
 
 impl LoadTestArgs {
+    /// Returns whether the test follows the offsets of the user's groups, instead of a ledger.
+    pub(super) fn follows_offsets(&self) -> bool {
+        self.consumers == 0 && self.sink.is_none()
+    }
+
+    /// Writes the image of --plot, if that is given.
+    pub(super) fn write_plot(&self, draw: impl FnOnce() -> String) -> Result<(), Failure> {
+        let Some(file) = &self.plot else {
+            return Ok(());
+        };
+        std::fs::write(file, draw())
+            .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", file.display())))
+    }
+
     /// Checks that the options fit together.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let has_ledger = self.sink.as_ref().is_none_or(SinkUrl::keeps_state);
         if !has_ledger {
             return Err(Failure::misuse(
-                "cannot measure latencies with this sink: it has no ledger; hint: use --sink gpkg:FILE or postgres://…",
+                "cannot measure latencies with this sink: it has no ledger; hint: use --sink gpkg:FILE or postgres://…, or start your consumer, and give --consumers 0 and its --group without --sink",
             ));
         }
-        if self.consumers == 0 && (self.sink.is_none() || self.group.is_none()) {
+        if self.consumers == 0 && self.group.is_empty() {
             return Err(Failure::misuse(
-                "cannot read the ledger of your consumers: their sink or group is unknown; hint: give --sink and --group",
+                "cannot measure your consumers: their group is unknown; hint: give --group",
+            ));
+        }
+        if self.follows_offsets() && self.check {
+            return Err(Failure::misuse(
+                "cannot check your consumers: --check needs a GeoPackage or PostGIS sink; hint: give --sink, or compare your table with the result of export",
+            ));
+        }
+        if !self.follows_offsets() && self.group.len() > 1 {
+            return Err(Failure::misuse(
+                "cannot read the ledger of several groups; hint: give one --group, or --consumers 0 without --sink",
             ));
         }
 

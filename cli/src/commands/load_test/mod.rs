@@ -7,9 +7,13 @@ mod consumers;
 #[cfg(feature = "load-test")]
 mod copies;
 #[cfg(feature = "load-test")]
+mod groups;
+#[cfg(feature = "load-test")]
 mod regions;
 #[cfg(feature = "load-test")]
 mod routing;
+#[cfg(feature = "load-test")]
+mod rows;
 #[cfg(feature = "load-test")]
 mod run;
 

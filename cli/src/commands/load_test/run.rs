@@ -8,7 +8,9 @@ use geoclaim::{
     geometry::extent::MeasureOptions,
     producer::{PublishSettings, identity::new_run},
 };
-use geoclaim_load::{LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot};
+use geoclaim_load::{
+    LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot, plumbing::LoadPublisher,
+};
 use serde::Serialize;
 
 #[cfg(feature = "kafka")]
@@ -17,8 +19,10 @@ use super::{
     LoadTestArgs,
     consumers::{ConsumerUse, Consumers, ProcessUse},
     copies::{self, TestedCopy},
+    groups,
     regions::{self, RegionOutput},
     routing,
+    rows::row,
 };
 use crate::{
     args::areas::read_areas,
@@ -58,7 +62,13 @@ async fn skip_earlier_events(
 
 pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     args.check()?;
-    let areas = Arc::new(AreaSet::new(read_areas(&args.aoi)?));
+    // Short, because each feature id begins with it.
+    let run = format!("load{}", &new_run().replace('-', "")[20..]);
+    let publisher = publisher(&args, &run)?;
+    if args.follows_offsets() {
+        return groups::run(&args, publisher).await;
+    }
+
     let folder = tempfile::Builder::new()
         .prefix("geoclaim-load-")
         .tempdir()
@@ -81,9 +91,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         ));
     }
 
-    // Short, because each feature id begins with it.
-    let run = format!("load{}", &new_run().replace('-', "")[20..]);
-    let mut copies = TestedCopy::all(&args, args.group.as_ref().unwrap_or(&run), folder.path())?;
+    let mut copies = TestedCopy::all(&args, args.group.first().unwrap_or(&run), folder.path())?;
     copies[0].url().check()?;
     let topic = place
         .writer(connection.topic_name(), Some(args.partitions))
@@ -96,7 +104,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     };
 
     #[cfg(feature = "kafka")]
-    if args.group.is_none() && args.regions.is_none() {
+    if args.group.is_empty() && args.regions.is_none() {
         skip_earlier_events(&args, &connection, &copies[0]).await?;
     }
 
@@ -127,7 +135,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         }
     }
 
-    let test = load_test(&args, &run, areas, &copies).await?;
+    let test = load_test(&args, &run, publisher, &copies).await?;
     let small_latencies = test.small_latencies();
     let progress = test.progress();
     let line = ProgressLine::of_work();
@@ -179,10 +187,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
         })
         .collect();
 
-    if let Some(file) = &args.plot {
-        std::fs::write(file, plot(&report.seconds))
-            .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", file.display())))?;
-    }
+    args.write_plot(|| plot(&report.seconds))?;
     for difference in report.differences.iter().take(MAX_SHOWN) {
         output::line(&output::printable(&difference.to_string()));
     }
@@ -205,20 +210,13 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     Ok(status(!is_right))
 }
 
-/// Creates the test, with the ledger of the copies and the checks that the options ask for.
-async fn load_test(
-    args: &LoadTestArgs,
-    run: &str,
-    areas: Arc<AreaSet>,
-    copies: &[TestedCopy],
-) -> Result<LoadTest, Failure> {
-    let ledger = copies::ledger(copies).await?;
+fn publisher(args: &LoadTestArgs, run: &str) -> Result<LoadPublisher, Failure> {
     let settings = LoadSettings {
         run: run.to_owned(),
         rate: args.rate.0,
         duration: args.duration,
         mix: args.mix.mix(),
-        areas,
+        areas: Arc::new(AreaSet::new(read_areas(&args.aoi)?)),
         patience: args.patience,
         publish: PublishSettings {
             measure: MeasureOptions {
@@ -228,13 +226,25 @@ async fn load_test(
             ..PublishSettings::default()
         },
     };
+    let properties = args.mix.properties.as_deref();
+    Ok(LoadPublisher::new(settings, args.order, properties)?)
+}
+
+/// Creates the test, with the ledger of the copies and the checks that the options ask for.
+async fn load_test(
+    args: &LoadTestArgs,
+    run: &str,
+    publisher: LoadPublisher,
+    copies: &[TestedCopy],
+) -> Result<LoadTest, Failure> {
+    let ledger = copies::ledger(copies).await?;
     let target = LoadTarget {
         consumer: copies[0].group.clone(),
         ledger,
         check: None,
     };
 
-    let mut test = LoadTest::new(settings, target)?.order(args.order);
+    let mut test = publisher.into_test(target);
     test.set_router(args.router);
     if args.check {
         for sink in copies::checked(copies, run).await? {
@@ -277,10 +287,6 @@ fn described(progress: LoadProgress) -> String {
     format!("{sent} sent, {acknowledged} acknowledged, {applied} applied, {awaited} in flight")
 }
 
-fn row(name: &str, value: String) {
-    output::line(&format!("{name:<13} {value}"));
-}
-
 fn print(output: &LoadTestOutput) {
     let report = &output.report;
     let sent = format!("{} events in {:.1} s", report.sent, report.publish_seconds);
@@ -297,8 +303,11 @@ fn print(output: &LoadTestOutput) {
         "{} ms median, {} ms p99, {} ms p99.9, {} ms longest",
         report.p50_ms, report.p99_ms, report.p999_ms, report.max_ms
     );
-    row("latency", latency);
-    row("small events", format!("{} ms p99", output.small_p99_ms));
+    // Without a recorded event, nothing was measured.
+    if report.applied > 0 {
+        row("latency", latency);
+        row("small events", format!("{} ms p99", output.small_p99_ms));
+    }
     let publish = format!(
         "{:.0} events/s, {:.1} MB/s",
         report.publish_events_per_second, report.publish_megabytes_per_second
@@ -308,7 +317,9 @@ fn print(output: &LoadTestOutput) {
         "{:.0} events/s, {:.1} MB/s stored",
         report.consume_events_per_second, report.consume_megabytes_per_second
     );
-    row("consume", consume);
+    if report.applied > 0 {
+        row("consume", consume);
+    }
 
     if let Some(consumers) = &output.consumers {
         let fetched = output::bytes(consumers.bytes_fetched);
