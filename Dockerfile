@@ -1,5 +1,3 @@
-# syntax=docker/dockerfile:1
-
 FROM rust:1.95-bookworm AS build
 # librdkafka, SQLite and zstd are built from source. OpenSSL is that of Debian.
 RUN apt-get update \

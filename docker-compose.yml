@@ -197,7 +197,8 @@ services:
   # refuses ends the container, so `docker compose ps` shows it as restarting.
   sweep:
     <<: *geoclaim
-    entrypoint: ["tini", "-g", "--", "/bin/sh", "-ec"]
+    # A stop ends the shell with 143, which is no failure.
+    entrypoint: ["tini", "-g", "-e", "143", "--", "/bin/sh", "-ec"]
     command: ["while :; do geoclaim sweep --delete; sleep 1d; done"]
     restart: unless-stopped
 

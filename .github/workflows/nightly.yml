@@ -42,7 +42,15 @@ jobs:
         uses: actions/upload-artifact@v6
         with: { name: fuzz-crashes, path: target/fuzz/runs/*/crashes }
 
-  # Needs Docker, so it runs outside a container.
+  # These two jobs need Docker, so they run outside a container.
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - run: tests/long/compose
+
   redpanda:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -20,8 +20,8 @@ AREA = (5, 45, 11, 48)
 Feature = dict[str, Any]
 
 
-def make_circle(name: str, longitude: float, latitude: float) -> Feature:
-    angles = (math.tau * it / VERTICES for it in range(VERTICES))
+def make_circle(name: str, longitude: float, latitude: float, vertices: int = VERTICES) -> Feature:
+    angles = (math.tau * it / vertices for it in range(vertices))
     ring = [[longitude + math.cos(it), latitude + math.sin(it)] for it in angles]
     geometry = {"type": "Polygon", "coordinates": [[*ring, ring[0]]]}
     return {"type": "Feature", "id": name, "properties": {"name": name}, "geometry": geometry}
