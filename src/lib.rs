@@ -168,6 +168,8 @@ mod read;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod status;
 
+#[cfg(all(feature = "postgis", any(feature = "kafka", feature = "gpkg")))]
+pub use publish::{Followed, TableFollower};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
     base::{

@@ -89,6 +89,14 @@ groups:
           summary: "Publisher {{ $labels.instance }} could not publish {{ $value | humanize }} events"
           runbook_url: docs/guides/monitoring.md#geoclaimpublishfailed
 
+      - alert: GeoclaimFollowerBehind
+        # A follower that waits for its turn has no rounds, and a job that has ended shows 0.
+        expr: min by (job, topic) (geoclaim_follower_round_age_seconds > 0) > 300
+        labels: { severity: critical }
+        annotations:
+          summary: "No follower of the topic {{ $labels.topic }} has completed a round for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guides/monitoring.md#geoclaimfollowerbehind
+
       - alert: GeoclaimRetrying
         expr: sum by (job, instance, operation, reason) (rate(geoclaim_retries_total[5m])) > 0.05
         for: 5m

@@ -121,3 +121,20 @@ tests:
             exp_annotations:
               summary: The process p does not answer
               runbook_url: docs/guides/monitoring.md#geoclaimdown
+
+  - name: a follower that waits is no trouble while another one has rounds
+    interval: 1m
+    input_series:
+      - { series: 'up{job="geoclaim",instance="a"}', values: "1x20" }
+      - { series: 'geoclaim_follower_round_age_seconds{job="geoclaim",instance="a",topic="zones"}', values: "1x9 60+60x10" }
+      - { series: 'geoclaim_follower_round_age_seconds{job="geoclaim",instance="b",topic="zones"}', values: "1+60x20" }
+      - { series: 'geoclaim_follower_round_age_seconds{job="geoclaim",instance="ended",topic="zones"}', values: "0x20" }
+    alert_rule_test:
+      - { alertname: GeoclaimFollowerBehind, eval_time: 14m, exp_alerts: [] }
+      - alertname: GeoclaimFollowerBehind
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { job: geoclaim, topic: zones, severity: critical }
+            exp_annotations:
+              summary: No follower of the topic zones has completed a round for 6m 0s
+              runbook_url: docs/guides/monitoring.md#geoclaimfollowerbehind

@@ -42,11 +42,11 @@ pub mod sizes;
 #[cfg(feature = "kafka")]
 pub mod sweep;
 
-#[doc(hidden)]
-pub use geoclaim_sources::event_time;
 #[cfg(feature = "parquet")]
 pub use geoclaim_sources::parquet;
 pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, source};
+#[doc(hidden)]
+pub use geoclaim_sources::{event_time, plumbing};
 pub use history::RunHistory;
 pub use identity::IdRule;
 pub use publish::{

@@ -25,4 +25,6 @@ pub use metadata::{EventMetadata, EventProperties};
 #[doc(hidden)]
 pub mod plumbing {
     pub use crate::metadata::trace_headers;
+    #[cfg(feature = "postgis")]
+    pub use crate::source::postgis::followed::{FollowedTable, Listing, RowList, TableReading};
 }

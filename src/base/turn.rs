@@ -80,7 +80,10 @@ impl Turn {
 
     /// Tries once to get the turn: a file lock for a local topic, or else a lease in the store. A publisher
     /// that may not write leases goes on without one.
-    async fn try_to_take(connection: &Connection, store: &Store) -> Result<Option<Self>, Fault> {
+    pub(crate) async fn try_to_take(
+        connection: &Connection,
+        store: &Store,
+    ) -> Result<Option<Self>, Fault> {
         let topic = connection.topic_name();
         #[cfg(feature = "gpkg")]
         if let Some(directory) = connection.place().directory() {

@@ -32,7 +32,7 @@ use super::{
 use crate::{Notice, StateProgress, base::delete_limit::DeleteLimit};
 
 /// Approximate number of deletions that are in memory at the same time.
-const BATCH: usize = 20_000;
+pub(super) const BATCH: usize = 20_000;
 
 /// Maximum time for the last deliveries.
 const DELIVERY: Duration = Duration::from_secs(120);
@@ -175,7 +175,7 @@ impl Deletions {
     }
 
     /// Checks that `deleted` of `existing` features may be deleted.
-    fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
+    pub(super) fn check_limit(&self, deleted: u64, existing: u64) -> Result<(), Fault> {
         let published = if self.is_dry_run {
             ""
         } else {
@@ -195,7 +195,11 @@ impl Deletions {
     }
 
     /// Publishes the deletion of missing features.
-    async fn delete(&self, ids: Vec<String>, tally: &DeletionTally) -> Result<(), Fault> {
+    pub(super) async fn delete(
+        &self,
+        ids: Vec<String>,
+        tally: &DeletionTally,
+    ) -> Result<(), Fault> {
         let first_ids = ids.iter().take(NAMED).cloned().collect();
         let mut event_ids = EventIds::default();
         let deletions = ids.into_iter().map(move |id| deletion(id, &mut event_ids));
@@ -260,10 +264,17 @@ fn check_whole(
             "{cause}; hint: name all pages in one command"
         )));
     }
-    // An empty input would delete everything. A limit shows that the caller has considered that.
-    if report.read == 0 && limit.is_none() {
-        let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
-        return Err(cannot(why).about(Setting::MaxDelete).about(Setting::Delete));
+    check_not_empty(report.read, limit)
+}
+
+/// Refuses an input without features, which would delete everything. A limit shows that the caller has
+/// considered that.
+pub(super) fn check_not_empty(features: u64, limit: Option<DeleteLimit>) -> Result<(), Fault> {
+    if features == 0 && limit.is_none() {
+        let detail = "cannot delete missing features: the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
+        return Err(Fault::malformed(detail)
+            .about(Setting::MaxDelete)
+            .about(Setting::Delete));
     }
     Ok(())
 }

@@ -6,6 +6,8 @@ mod deletions;
 mod feed;
 #[cfg(feature = "kafka")]
 mod feed_writer;
+#[cfg(feature = "postgis")]
+mod follow;
 mod late_deletions;
 #[cfg(feature = "listen")]
 mod listen;
@@ -29,6 +31,8 @@ use parking_lot::Mutex;
 use crate::{DeleteLimit, JobFuture, base::ProblemHandler};
 pub use changes::ChangeCounts;
 pub use feed::{FeedReceipt, FeedSender};
+#[cfg(feature = "postgis")]
+pub use follow::{Followed, TableFollower};
 #[cfg(feature = "listen")]
 pub use listen::{FeedListener, ListenAccess};
 pub use run::{OpenPublish, PublishStatus, Published};

@@ -28,13 +28,13 @@ use super::{
 use crate::{CopyGap, JobFuture, Notice, StateProgress, topics::TopicPlace};
 
 /// Where a job writes.
-struct PublishTarget {
-    writer: Arc<dyn EnvelopeWriter>,
-    store: Store,
+pub(super) struct PublishTarget {
+    pub(super) writer: Arc<dyn EnvelopeWriter>,
+    pub(super) store: Store,
     /// `None` for a dry run whose topic does not exist yet.
-    state: Option<CurrentState>,
+    pub(super) state: Option<CurrentState>,
     /// Whether the job goes by the state. Otherwise it treats the topic as plain.
-    uses_state: bool,
+    pub(super) uses_state: bool,
 }
 
 impl PublishJob {
@@ -59,11 +59,7 @@ impl PublishJob {
             settings.validate(None)?;
             let connection = &self.connection;
             let is_local = connection.place().is_local();
-            let notices = NoticeList::new(connection.notice_handler());
-            if !is_local && !connection.store_url().contains("://") {
-                let directory = connection.store_url().to_owned();
-                notices.give(Notice::LocalStore { directory });
-            }
+            let notices = self.first_notices();
 
             let has_sources = matches!(self.input, JobInput::Sources(_));
             let mut run = self.named_run();
@@ -191,9 +187,20 @@ impl PublishJob {
         })
     }
 
+    /// Returns the list for the notices of the job, with those about its connection.
+    pub(super) fn first_notices(&self) -> NoticeList {
+        let connection = &self.connection;
+        let notices = NoticeList::new(connection.notice_handler());
+        if !connection.place().is_local() && !connection.store_url().contains("://") {
+            let directory = connection.store_url().to_owned();
+            notices.give(Notice::LocalStore { directory });
+        }
+        notices
+    }
+
     /// Opens the topic and the store. Lets a topic that the job may have created keep a state.
     /// `republishes` says that the job would compare with a state.
-    async fn target(
+    pub(super) async fn target(
         &self,
         settings: &PublishSettings,
         republishes: bool,
@@ -293,7 +300,7 @@ impl PublishJob {
     }
 
     /// Checks that the settings fit together, before any request.
-    fn check(&self) -> Result<(), Fault> {
+    pub(super) fn check(&self) -> Result<(), Fault> {
         self.connection.place().validate()?;
         for (id, metadata) in &self.deleted {
             metadata
@@ -333,7 +340,7 @@ impl PublishJob {
     }
 
     /// Returns the settings with those of the methods and of the connection.
-    fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
+    pub(super) fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
         let mut settings = self.settings.clone();
         // Two jobs with a copy of the same settings are two runs.
         settings.run = self.named_run().unwrap_or_else(new_run);

@@ -18,7 +18,9 @@ use geoclaim_producer::{
     },
     read::{InputNote, InputNotes},
 };
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Shutdown, run_until_refused};
+use geoclaim_shard::plumbing::{
+    CurrentState, NoticeList, Shutdown, SnapshotRule, run_until_refused,
+};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -352,7 +354,7 @@ impl OpenPublish {
             if !parts.takes_turn
                 && let Some(upkeep) = &upkeep
             {
-                upkeep.keep_regularly().await
+                upkeep.keep_regularly(SnapshotRule::Feed).await
             } else {
                 std::future::pending().await
             }

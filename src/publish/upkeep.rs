@@ -15,8 +15,8 @@ const FEED_INTERVAL: Duration = Duration::from_secs(30);
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
 impl Upkeep {
-    /// Writes the snapshots that become due beside a feed.
-    pub(super) async fn keep_regularly(&self) -> Infallible {
+    /// Writes the snapshots that become due by `rule`, beside a job that may never end.
+    pub(super) async fn keep_regularly(&self, rule: SnapshotRule) -> Infallible {
         let mut last_state: Option<CurrentState> = None;
         loop {
             tokio::time::sleep(FEED_INTERVAL).await;
@@ -27,11 +27,11 @@ impl Upkeep {
             };
 
             if let Ok(state) = state
-                && !state.is_due(SnapshotRule::Feed)
+                && !state.is_due(rule)
             {
                 last_state = Some(state);
                 self.clean().await;
-            } else if !self.keep_by(SnapshotRule::Feed).await {
+            } else if !self.keep_by(rule).await {
                 tokio::time::sleep(FAILURE_PAUSE).await;
             }
         }

@@ -44,6 +44,8 @@ pub(super) const PUBLISH: &str = "Examples:
   geoclaim publish countries.geojson --local data --delete-missing
   geoclaim publish towns.gpkg --id-property name --topic towns --create-topic
   geoclaim publish 's3://releases/2026-12/*.parquet' --bbox=5,45,11,48
+  geoclaim publish postgres://db/gis --input-layer zones --delete-missing \\
+    --follow
   geoclaim publish --from places.changes --topic features
   geoclaim publish --listen 8080 --local data";
 
@@ -58,7 +60,8 @@ pub(super) const VERIFY: &str = "Examples:
   geoclaim verify store/releases/trees/
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
   geoclaim verify https://example.org/releases/trees/ pulled.gpkg
-  geoclaim verify --group alps --aoi areas.geojson --sink postgres://me@db/gis --repair";
+  geoclaim verify --group alps --aoi alps.geojson --sink postgres://me@db/gis \\
+    --repair";
 
 pub(super) const EXPORT: &str = "Examples:
   geoclaim export --local data --aoi=5,45,11,48 alps.parquet
@@ -113,6 +116,7 @@ pub(super) const AUDIT: &str = "Examples:
 pub(super) const LOAD_TEST: &str = "Examples:
   geoclaim load --rate 200 --duration 1m --check
   geoclaim load --regions 16 --router --check
+  geoclaim load --consumers 0 --group my-shard --aoi=5,45,11,48
   geoclaim load --rate max --sink postgres://me@localhost/gis --plot load.svg";
 
 pub(super) const URL: &str = "Examples:

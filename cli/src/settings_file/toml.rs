@@ -320,6 +320,10 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     if ["listen", "metrics"].contains(&name) && command.get_name() == "publish" {
         return None;
     }
+    // A setting for pulls and sweeps must not turn a scheduled publisher into one that never ends.
+    if ["follow", "interval"].contains(&name) && command.get_name() == "publish" {
+        return None;
+    }
 
     command.get_arguments().find(|argument| {
         argument

@@ -104,6 +104,10 @@ metrics! {
         "Time to store a body, with its retries";
     DELIVERY_DURATION = Durations "geoclaim_publisher_delivery_duration_seconds" []
         "Time until the broker has acknowledged a record";
+    ROUND_AGE = Gauge "geoclaim_follower_round_age_seconds" ["topic"]
+        "Time since a follower of a table ended its last complete round, or else since it started";
+    REJECTED_ROWS = Gauge "geoclaim_follower_rejected_rows" ["topic"]
+        "Rows of a followed table that cannot be published as they are now";
     KAFKA_REQUESTS = Counter "geoclaim_kafka_requests_total" ["client"]
         "Requests that a Kafka client has sent";
     KAFKA_REQUEST_ERRORS = Counter "geoclaim_kafka_request_errors_total" ["client"]

@@ -31,6 +31,8 @@ impl Source {
             table: self.table.clone(),
             probe: self.probe.clone(),
             part: None,
+            #[cfg(feature = "postgis")]
+            table_address: self.table_address.clone(),
             ..*self
         })
     }

@@ -22,7 +22,7 @@ mod names;
 #[cfg(feature = "parquet")]
 mod parquet;
 #[cfg(feature = "postgis")]
-mod postgis;
+pub(crate) mod postgis;
 mod run;
 mod schema;
 mod size;
@@ -109,6 +109,9 @@ pub struct Source {
     probe: Option<csv::CsvProbe>,
     /// `None` if it is the only source of its table.
     part: Option<csv::TablePart>,
+    /// Where its rows are, if they are a relation of a database.
+    #[cfg(feature = "postgis")]
+    table_address: Option<Arc<postgis::TableAddress>>,
 }
 
 type Opener = dyn Fn(&Opening) -> io::Result<OpenedText> + Send + Sync;
@@ -402,6 +405,8 @@ impl Source {
             table: None,
             probe: None,
             part: None,
+            #[cfg(feature = "postgis")]
+            table_address: None,
         }
     }
 

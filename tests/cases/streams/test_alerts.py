@@ -17,6 +17,7 @@ from confluent_kafka import OFFSET_END, TopicPartition
 
 from copies import PostGis
 from dataset import Dataset, lake
+from followed_table import Zones, command
 from listener import Listener, StoreLine
 from places import Bucket, Directory, fetch
 from program import PROGRAM, Program, wait_until
@@ -32,6 +33,7 @@ LASTS = 10
 # Seconds after which the cause of an alert about single events comes again.
 REPEATS = 5
 PUBLISHER_PANEL = "Published events by outcome"
+FOLLOWER_PANEL = "Followed tables: age of the last complete round"
 # Makes each write to the table fail as in an outage.
 REFUSAL = """
     CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE too_many_connections; END';
@@ -197,7 +199,7 @@ def an_outage_of_the_sink(region):
     queries = list(panel_queries(member.instance))
     assert [title for title, _ in queries[:2]] == ["Incomplete", "Stuck"]
     empty = [title for title, query in queries if not region.prometheus.history(query, region.prometheus.started)]
-    assert empty == [PUBLISHER_PANEL]
+    assert empty == [PUBLISHER_PANEL, FOLLOWER_PANEL]
     return alerts
 
 
@@ -380,9 +382,30 @@ def a_publisher_from_a_topic(region):
     return set()
 
 
+def a_follower_whose_deletions_wait(region):
+    """Its alert has no instance, because a second follower has no rounds."""
+    alerts = {"GeoclaimFollowerBehind"}
+    zones = Zones()
+    zones.add(1, 2)
+    first = region.start(*command(zones, "--create-topic", "--max-delete=0"))
+    wait_until(lambda: first.values(region.METRIC, 'outcome="inline"') == [2], INTERVAL)
+    second = region.start(*command(zones, "--max-delete=0"), number=1)
+    wait_until(lambda: max(second.values("geoclaim_follower_round_age_seconds"), default=0) > shortened(300), INTERVAL)
+    [query] = [query for title, query in panel_queries(first.instance) if title == FOLLOWER_PANEL]
+    assert region.prometheus.history(query, region.prometheus.started)
+    region.selector = f'topic="{region.name}"'
+    assert not region.firing()
+
+    zones.execute("DELETE FROM zones WHERE id = 1")
+    region.wait_for_alerts(alerts)
+    zones.add(1)
+    wait_until(lambda: not region.firing(), INTERVAL)
+    return alerts
+
+
 OF_BOTH = [an_outage_of_the_sink, bad_events, a_rolling_deploy]
 OF_THE_PROGRAM = [a_recreated_topic, expired_records, a_crash, a_member_that_keeps_restarting, a_pull_that_fails]
-OF_PUBLISHERS = [a_listener_without_its_store, a_publisher_from_a_topic]
+OF_PUBLISHERS = [a_listener_without_its_store, a_publisher_from_a_topic, a_follower_whose_deletions_wait]
 CASES = {f"program-{case.__name__}": (case, Region) for case in OF_BOTH + OF_THE_PROGRAM}
 CASES |= {f"example-{case.__name__}": (case, EmbeddedRegion) for case in OF_BOTH}
 CASES |= {f"publisher-{case.__name__}": (case, PublishedRegion) for case in OF_PUBLISHERS}

@@ -268,10 +268,14 @@ class StoreLine(socketserver.ThreadingTCPServer):
             self.forward(store, client)
             asking.join()
 
+    def note(self, data, source):
+        """Sees each piece before it passes."""
+
     def forward(self, source, target):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 20):
+                self.note(data, source)
                 if self.outage and b"/geom/" in data:
                     self.missed_bodies += 1
                 while self.outage == "still":

@@ -25,10 +25,11 @@ def shortened(seconds):
 
 
 def shortened_rules():
-    """Shortens each range, each `for`, and the limits for the age of a stall and of a process."""
+    """Shortens each range, each `for`, and the limits for the age of a stall, a process and a round."""
     rules = (DEPLOY / "prometheus/alerts.yml").read_text()
     rules = re.sub(r"(\[|for: )(\d+)([smh])\b", lambda it: f"{it[1]}{shortened(int(it[2]) * UNITS[it[3]])}s", rules)
-    return re.sub(r"(stalled_seconds > |start_time_seconds < )(\d+)", lambda it: f"{it[1]}{shortened(int(it[2]))}", rules)
+    limits = r"(stalled_seconds > |start_time_seconds < |age_seconds > 0\) > )(\d+)"
+    return re.sub(limits, lambda it: f"{it[1]}{shortened(int(it[2]))}", rules)
 
 
 def alert_names():

@@ -13,6 +13,7 @@ from program import tool, wait_until
 PASSWORD = "sesame-of-alice"
 ACCESS = """
 local all all trust
+local replication all trust
 hostssl all bob 127.0.0.1/32 cert
 hostnossl all carol 127.0.0.1/32 trust
 hostssl all alice 127.0.0.1/32 scram-sha-256
@@ -99,6 +100,18 @@ class SecureServer:
         self.write("postgresql.auto.conf", f"ssl=on\nssl_ca_file='clients.crt'\ntest.chain='{chain[0]}'")
         self.run("pg_ctl", "reload")
         wait_until(lambda: self.execute("SELECT current_setting('test.chain', true)") == chain[0])
+
+    @contextlib.contextmanager
+    def standby(self):
+        """Yields the port of a hot standby."""
+        standby = SecureServer(self.folder)
+        standby.data = self.folder / "standby"
+        standby.run("pg_basebackup", "-R", "-N", "-cfast", f"-h{self.folder}", f"-p{self.port}", "-Upostgres")
+        standby.run("pg_ctl", "start", "-l", self.log, "-o", f"-h 127.0.0.1 -p {standby.port} -k {self.folder} -c fsync=off")
+        try:
+            yield standby.port
+        finally:
+            standby.run("pg_ctl", "stop", "-m", "immediate")
 
     @contextlib.contextmanager
     def logins(self):

@@ -78,6 +78,7 @@ pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure
                 !is_listener || args.events.order == EventOrder::Feature,
                 "an input with one order",
             ),
+            "--interval" => (args.follow.follow, "--follow"),
             "--partitions" => (args.create_topic, "--create-topic"),
             _ => continue,
         };

@@ -1,5 +1,6 @@
 //! `geoclaim publish`.
 
+mod follow;
 mod from_topic;
 mod ignored;
 mod listen;
@@ -35,11 +36,13 @@ use crate::{
     signals,
 };
 
+use follow::FollowArgs;
 use from_topic::FromTopicArgs;
 use listen::ListenArgs;
 pub(crate) use report::{PushProblems, print_missing_ids, print_problems};
 
-// A consumer on this machine may have its port in the variable of --metrics, so only a listener reads that.
+// A consumer on this machine may have its port in the variable of --metrics, so only a listener and a
+// follower read that.
 #[derive(Debug, Args)]
 #[command(mut_arg("metrics", |option| option.env(None)))]
 pub(crate) struct PublishArgs {
@@ -63,6 +66,8 @@ pub(crate) struct PublishArgs {
         help_heading = "Topic and store"
     )]
     partitions: usize,
+    #[command(flatten)]
+    follow: FollowArgs,
     #[command(flatten)]
     from: FromTopicArgs,
     #[command(flatten)]
@@ -223,7 +228,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     if args.events.dry_run {
         args.report.answer_on_stdout();
     }
-    let health = if args.listen.address().is_some() {
+    let health = if args.listen.address().is_some() || args.follow.follow {
         args.monitoring.or_variable()?.start().await?
     } else {
         args.monitoring.start().await?
@@ -249,13 +254,19 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     };
 
     let settings = settings(&args)?;
-    let job = with_event_options(job.settings(settings.clone()), &args.events)
-        .given(
-            args.create_topic.then_some(args.partitions),
-            PublishJob::create_topic,
-        )
-        .open()
-        .await?;
+    let job = with_event_options(job.settings(settings.clone()), &args.events).given(
+        args.create_topic.then_some(args.partitions),
+        PublishJob::create_topic,
+    );
+    if args.follow.follow {
+        #[cfg(feature = "postgis")]
+        return follow::run(job, &args, &health).await;
+        #[cfg(not(feature = "postgis"))]
+        return Err(Failure::misuse(
+            "cannot follow a table: this build lacks the Cargo feature postgis",
+        ));
+    }
+    let job = job.open().await?;
 
     let signal = signals::shutdown();
     health.has_worked();
@@ -347,7 +358,8 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         .when(*delete_missing, PublishJob::delete_missing)
         .when(*accept_row_security, PublishJob::accept_row_security)
         .given(*max_delete, PublishJob::max_delete)
-        .on_problem(print_problems());
+        // A follower logs each problem, also after the first ten.
+        .when(!args.follow.follow, |job| job.on_problem(print_problems()));
     Ok((job, size))
 }
 

@@ -9,6 +9,8 @@ use geoclaim_common::{
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::Client;
 
+const MODE: &str = "REPEATABLE READ READ ONLY";
+
 /// The server writes values in the same way whatever its settings are.
 const SETTINGS: &str =
     "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO'; SET LOCAL IntervalStyle = 'iso_8601';
@@ -22,7 +24,7 @@ const REPLACED: &str = "SELECT FROM pg_locks LEFT JOIN pg_class ON pg_class.oid 
 /// Number of times that a transaction for several tables begins, while another session replaces them.
 const ATTEMPTS: usize = 10;
 
-/// A read-only transaction, with the runtime of its connection.
+/// A read-only transaction, with the runtime of its connection. Another one can follow it there.
 pub(super) struct OpenTransaction {
     client: Client,
     runtime: DedicatedRuntime,
@@ -71,9 +73,50 @@ impl Drop for DedicatedRuntime {
 impl OpenTransaction {
     fn begin(database: &Database) -> Result<Self, Fault> {
         let runtime = DedicatedRuntime::new()?;
-        let client =
-            runtime.run(async || database.begin("REPEATABLE READ READ ONLY", SETTINGS).await)?;
+        let client = runtime.run(async || database.begin(MODE, SETTINGS).await)?;
         Ok(Self { client, runtime })
+    }
+
+    /// Connects, for [`Self::begin_locked`].
+    pub(super) fn connect(database: &Database) -> Result<Arc<Self>, Fault> {
+        let transaction = Self::begin(database)?;
+        transaction.end()?;
+        Ok(Arc::new(transaction))
+    }
+
+    /// Begins the next transaction for some relations, which are named as in SQL. Until it ends, none of them
+    /// can be truncated or altered. `limits` has further statements with `SET LOCAL`.
+    pub(super) fn begin_locked(
+        self: &Arc<Self>,
+        relations: &[&str],
+        limits: &str,
+    ) -> Result<DatabaseAccess, Fault> {
+        // Selecting no rows still locks each relation until the transaction ends.
+        let locks: String = relations
+            .iter()
+            .map(|relation| format!("SELECT FROM {relation} LIMIT 0;"))
+            .collect();
+        let beginning = format!("{}; {limits}; {locks}", Database::beginning(MODE, SETTINGS));
+        for _ in 0..ATTEMPTS {
+            // A relation that was replaced between the snapshot and its lock would look empty, so
+            // the transaction begins again.
+            let replaced = self.run(async |client| {
+                client.batch_execute(&beginning).await.map_err(fault_of)?;
+                client.query(REPLACED, &[]).await.map_err(fault_of)
+            });
+            if replaced?.is_empty() {
+                return Ok(DatabaseAccess::Shared(Arc::clone(self)));
+            }
+            self.end()?;
+        }
+        Err(Fault::unavailable(
+            "another session keeps replacing its tables; hint: try again",
+        ))
+    }
+
+    /// Ends the transaction, and keeps the connection.
+    pub(super) fn end(&self) -> Result<(), Fault> {
+        self.run(async |client| client.batch_execute("ROLLBACK").await.map_err(fault_of))
     }
 
     fn run<T: Send>(
@@ -85,29 +128,9 @@ impl OpenTransaction {
 }
 
 impl DatabaseAccess {
-    /// Begins one transaction for some relations, which are named as in SQL. Until it ends, none of them can be
-    /// truncated or altered.
+    /// Connects, and begins [one transaction](OpenTransaction::begin_locked) for some relations.
     pub(super) fn begin_shared(database: &Database, relations: &[&str]) -> Result<Self, Fault> {
-        // Selecting no rows still locks each relation until the transaction ends.
-        let locks: String = relations
-            .iter()
-            .map(|relation| format!("SELECT FROM {relation} LIMIT 0;"))
-            .collect();
-        for _ in 0..ATTEMPTS {
-            let transaction = OpenTransaction::begin(database)?;
-            // A relation that was replaced between the snapshot and its lock would look empty, so
-            // the transaction begins again.
-            let replaced = transaction.run(async |client| {
-                client.batch_execute(&locks).await.map_err(fault_of)?;
-                client.query(REPLACED, &[]).await.map_err(fault_of)
-            });
-            if replaced?.is_empty() {
-                return Ok(Self::Shared(Arc::new(transaction)));
-            }
-        }
-        Err(Fault::unavailable(
-            "another session keeps replacing its tables; hint: try again",
-        ))
+        OpenTransaction::connect(database)?.begin_locked(relations, "")
     }
 
     /// Runs `work` in its own transaction, or in a savepoint of the shared one. That is rolled back

@@ -6,6 +6,7 @@
 mod access;
 mod cells;
 mod description;
+pub(crate) mod followed;
 mod query;
 mod relations;
 mod schema;
@@ -38,6 +39,8 @@ use crate::{
     table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
 };
 use access::DatabaseAccess;
+use followed::RoundRows;
+pub(super) use followed::TableAddress;
 use query::{COMPUTED, STORED, TableQuery};
 pub(super) use schema::SchemaTables;
 
@@ -56,7 +59,8 @@ fn unreadable(name: &DatabaseName, fault: Fault) -> Fault {
 /// Returns the source of a database, after it has found the table there.
 pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Source, Fault> {
     let cannot = |fault| unreadable(name, fault);
-    let access = DatabaseAccess::Separate(Arc::new(Database::parse(&name.url).map_err(cannot)?));
+    let database = Arc::new(Database::parse(&name.url).map_err(cannot)?);
+    let access = DatabaseAccess::Separate(Arc::clone(&database));
 
     let geometry_columns = if options.geometry_columns.is_empty() {
         name.geometry_column.as_slice()
@@ -64,6 +68,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         &options.geometry_columns
     };
     let layer = layer_of(name, options);
+    let mut table_address = None;
     let query = access.run(async |client| match (&options.sql, layer.as_deref()) {
         (Some(_), Some(_)) => {
             let problem = "both a table and a query are named; hint: leave out one";
@@ -77,10 +82,18 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         }
         (None, layer) => {
             let relation = relations::choose(client, layer, options.is_for_push).await?;
+            table_address = Some(Arc::new(TableAddress {
+                database,
+                quoted_name: relation.quoted_name.clone(),
+                geometry_columns: geometry_columns.to_vec(),
+            }));
             relation.query(client, geometry_columns).await
         }
     });
-    Ok(source_of(name, access, query.map_err(cannot)?))
+    Ok(Source {
+        table_address,
+        ..source_of(name, access, query.map_err(cannot)?)
+    })
 }
 
 /// Returns the table that the options or the name of the database give, with its schema if they give
@@ -99,7 +112,7 @@ fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> 
         None => name.shown.clone(),
     };
     Source::opened_by(shown, move |opening| {
-        open(access.clone(), query.clone(), opening)
+        open(access.clone(), query.clone(), None, opening)
     })
 }
 
@@ -121,10 +134,11 @@ fn check_permissions(query: &TableQuery, opening: &Opening) -> Result<(), String
 }
 
 /// Decides the geometry column, the key and the CRS of a query, and starts to read its rows, unless
-/// only its schema is wanted.
+/// only its schema is wanted. `round` is that of a followed table.
 fn open(
     access: DatabaseAccess,
     mut query: TableQuery,
+    round: Option<RoundRows>,
     opening: &Opening,
 ) -> io::Result<OpenedText> {
     let earlier = &opening.run.earlier;
@@ -197,6 +211,7 @@ fn open(
         query,
         columns: Vec::new(),
         rule: opening.rule,
+        round,
     };
     rows.start(access, table, opening)
 }
@@ -322,6 +337,7 @@ struct DatabaseRows {
     /// A projected CRS that PostGIS transforms, until a row has shown that its coordinates are no degrees.
     projected: Option<ReferenceSystem>,
     needs_all_rows: bool,
+    round: Option<RoundRows>,
 }
 
 impl DatabaseRows {
@@ -355,9 +371,11 @@ impl DatabaseRows {
             &opening.notes,
             builder,
             move |writer| {
-                access
-                    .run(async |client| self.write_all(client, writer).await)
-                    .map_err(io_error)
+                let written = access.run(async |client| self.write_all(client, writer).await);
+                if let Some(round) = &self.round {
+                    round.end(written.clone());
+                }
+                written.map_err(io_error)
             },
         )?;
         Ok(OpenedText::of_table(rows, table))
@@ -413,7 +431,10 @@ impl DatabaseRows {
         cells: &[Cell<'_>],
         writer: &mut FeatureWriter<'_>,
     ) -> io::Result<()> {
-        let id = self.query.id_of(cells);
+        if let Some(round) = &self.round {
+            round.add(cells);
+        }
+        let id = query::id_of(&self.query.key, cells);
         if let Some(problem) = writer.builder().and_then(BatchBuilder::take_problem) {
             return writer.reject(&with_row_id(self.shown_id(&id, cells), problem));
         }

@@ -66,7 +66,7 @@ pub(super) struct TableQuery {
     /// For each property, the index of its column and its type.
     properties: Vec<(usize, DatabaseType)>,
     /// Indices of the properties that make up the id.
-    key: Vec<usize>,
+    pub(super) key: Vec<usize>,
     pub(super) schema: Schema,
     /// Columns of its table that the role may not read.
     pub(super) unreadable: Vec<String>,
@@ -507,32 +507,42 @@ impl TableQuery {
         Ok(cells)
     }
 
-    /// Returns the id of a row. The values of a key with several columns are joined by slashes.
-    pub(super) fn id_of<'r>(&self, cells: &[Cell<'r>]) -> Cell<'r> {
-        if self.key.is_empty() || self.key.iter().any(|index| cells[*index] == Cell::Null) {
-            return Cell::Null;
-        }
-        if let [only] = self.key[..] {
-            return match &cells[only] {
-                // An id is a string or a number, so an object, an array or a boolean becomes text.
-                Cell::Json(json) if json.starts_with(['{', '[', 't', 'f']) => {
-                    Cell::Text(json.clone())
-                }
-                cell => cell.clone(),
-            };
-        }
-
-        let parts: Vec<_> = self
-            .key
-            .iter()
-            .map(|index| {
-                text_of(&cells[*index])
-                    .replace('%', "%25")
-                    .replace('/', "%2F")
-            })
-            .collect();
-        Cell::Text(parts.join("/").into())
+    /// Returns the type of the property with this index.
+    pub(super) fn type_of(&self, index: usize) -> DatabaseType {
+        self.properties[index].1
     }
+
+    /// Returns the query for those rows of its table that meet a condition.
+    pub(super) fn with_condition(&self, condition: &str) -> Self {
+        Self {
+            sql: format!("{} WHERE {condition}", self.sql),
+            ..self.clone()
+        }
+    }
+}
+
+/// Returns the id that the cells with the indices of `key` give a row. Several values are joined by slashes.
+pub(super) fn id_of<'r>(key: &[usize], cells: &[Cell<'r>]) -> Cell<'r> {
+    if key.is_empty() || key.iter().any(|index| cells[*index] == Cell::Null) {
+        return Cell::Null;
+    }
+    if let [only] = key {
+        return match &cells[*only] {
+            // An id is a string or a number, so an object, an array or a boolean becomes text.
+            Cell::Json(json) if json.starts_with(['{', '[', 't', 'f']) => Cell::Text(json.clone()),
+            cell => cell.clone(),
+        };
+    }
+
+    let parts: Vec<_> = key
+        .iter()
+        .map(|index| {
+            text_of(&cells[*index])
+                .replace('%', "%25")
+                .replace('/', "%2F")
+        })
+        .collect();
+    Cell::Text(parts.join("/").into())
 }
 
 /// Returns the name that the statements give to a column of the query.

@@ -1,0 +1,51 @@
+//! `geoclaim publish --follow`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::args::time;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Following a table")]
+pub(super) struct FollowArgs {
+    /// Keep running, and publish each change of a table of PostGIS. Needs --delete-missing
+    #[arg(long, conflicts_with_all = ["listen", "from"])]
+    pub(super) follow: bool,
+    /// With --follow, the time between two looks at the table. A large table is read less often
+    #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "1s")]
+    pub(super) interval: Duration,
+}
+
+/// Follows the table of a job until a signal stops the program.
+#[cfg(feature = "postgis")]
+pub(super) async fn run(
+    job: geoclaim::PublishJob,
+    args: &super::PublishArgs,
+    health: &crate::monitoring::Health,
+) -> Result<std::process::ExitCode, crate::failure::Failure> {
+    use crate::{failure::status, output, signals};
+
+    let follower = job.follow(args.follow.interval).await?;
+    let signal = signals::shutdown();
+    health.has_worked();
+    output::note("following the table");
+    let followed = follower.run_until(signal).await?;
+
+    if args.report.is_json() {
+        output::json(&followed)?;
+    } else {
+        output::line(&format!(
+            "published {} and {} in {}",
+            output::counted(followed.published, "change", "changes"),
+            output::counted(followed.deleted, "deletion", "deletions"),
+            output::counted(followed.rounds, "round", "rounds"),
+        ));
+    }
+    if !followed.complete {
+        output::warning(
+            "stopped without a complete last round, so the topic may differ from the table",
+        );
+    }
+    Ok(status(!followed.complete))
+}

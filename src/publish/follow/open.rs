@@ -1,0 +1,151 @@
+//! Checks that a job can follow its table, and opens its topic and its store.
+
+use std::{sync::Arc, time::Duration};
+
+use geoclaim_common::{Fault, Setting, plumbing::warn_of_unusable_spool};
+use geoclaim_producer::{
+    PublishSettings,
+    plumbing::{FollowedTable, RowList, TableReading},
+    read::EventUnit,
+};
+use geoclaim_shard::{
+    plumbing::{CurrentState, NoticeList},
+    topics::blocking,
+};
+
+use super::{FollowerStatus, RejectedRows, TableFollower};
+use crate::{
+    JobFuture, StateProgress,
+    publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
+};
+
+impl PublishJob {
+    /// Opens a job that keeps the topic equal to its only source, a table of PostGIS from
+    /// [`Source::files`](crate::Source::files). It needs [`delete_missing`](Self::delete_missing), and of the
+    /// database only the right to read.
+    ///
+    /// Its rounds are `interval` apart, and further if they would take over a tenth of a core of the database.
+    /// A row that cannot be published keeps its last form, and goes to [`on_problem`](Self::on_problem) once.
+    ///
+    /// # Errors
+    /// The errors of [`open`](Self::open). [`FaultKind::Configuration`](crate::FaultKind::Configuration) also
+    /// for a view, a query, a table without a unique key, a plain topic, and options that do not fit.
+    pub async fn follow(self, interval: Duration) -> Result<TableFollower, Fault> {
+        self.boxed_follow(interval).await
+    }
+
+    #[inline(never)]
+    fn boxed_follow(mut self, interval: Duration) -> JobFuture<TableFollower> {
+        Box::pin(async move {
+            self.check()?;
+            let settings = self.resolved_settings()?;
+            settings.validate(None)?;
+            self.check_followable(&settings)?;
+
+            let sources = match std::mem::replace(&mut self.input, JobInput::Nothing) {
+                JobInput::Sources(sources) => Some(sources),
+                _ => None,
+            };
+            let table = FollowedTable::of(sources.into_iter().flatten(), settings.id_rule.clone());
+            let table = Arc::new(table?);
+            // A follower that must wait would find a wrong table only when it takes over.
+            open_list(&table).await?;
+
+            warn_of_unusable_spool(&settings.spool);
+            let (deletions, state) = self
+                .open_for_follower(&settings, self.first_notices())
+                .await?;
+            Ok(TableFollower {
+                status: FollowerStatus::new(self.connection.topic_name()),
+                rejected: RejectedRows::default(),
+                job: self,
+                settings,
+                table,
+                interval,
+                deletions,
+                state,
+                expected_records: 0,
+                failures: 0,
+            })
+        })
+    }
+
+    fn check_followable(&self, settings: &PublishSettings) -> Result<(), Fault> {
+        if !self.deletes_missing {
+            let detail = "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that";
+            return Err(Fault::configuration(detail).about(Setting::DeleteMissing));
+        }
+        let refusals = [
+            (
+                settings.version_property.is_some() || self.event_properties.id.is_some(),
+                "with versions or event ids: they would hide some of its changes; hint: leave them out, since the table decides what is current",
+            ),
+            (
+                self.accepts_row_security,
+                "through row-level security: a policy can hide a row without changing it; hint: use a role with BYPASSRLS, or publish on a schedule",
+            ),
+            (
+                self.resends || self.is_dry_run,
+                "in a job that resends or is a dry run: that concerns one comparison; hint: run that job once, without following",
+            ),
+            (
+                !self.deleted.is_empty(),
+                "and delete named features: the table decides which exist; hint: delete their rows",
+            ),
+            (
+                settings.event_unit != EventUnit::Feature,
+                "as one body: each row is a feature; hint: leave that option out",
+            ),
+        ];
+        match refusals.iter().find(|(applies, _)| *applies) {
+            Some((_, rest)) => Err(Fault::configuration(format!(
+                "cannot follow a table {rest}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Opens the topic and the store.
+    pub(super) async fn open_for_follower(
+        &self,
+        settings: &PublishSettings,
+        notices: NoticeList,
+    ) -> Result<(Deletions, CurrentState), Fault> {
+        // The refusal of a plain topic takes the place of its notice.
+        let warns_of_plain_topic = false;
+        let target = self
+            .target(settings, warns_of_plain_topic, &notices)
+            .await?;
+        let Some(state) = target.state.filter(|_| target.uses_state) else {
+            return Err(plain_topic());
+        };
+
+        let remembers_ids = false;
+        let deletions = Deletions {
+            connection: self.connection.clone(),
+            store: target.store,
+            writer: SentFeatures::new(target.writer, remembers_ids),
+            form: settings.form,
+            named_ids: Vec::new(),
+            state: None,
+            progress: StateProgress::default().in_spool(&settings.spool),
+            is_dry_run: false,
+            limit: self.delete_limit,
+            notices,
+        };
+        Ok((deletions, state))
+    }
+}
+
+/// Connects to the database, and returns an empty list of the rows of a table.
+pub(super) async fn open_list(table: &Arc<FollowedTable>) -> Result<RowList, Fault> {
+    let table = Arc::clone(table);
+    let opening = blocking(move || RowList::open(&table));
+    TableReading::start().watch(opening).await
+}
+
+pub(super) fn plain_topic() -> Fault {
+    Fault::configuration(
+        "cannot follow a table into a plain topic: it keeps no state to compare with; hint: remove any lifecycle rule of the bucket, and run geoclaim snapshot",
+    )
+}

@@ -1,0 +1,81 @@
+//! Result and gauges of a follower.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use ::metrics::{Gauge, gauge};
+use geoclaim_common::{Fault, clock::Stopwatch, telemetry::metrics};
+use parking_lot::Mutex;
+use serde::Serialize;
+
+/// Time between two updates of the age of the last complete round.
+const AGE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Result of a [`TableFollower`](super::TableFollower).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Followed {
+    /// Number of rounds that have not failed.
+    pub rounds: u64,
+    /// Number of changes that they have published.
+    pub published: u64,
+    /// Number of deletions that they have published.
+    pub deleted: u64,
+    /// Number of rows that cannot be published as they are now.
+    pub rejected: u64,
+    /// Whether the last round was complete, or the job was waiting for another follower.
+    pub complete: bool,
+}
+
+pub(super) struct FollowerStatus {
+    pub(super) followed: Followed,
+    since_complete: Arc<Mutex<Stopwatch>>,
+    /// Why the deletions of the last round wait.
+    refusal: Option<Fault>,
+    age: Gauge,
+    rejected_rows: Gauge,
+}
+
+impl FollowerStatus {
+    pub(super) fn new(topic: &str) -> Self {
+        Self {
+            followed: Followed::default(),
+            since_complete: Arc::new(Mutex::new(Stopwatch::start())),
+            refusal: None,
+            age: gauge!(metrics::ROUND_AGE, "topic" => topic.to_owned()),
+            rejected_rows: gauge!(metrics::REJECTED_ROWS, "topic" => topic.to_owned()),
+        }
+    }
+
+    /// Returns a future that keeps the age current, also while a round is stuck.
+    pub(super) fn show_age(&self) -> impl Future<Output = Infallible> + use<> {
+        let age = self.age.clone();
+        let since_complete = Arc::clone(&self.since_complete);
+        async move {
+            loop {
+                age.set(since_complete.lock().elapsed());
+                tokio::time::sleep(AGE_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Counts a round. With the `refusal` of its deletions, it is incomplete.
+    pub(super) fn end_round(&mut self, rejected_rows: usize, refusal: Option<Fault>) {
+        self.followed.rounds += 1;
+        self.followed.rejected = rejected_rows as u64;
+        self.followed.complete = refusal.is_none();
+        self.rejected_rows.set(rejected_rows as f64);
+        match &refusal {
+            None => *self.since_complete.lock() = Stopwatch::start(),
+            Some(fault) if refusal != self.refusal => tracing::warn!("{}", fault.one_line()),
+            Some(_) => {}
+        }
+        self.refusal = refusal;
+    }
+}
+
+impl Drop for FollowerStatus {
+    fn drop(&mut self) {
+        self.age.set(0);
+        self.rejected_rows.set(0);
+    }
+}
