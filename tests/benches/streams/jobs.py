@@ -58,6 +58,10 @@ class Job:
         user, system = Path(f"/proc/{self.pid()}/stat").read_text().rpartition(")")[2].split()[11:13]
         return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
+    def peak_mib(self) -> float:
+        status = Path(f"/proc/{self.pid()}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
     def write(self, lines: bytes) -> None:
         assert self.process.stdin
         self.process.stdin.write(lines)

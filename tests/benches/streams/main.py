@@ -12,6 +12,7 @@ import live_router
 import lone_events
 import router_backlog
 import small_events
+import table_follower
 import workloads
 from figures import BASELINE, Figures
 from fleet import Fleet
@@ -64,6 +65,10 @@ def arguments() -> argparse.Namespace:
     lone = command("lone", "the delay of a small event on a quiet stream, direct and behind a router")
     lone.add_argument("--count", type=int, default=100, help="number of events on each route")
 
+    follow = command("follow", "the delay of an edit in a table that publish --follow follows")
+    follow.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000], help="sizes of the table")
+    follow.add_argument("--edits", type=int, default=11, help="edits of each zone")
+
     backlog = command("backlog", "the rate of a router that has been paused")
     backlog.add_argument("--count", type=int, default=500_000, help="number of positions that wait")
     backlog.add_argument("--rounds", type=int, default=3, help="backlogs of each router")
@@ -113,6 +118,9 @@ def main() -> None:
         workloads.measure(variants, plan, args.rounds, figures)
     elif args.command == "lone":
         lone_events.measure(variants, args.count, figures)
+    elif args.command == "follow":
+        for variant in variants:
+            table_follower.measure(variant, args.rows, args.edits, figures)
     elif args.command == "backlog":
         router_backlog.measure_rate(variants, args.vehicles, args.areas, args.count, args.rounds, figures)
     elif args.command == "restart":
