@@ -155,6 +155,7 @@ pub(super) fn with_metadata<T>(
         } else {
             first_metadata(settings, &client, topic).inspect_err(|_| settings.discard(&client))?
         };
+        settings.logins().note_brokers(&settings.brokers, &metadata);
 
         // The brokers can disagree on a new topic for a while, or have no leaders for it yet.
         if !is_unsettled(&client, &metadata, topic) || started.elapsed() >= REQUEST_TIMEOUT {
@@ -247,7 +248,10 @@ fn first_metadata(
 
         // A closed connection suggests wrong security settings only if the broker was up for a whole
         // attempt. A broker that is starting closes connections too, and so does a gateway without its broker.
-        if is_starting && let Some(guess) = log.guess.get() {
+        if is_starting
+            && log.outage.get().is_none()
+            && let Some(guess) = log.guess.get()
+        {
             if was_serving && started.elapsed() >= STARTUP_TIME {
                 return Err(Fault::configuration(cannot_connect(guess)));
             }
@@ -272,7 +276,7 @@ fn first_metadata(
 fn probe_brokers(settings: &KafkaSettings) -> Result<(), Fault> {
     let started = Stopwatch::start();
     loop {
-        let attempts = connect_to_each(&settings.brokers);
+        let attempts = connect_to_each(&settings.addresses());
         if attempts.iter().any(Result::is_ok) {
             return Ok(());
         }

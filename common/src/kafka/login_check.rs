@@ -24,27 +24,30 @@ pub async fn refused_logins(settings: KafkaSettings) -> Fault {
     let logins = settings.logins();
     let refusal_time = REFUSAL_TIME / *TEST_SPEED;
     let limit = short_duration(refusal_time);
-    let mut first_refusal: Option<Stopwatch> = None;
+    // Outages between the refusals do not count.
+    let mut refused_for: Option<Duration> = None;
 
     loop {
+        let since_trial = Stopwatch::start();
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if !logins.take_failure() && first_refusal.is_none() {
+        if !logins.take_failure() && refused_for.is_none() {
             continue;
         }
 
         let trial = settings.without_job();
         // The answer about the topic does not matter, so the login needs no permission.
         match blocking(move || with_metadata(&trial, OFFSETS_TOPIC, |_, _| Ok(()))).await {
-            Ok(()) => first_refusal = None,
+            Ok(()) => refused_for = None,
             Err(fault) if fault.kind == FaultKind::Configuration => {
-                let refused = first_refusal.get_or_insert_with(|| {
+                let refused = refused_for.get_or_insert_with(|| {
                     tracing::warn!(
                         detail = fault.one_line(),
                         "the brokers refuse the login; the job ends if that lasts for {limit}"
                     );
-                    Stopwatch::start()
+                    Duration::ZERO
                 });
-                if refused.elapsed() >= refusal_time {
+                *refused += since_trial.elapsed();
+                if *refused > refusal_time {
                     return fault.adding(&format!(
                         "hint: each login has been refused for {limit}, and only a restart reads a changed secret"
                     ));

@@ -167,11 +167,17 @@ impl KafkaSettings {
         settings
     }
 
-    /// Returns the settings as a job has them before its start.
+    /// Returns the settings as a job has them before its start, with the brokers that it knows now.
     pub(super) fn without_job(&self) -> Self {
         let mut settings = self.clone();
+        settings.brokers = self.addresses();
         settings.properties.1 = None;
         settings
+    }
+
+    /// Returns the bootstrap addresses, and then those of the brokers that the job knows.
+    pub(super) fn addresses(&self) -> String {
+        self.logins().addresses(&self.brokers)
     }
 
     /// Returns the logins of the job. Outside a job, each client has its own.
@@ -218,7 +224,7 @@ impl KafkaSettings {
 
         let mut config = ClientConfig::new();
         config
-            .set("bootstrap.servers", &self.brokers)
+            .set("bootstrap.servers", self.addresses())
             .set("client.id", "geoclaim")
             // Gateways and cloud services drop idle connections silently.
             .set("socket.keepalive.enable", "true")
@@ -366,7 +372,10 @@ impl KafkaSettings {
     /// Applies the caller's properties over the defaults.
     pub(super) fn finish(&self, mut config: ClientConfig) -> ClientConfig {
         for (name, value) in self.properties.iter() {
-            config.set(name, value);
+            // Only its statistics show a client that its brokers have moved.
+            if name != "statistics.interval.ms" || value != "0" {
+                config.set(name, value);
+            }
         }
         iam::complete(&self.brokers, &self.properties, &mut config);
         token_file::complete(&mut config);

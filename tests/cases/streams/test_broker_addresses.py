@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from followed_table import Zones, following
 from gates import AREAS, Gate, Pipeline
 from program import wait_until
 from regional import RoutedTopic
@@ -60,3 +61,24 @@ def test_jobs_find_a_broker_that_has_changed_its_address(program, scene):
 
         pipeline.pass_on("after")
         wait_until(lambda: has_copied(b"after"), 1)
+
+
+@pytest.mark.postgis
+def test_a_job_opens_new_clients_without_its_bootstrap_address(program):
+    world = RoutedTopic(program, {}).create()
+    zones = Zones()
+    zones.add(1)
+    port = int(os.environ["TEST_BROKERS"].rpartition(":")[2])
+    with Gate(port) as bootstrap, Gate(port) as broker:
+        bootstrap.announces = {port: broker.port}
+        with following(program, zones, bootstrap.option) as follower:
+            follower.wait_for_log("compared the whole table")
+            # A failed round discards the client with which the follower asks for offsets.
+            bootstrap.is_down = broker.is_down = True
+            for gate in [bootstrap, broker]:
+                gate.cut()
+            follower.wait_for_log("the round has failed")
+
+            broker.is_down = False
+            zones.add(2)
+            wait_until(lambda: b"2" in [record.key() for record in world.records(world.name)], 0.5)
