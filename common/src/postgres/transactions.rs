@@ -22,6 +22,8 @@ pub struct TransactionClient {
     client: Client,
     /// The first statements of each transaction.
     beginning: String,
+    /// Whether the caller has added some, whose error it must see.
+    has_own_beginning: bool,
 }
 
 impl TransactionClient {
@@ -32,12 +34,14 @@ impl TransactionClient {
         Ok(Self {
             client,
             beginning: format!("{SETTINGS}; {FIND_POSTGIS_LOCALLY}"),
+            has_own_beginning: false,
         })
     }
 
     /// Begins each later transaction with these statements too. Their effect must end with it.
     pub fn begin_with(&mut self, statements: &str) {
         self.beginning = format!("{}; {statements}", self.beginning);
+        self.has_own_beginning = true;
     }
 
     /// Returns whether the connection has ended.
@@ -52,11 +56,13 @@ impl TransactionClient {
             .isolation_level(IsolationLevel::ReadCommitted)
             .start()
             .await?;
-        // The first poll sends the statements, ahead of all later ones. If they fail, so do those.
-        transaction
-            .batch_execute(&self.beginning)
-            .now_or_never()
-            .transpose()?;
+        let beginning = transaction.batch_execute(&self.beginning);
+        if self.has_own_beginning {
+            beginning.await?;
+        } else {
+            // The first poll sends the statements, ahead of all later ones. If they fail, so do those.
+            beginning.now_or_never().transpose()?;
+        }
         Ok(transaction)
     }
 

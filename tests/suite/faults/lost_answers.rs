@@ -20,7 +20,8 @@ use crate::support::{
 };
 
 fn commits(sent: &[u8]) -> bool {
-    sent.windows(6).any(|word| word == b"COMMIT")
+    // Without its end, the word is also in READ COMMITTED.
+    sent.windows(7).any(|word| word == b"COMMIT\0")
 }
 
 /// Returns the cluster, a new database, the proxy and the database URL through the proxy.
