@@ -113,11 +113,16 @@ impl CopyContext {
         let topic = SoughtTopic::of(&self.connection, topic_id);
         let mut owners = KnownOwner::all(sink).await?;
         let dataset = topic.dataset(&owners, consumer);
-        owners.retain(|owner| match owner.key().dataset {
+        let is_of_topic = |owner: &KnownOwner| match owner.key().dataset {
             Some(number) => number == dataset || topic.has_id_of(owner),
             // Without a status, only the bookmarks can show that the rows are from another topic.
             None => owner.topic().is_none_or(|name| name == topic.origin.topic),
-        });
+        };
+        #[cfg(feature = "kafka")]
+        if !owners.iter().any(is_of_topic) {
+            return self.owner_across_router_problem(&owners).await;
+        }
+        owners.retain(is_of_topic);
 
         let names: BTreeSet<_> = owners.iter().map(|owner| &*owner.key().consumer).collect();
         if names.is_empty() || names.contains(consumer) {
@@ -138,6 +143,28 @@ impl CopyContext {
             topic.origin.topic,
             Vec::from_iter(names)
         )))
+    }
+
+    /// Says which topic to use instead, if an owner has the same features from the other side of a router.
+    #[cfg(feature = "kafka")]
+    async fn owner_across_router_problem(
+        &self,
+        owners: &[KnownOwner],
+    ) -> Result<Option<String>, Fault> {
+        let own_topic = self.connection.topic_name();
+        let topics: BTreeSet<_> = owners.iter().filter_map(KnownOwner::topic).collect();
+        for topic in topics {
+            let store = self.connection.readable_store().await?;
+            for (region, source) in [(topic, own_topic), (own_topic, topic)] {
+                let route = crate::state::route::RouteRecord::read(&store, region).await?;
+                if route.is_some_and(|route| route.source == source) {
+                    return Ok(Some(format!(
+                        "the layer has the features of {own_topic} from the topic {topic}; hint: give the --topic and the --group of its consumer"
+                    )));
+                }
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -55,6 +55,20 @@ def test_a_repair_under_a_new_name_is_refused_and_names_the_owners(regions):
     regions.assert_equal_to_source()
 
 
+@pytest.mark.parametrize("is_routed", [True, False])
+def test_a_repair_from_the_other_side_of_a_router_is_refused(program, is_routed):
+    world = RoutedTopic(program, AREAS).create()
+    world.publish([feature(*zone) for zone in ZONES.items()])
+    world.route()
+    database = PostGis(has_extension=True)
+    own, other = [world.topic_of("north"), world.name][:: 1 if is_routed else -1]
+    copy = ["--aoi", world.file_of({"north": AREAS["north"]}), "--sink", database]
+    program.run("consume", *copy, f"--topic={own}", f"--group={world.name}", "--until-end")
+
+    program.run("verify", *copy, f"--topic={other}", "--repair", code=2).says(f"from the topic {own}", "--topic")
+    assert database.query("SELECT count(*) FROM features") == [(3,)]
+
+
 def test_an_owner_without_a_status_is_not_doubled_either(regions):
     regions.database.execute("DELETE FROM geoclaim_copies")
     before = regions.rows()
