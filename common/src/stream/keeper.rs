@@ -70,7 +70,8 @@ pub trait PositionKeeper: Send + Sync {
     }
 
     /// Starts no further call for these partitions, and waits for the running ones for up to
-    /// `longest`. After a stop of the job, it waits only until `drain_timeout` has passed since then.
+    /// `longest`. After a stop of the job, it waits only until `drain_timeout` has passed since then,
+    /// unless a request is in doubt.
     #[doc(hidden)]
     fn end_calls(&self, _partitions: &[i32], _longest: Duration, _drain_timeout: Duration) {}
 

@@ -27,7 +27,7 @@ pub struct SourceSettings {
     /// Maximum bytes of all records in flight, before partitions are paused. Default: 32 MiB.
     pub in_flight_bytes: usize,
     /// How long the source waits for records in flight when a partition is revoked or the source
-    /// stops. Heartbeats go on meanwhile, so it can exceed the session timeout. It must be below
+    /// stops, unless a request is in doubt. Heartbeats go on meanwhile, so it can exceed the session timeout. It must be below
     /// `max.poll.interval.ms`. Default: 15 seconds.
     pub drain_timeout: Duration,
 }

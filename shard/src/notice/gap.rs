@@ -76,7 +76,7 @@ impl fmt::Display for CopyGap {
         f.write_str(&match self {
             Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; hint: {COMPLETING}; hint: for a handler that has got features, then also {BEGINNING_ANEW}; hint: {REFILLING}"),
-            Self::FailedFeatures => "features could not be applied, and the log names each with its reason; hint: once that is removed, a running job applies them at its next retry, or the next run at once".to_owned(),
+            Self::FailedFeatures => "features could not be applied, and the log has the reasons; hint: once that is removed, a running job applies them at its next retry, or the next run at once".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; hint: check the address of the store; hint: if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"),
             Self::ForgottenDeletions => format!("the group has missed deletions that are more than 35 days old, and the topic has forgotten them; hint: {BEGINNING_ANEW}"),
             Self::LostRecords => format!("the topic was recreated or truncated after the group had read it, or has lost events that no snapshot had, or the group's offset was set beyond its end, so removals can be missing; hint: {BEGINNING_ANEW}; hint: if the source has not been published whole since then, first {COMPLETING}"),

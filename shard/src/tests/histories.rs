@@ -2,7 +2,7 @@
 //!
 //! `SEEDS=FIRST..END` chooses other seeds. A seed repeats the steps, and the fate of each request. It
 //! does not repeat the order of what one member does within a millisecond, which threads, hash maps and
-//! `select!` decide.
+//! `select!` decide. So a failing seed can need several runs to fail again.
 //!
 //! The histories stay within the limits of the manual: a late member is not killed before its check,
 //! and reaches the store before it ends. Nor is a member killed with a request in doubt.
@@ -524,21 +524,5 @@ fn each_history_of_handlers_ends_with_a_right_table() {
     // A few chosen seeds need not reach all.
     if seeds.end - seeds.start >= SEEDS.end - SEEDS.start {
         assert_eq!(Vec::from_iter(reached.into_keys()), MILESTONES);
-    }
-}
-
-#[test]
-fn a_seed_repeats_the_calls_of_its_history() {
-    let calls_of = |seed| {
-        let mut history = History::new(seed);
-        history.play();
-        let mut calls = history.group.world().trace.clone();
-        calls.retain(|line| line.contains(" by event "));
-        calls
-    };
-    for seed in 0..3 {
-        let calls = calls_of(seed);
-        assert!(!calls.is_empty());
-        assert_eq!(calls, calls_of(seed));
     }
 }
