@@ -97,7 +97,11 @@ def test_under_overload_the_line_carries_features_that_get_through(program, call
             calls = [threads.submit(call, number) for number in range(callers)]
             while time.monotonic() < start + 3 * period:
                 sent = time.monotonic()
-                listener.put_until_durable(point(f"small-{len(waits)}"), "small")
+                small = point(f"small-{len(waits)}")
+                if seconds:
+                    listener.put_until_durable(small, "small")
+                else:
+                    listener.put(small).is_durable()
                 waits.append(time.monotonic() - sent)
                 time.sleep(0.2)
         for caller in calls:
@@ -113,7 +117,7 @@ def test_under_overload_the_line_carries_features_that_get_through(program, call
         useful = sum(length / line.uploads[digest] for digest, length in pieces if digest in durable)
         answers = sum((at - start) // period == number for _, at in durable.values())
         print(f"period {number}: {carried / 1e6:.0f} MB carried, {useful / 1e6:.0f} MB of use; {answers} times 204")
-        shares.append(useful >= carried / 2)
+        shares.append(useful >= carried / 2 and (seconds or answers > 0))
     print(f"{len(durable)} features, {line.uploads.total()} uploads, {len(failures)} failures; peak of {peak:.0f} MiB")
     print(f"small: {len(waits)} with a median of {median(waits):.3f} s, at most {max(waits):.3f} s")
     assert failures, "the line is not overloaded"
