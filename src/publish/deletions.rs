@@ -264,17 +264,10 @@ fn check_whole(
             "{cause}; hint: name all pages in one command"
         )));
     }
-    check_not_empty(report.read, limit)
-}
-
-/// Refuses an input without features, which would delete everything. A limit shows that the caller has
-/// considered that.
-pub(super) fn check_not_empty(features: u64, limit: Option<DeleteLimit>) -> Result<(), Fault> {
-    if features == 0 && limit.is_none() {
-        let detail = "cannot delete missing features: the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
-        return Err(Fault::malformed(detail)
-            .about(Setting::MaxDelete)
-            .about(Setting::Delete));
+    // An empty input would delete everything. A limit shows that the caller has considered that.
+    if report.read == 0 && limit.is_none() {
+        let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
+        return Err(cannot(why).about(Setting::MaxDelete).about(Setting::Delete));
     }
     Ok(())
 }

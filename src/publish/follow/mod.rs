@@ -24,8 +24,12 @@ use rejected::RejectedRows;
 pub use status::Followed;
 use status::FollowerStatus;
 
-/// Pause between two attempts to get the turn. A second follower can wait for months.
-const TURN_PAUSE: Duration = Duration::from_secs(2);
+/// Pause between two attempts to get the turn. A second follower can wait for months, and each attempt takes
+/// four requests to the store.
+const TURN_PAUSE: Duration = Duration::from_secs(5);
+
+/// Time for which a shutdown waits for the round that it meets. Dropping that is as safe as a kill.
+const LAST_ROUND: Duration = Duration::from_secs(10);
 
 /// Pauses after failures in a row, in seconds. The last one is repeated.
 const FAILURE_PAUSES: [u64; 4] = [1, 3, 5, 10];
@@ -49,7 +53,12 @@ pub struct TableFollower {
     expected_records: u64,
     rejected: RejectedRows,
     status: FollowerStatus,
+    /// Number of failures since the last round.
     failures: usize,
+    /// Whether it has had a round, or has waited for another follower. No failure then ends it.
+    has_started: bool,
+    /// Each round holds this lock.
+    round_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl TableFollower {
@@ -57,7 +66,7 @@ impl TableFollower {
     /// round is logged, and the next one compares the whole table.
     ///
     /// # Errors
-    /// - An error before the end of the first round, unless it is an outage.
+    /// - An error before the end of the first round, unless it is an outage or the job has had to wait.
     /// - The refusal of brokers that have accepted no login for five minutes.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Followed, Fault> {
         let connection = self.job.connection.clone();
@@ -75,7 +84,6 @@ impl TableFollower {
         })
     }
 
-    /// A shutdown drops the step that it meets. That is as safe as a kill, and still ends the turn.
     async fn take_turns(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
         loop {
             let turn = tokio::select! {
@@ -83,9 +91,14 @@ impl TableFollower {
                 () = shutdown.clone() => return Ok(()),
                 turn = self.wait_for_turn() => turn,
             };
+            let round_lock = Arc::clone(&self.round_lock);
+            let stopping = async {
+                shutdown.clone().await;
+                tokio::time::timeout(LAST_ROUND, round_lock.lock()).await
+            };
             let leading = async {
                 tokio::select! {
-                    () = shutdown.clone() => Ok(()),
+                    _ = stopping => Ok(()),
                     fault = Box::pin(self.lead()) => Err(fault),
                 }
             };
@@ -116,6 +129,7 @@ impl TableFollower {
                 // The rounds are the duty of the other one.
                 None => self.status.followed.complete = true,
             }
+            self.has_started = true;
             if let Some(notice) = notice.take() {
                 self.deletions.notices.give(notice);
             }
@@ -141,7 +155,7 @@ impl TableFollower {
     /// Reports a failure, and waits. Returns the failure if it ends the job.
     async fn pause_after(&mut self, fault: Fault) -> Result<(), Fault> {
         self.status.followed.complete = false;
-        if self.status.followed.rounds == 0 && fault.kind != FaultKind::Unavailable {
+        if !self.has_started && fault.kind != FaultKind::Unavailable {
             return Err(fault);
         }
 

@@ -66,6 +66,8 @@ impl PublishJob {
                 state,
                 expected_records: 0,
                 failures: 0,
+                has_started: false,
+                round_lock: Arc::default(),
             })
         })
     }
@@ -116,7 +118,7 @@ impl PublishJob {
         let target = self
             .target(settings, warns_of_plain_topic, &notices)
             .await?;
-        let Some(state) = target.state.filter(|_| target.uses_state) else {
+        let (Some(state), true) = (target.state, target.uses_state) else {
             return Err(plain_topic());
         };
 

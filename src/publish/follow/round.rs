@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, clock::Stopwatch, envelope::check_id, limits};
+use geoclaim_common::{Fault, Setting, clock::Stopwatch, envelope::check_id, limits};
 use geoclaim_producer::{
     Problem, ProblemKind, Publisher, Source,
-    history::read_feature_list,
+    history::{read_feature_list, write_feature_list},
     plumbing::{Listing, RowList, TableReading},
 };
 use geoclaim_shard::{
@@ -25,7 +25,7 @@ use crate::{
     publish::{
         bases::StateBases,
         changes::{ChangeGate, GateMode},
-        deletions::{BATCH, DeletionTally, check_not_empty},
+        deletions::{BATCH, DeletionTally},
     },
 };
 
@@ -69,6 +69,7 @@ impl TableFollower {
 
     /// Compares all rows with the state. Returns their list, unless that is outdated already.
     async fn whole_round(&mut self, upkeep: &Upkeep) -> Result<Option<RowList>, Fault> {
+        let _round = Arc::clone(&self.round_lock).lock_owned().await;
         let list = open_list(&self.table).await?;
         self.state = CurrentState::find(&upkeep.connection, &upkeep.store).await?;
         let records = records_of(&self.state.span);
@@ -81,7 +82,9 @@ impl TableFollower {
         };
 
         // A topic that was once plain can have features that only this list knows.
-        let listed_ids = read_feature_list(&upkeep.store, upkeep.connection.topic_name()).await?;
+        let topic = upkeep.connection.topic_name();
+        let listed_ids = read_feature_list(&upkeep.store, topic).await?;
+        let has_list = !listed_ids.is_empty();
         let rejected_ids: Vec<_> = self.rejected.0.keys().cloned().collect();
         let finding = gate.with_features(move |features, _| {
             listed_ids.iter().try_for_each(|id| features.assume(id))?;
@@ -99,6 +102,9 @@ impl TableFollower {
         missing.into_iter().for_each(|id| list.add_published(id));
 
         let refusal = self.delete_gone(&mut list, existing).await?;
+        if refusal.is_none() && has_list {
+            write_feature_list(&upkeep.store, topic, &Default::default()).await?;
+        }
         if refusal.is_none() && (self.expected_records > records || !is_complete) {
             upkeep.confirm(&gate, !is_complete).await?;
         }
@@ -115,6 +121,7 @@ impl TableFollower {
         let age = Stopwatch::start();
         while age.elapsed() < LIST_LIFETIME {
             tokio::time::sleep(self.interval.max(list.cost() * PAUSE_PER_LISTING)).await;
+            let _round = Arc::clone(&self.round_lock).lock_owned().await;
             let now = span(&self.job.connection).await?;
             if !now.has_id(&self.state.span.id) || records_of(&now) != self.expected_records {
                 tracing::warn!(
@@ -135,7 +142,10 @@ impl TableFollower {
     }
 
     fn end_round(&mut self, refusal: Option<Fault>) {
-        self.failures = 0;
+        if std::mem::take(&mut self.failures) > 0 {
+            tracing::warn!("the rounds succeed again");
+        }
+        self.has_started = true;
         self.status.end_round(self.rejected.0.len(), refusal);
     }
 
@@ -280,10 +290,12 @@ impl TableFollower {
         let ids: Vec<_> = list.gone().filter(is_valid).map(str::to_owned).collect();
         let count = ids.len() as u64;
         if count > 0 {
-            let allowed = check_not_empty(remaining, self.deletions.limit)
-                .and_then(|()| self.deletions.check_limit(count, existing));
-            if allowed.is_err() {
-                return Ok(allowed.err());
+            if remaining == 0 && self.deletions.limit.is_none() {
+                let detail = "cannot delete missing features: the table is empty; hint: if that can be right, set a limit such as 100%";
+                return Ok(Some(Fault::malformed(detail).about(Setting::MaxDelete)));
+            }
+            if let Err(refusal) = self.deletions.check_limit(count, existing) {
+                return Ok(Some(refusal));
             }
             for batch in ids.chunks(BATCH) {
                 self.deletions

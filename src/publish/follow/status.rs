@@ -64,10 +64,13 @@ impl FollowerStatus {
         self.followed.rejected = rejected_rows as u64;
         self.followed.complete = refusal.is_none();
         self.rejected_rows.set(rejected_rows as f64);
+        if refusal.is_none() {
+            *self.since_complete.lock() = Stopwatch::start();
+        }
         match &refusal {
-            None => *self.since_complete.lock() = Stopwatch::start(),
-            Some(fault) if refusal != self.refusal => tracing::warn!("{}", fault.one_line()),
-            Some(_) => {}
+            same if *same == self.refusal => {}
+            Some(fault) => tracing::warn!("{}", fault.one_line()),
+            None => tracing::warn!("no deletions wait any more"),
         }
         self.refusal = refusal;
     }

@@ -101,6 +101,31 @@ def test_a_partitioned_table_with_a_composite_key(program):
 
 
 @pytest.mark.parametrize(
+    "swap",
+    [
+        "ALTER TABLE zones DETACH PARTITION part; ALTER TABLE zones ATTACH PARTITION next FOR VALUES IN (2)",
+        "INSERT INTO next SELECT * FROM rest; ALTER TABLE zones RENAME TO old; ALTER TABLE next RENAME TO zones",
+    ],
+    ids=["partition", "table"],
+)
+def test_a_swap_between_the_snapshot_of_a_round_and_its_lock_deletes_nothing(program, swap):
+    zones = Zones(
+        f"""{ZONES} PARTITION BY LIST (id); CREATE TABLE next (LIKE zones INCLUDING ALL);
+        CREATE TABLE part PARTITION OF zones FOR VALUES IN (2); CREATE TABLE rest PARTITION OF zones FOR VALUES IN (1, 3)"""
+    )
+    zones.add(1, 2, 3)
+    with following(program, zones, "--max-delete=100%") as follower:
+        follower.wait_for_log(WHOLE_ROUND)
+        with zones.transaction(f"INSERT INTO next SELECT * FROM part; {swap}"):
+            waiting = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+            wait_until(lambda: zones.query(waiting))
+        follower.wait_for_rounds()
+        report = follower.stop()
+
+    assert (report["published"], report["deleted"]) == (3, 0)
+
+
+@pytest.mark.parametrize(
     ("kind", "values", "options"),
     [
         ("numeric(5, 1)", ["1.0", "2.5", "3"], []),
@@ -127,8 +152,9 @@ def test_the_columns_and_the_crs_hold_in_each_round(program):
     insert = "INSERT INTO zones VALUES ({}, 'open', 'private', ST_Transform(" + spot(1.5, 2.5) + ", 3857))"
     zones.execute(insert.format(1))
     url = zones.reader("(id, name, geom)")
-    program.run(*command(url, "--columns=id,name"), code=2).says("GRANT SELECT (xmin, tableoid) ON public.zones")
-    zones.execute(f"GRANT SELECT (xmin, tableoid) ON zones TO {urlsplit(url).username}")
+    grant = f"GRANT SELECT (xmin, tableoid) ON public.zones TO {urlsplit(url).username}"
+    program.run(*command(url, "--columns=id,name"), code=2).says(grant)
+    zones.execute(grant)
     program.run(*command(url), code=2).says('may not read the column "secret"')
 
     with stream(program, url, "--columns=id,name") as (_, handler):
@@ -186,7 +212,7 @@ def test_a_statement_that_fails_deletes_nothing_and_heals_with_its_row(program):
         assert "transform" in follower.log and "published the deletions" not in follower.log
 
         zones.execute("DELETE FROM zones WHERE id = 1")
-        follower.wait_for_rounds()
+        follower.wait_for_log("the rounds succeed again")
         assert follower.stop()["deleted"] == 2
 
 
@@ -218,7 +244,7 @@ def test_an_emptied_table_deletes_nothing_without_a_limit(program):
         zones.add(1, 2)
         play(zones, follower, handler)
         zones.execute("TRUNCATE zones")
-        follower.wait_for_log("the input has no features")
+        follower.wait_for_log("the table is empty")
         zones.add(1, 2, 3)
         play(zones, follower, handler)
         follower.wait_for_rounds()

@@ -116,6 +116,7 @@ impl RowList {
     }
 
     fn find_changes(&mut self, reading: &TableReading) -> Result<Listing, Fault> {
+        let started = Stopwatch::start();
         let name = self.table.address.quoted_name.clone();
         let access = self.transaction.begin_locked(&[&name], LIMITS)?;
         if access.run(async |client| shape::read(client, &name).await)? != self.shape {
@@ -123,7 +124,6 @@ impl RowList {
         }
 
         let is_first = self.rows.is_empty();
-        let started = Stopwatch::start();
         let writers = access.run(async |client| self.list(client, reading).await)?;
         self.durations = [self.durations[1], started.elapsed()];
         if writers.is_empty() {

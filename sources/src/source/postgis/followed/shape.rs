@@ -3,15 +3,18 @@
 use geoclaim_common::{Fault, postgres::fault_of};
 use tokio_postgres::Client;
 
-/// The shape as text, and then one value for each refusal of [`read`]. `used` has the row type of the table,
+/// The shape as text, one value for each refusal of [`read`], and the role. `used` has the row type of the table,
 /// and all types within it.
 ///
-/// A name is resolved by the latest catalogue, but the rows of `pg_class` are those of the snapshot. So there
-/// is no result if another table has got the name since, whose rows the snapshot may lack.
+/// Names and partitions are resolved by the latest catalogue, but the rows of `pg_class` and `pg_inherits` are
+/// those of the snapshot. So there is no result if the table or a partition has been swapped since, because the
+/// snapshot may lack the new one's rows. PostgreSQL has `inhdetachpending` from version 14 on.
 const SHAPE: &str = "WITH RECURSIVE used (id) AS (
     SELECT reltype FROM pg_class WHERE oid = $1::text::regclass
     UNION SELECT part FROM used JOIN pg_type ON oid = id,
-      LATERAL (VALUES (typelem), (typbasetype) UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) parts (part))
+      LATERAL (VALUES (typelem), (typbasetype) UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0) parts (part)),
+  partitions (id) AS (SELECT $1::text::regclass::oid UNION SELECT inhrelid FROM pg_inherits i JOIN partitions ON inhparent = id
+    WHERE NOT to_jsonb(i) @> '{\"inhdetachpending\": true}')
   SELECT concat(pg_postmaster_start_time(), c.oid,
       ARRAY(SELECT (attrelid, attnum, attname, atttypid, atttypmod) FROM pg_attribute
         WHERE attrelid = ANY (ARRAY(SELECT typrelid FROM pg_type JOIN used ON oid = id)) ORDER BY attrelid, attnum),
@@ -21,19 +24,22 @@ const SHAPE: &str = "WITH RECURSIVE used (id) AS (
     relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid),
     row_security_active(c.oid),
     EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname IN ('xmin', 'tableoid')
-      AND NOT has_column_privilege(c.oid, attnum, 'SELECT'))
+      AND NOT has_column_privilege(c.oid, attnum, 'SELECT')),
+    quote_ident(current_user) AS role
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE c.oid = $1::text::regclass AND format('%I.%I', nspname, relname) = $1";
+  WHERE c.oid = $1::text::regclass AND format('%I.%I', nspname, relname) = $1
+    AND (relkind <> 'p' OR ARRAY(SELECT id FROM partitions ORDER BY 1) = ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid) ORDER BY 1))";
 
 /// Returns the shape of a locked table. Refuses one whose marks do not show all of its changes.
 pub(super) async fn read(client: &Client, quoted_name: &str) -> Result<String, Fault> {
     let row = client.query_opt(SHAPE, &[&quoted_name]).await;
     let row = row
         .map_err(fault_of)?
-        .ok_or_else(|| Fault::unavailable("another table has just got its name"))?;
+        .ok_or_else(|| Fault::unavailable("the table or a partition has just been replaced"))?;
 
     let lacks_marks = format!(
-        "the role may read only some of its columns; hint: GRANT SELECT (xmin, tableoid) ON {quoted_name} TO the role"
+        "the role may not read the marks of its rows; hint: GRANT SELECT (xmin, tableoid) ON {quoted_name} TO {}",
+        row.get::<_, &str>("role")
     );
     let refusals = [
         "it is a view; hint: follow its table, or publish the view on a schedule",
