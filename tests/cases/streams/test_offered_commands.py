@@ -105,9 +105,10 @@ def test_no_repair_is_offered_for_the_name_of_another_region(regions):
 
 def test_the_example_of_the_help_repairs_only_the_copy_of_its_group(regions):
     program = regions.program
-    [example] = re.findall(r"geoclaim (verify .*postgres://.*--repair)", program.run("verify", "--help").printed)
+    examples = program.run("verify", "--help").printed.replace("\\\n", "")
+    [example] = re.findall(r"geoclaim (verify .*postgres://.*--repair)", examples)
     example = example.replace("postgres://me@db/gis", str(regions.database))
-    example = example.replace("areas.geojson", str(regions.world.file_of({"north": AREAS["north"]})))
+    example = example.replace("alps.geojson", str(regions.world.file_of({"north": AREAS["north"]})))
     regions.database.execute("DELETE FROM features WHERE feature_id = 'zone-53'")
 
     program.run(*shlex.split(example), code=2)
