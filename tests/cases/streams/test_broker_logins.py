@@ -147,17 +147,17 @@ def test_jobs_end_after_a_changed_password_and_their_restart_works(program, worl
 
 
 class BusyGate(Gate):
-    """Fails its first logins: by cutting the handshake, or with the answer of Amazon MSK at its limit."""
+    """Fails the logins of seven seconds: by cutting the handshake, or with the answer of Amazon MSK at its limit."""
 
     def __init__(self, broker_port, failure):
         super().__init__(broker_port)
-        self.failure, self.failures_left = failure, 4
+        self.failure, self.failed_at = failure, []
         self.refused = set()
 
     def passed(self, frame, is_request):
         kind = int.from_bytes(frame[4:6])
-        if is_request and kind == self.failure and self.failures_left > 0:
-            self.failures_left -= 1
+        if is_request and kind == self.failure and (not self.failed_at or time.monotonic() < self.failed_at[0] + 7):
+            self.failed_at.append(time.monotonic())
             if kind == SASL_HANDSHAKE:
                 raise ConnectionResetError
             self.refused.add(frame[8:12])
@@ -174,7 +174,7 @@ def test_a_login_that_fails_for_a_moment_at_the_start_is_an_outage(world, cluste
     with BusyGate(cluster.sasl_ports[0], failure) as gate:
         world.publish([feature("a", shapely.Point(1, 1))], user.option, gate.option)
 
-    assert gate.failures_left == 0
+    assert gate.failed_at
     assert b"a" in [record.key() for record in world.records(world.name)]
 
 
