@@ -23,10 +23,10 @@ use crate::{report::LoadReport, run::LoadPublisher};
 /// Time between two reads of the offsets.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-type Positions = BTreeMap<i32, GroupPosition>;
+type PartitionPositions = BTreeMap<i32, GroupPosition>;
 
 /// Function that reads the position of a group in each partition. It blocks.
-pub type PositionReader = Arc<dyn Fn() -> Result<Positions, Fault> + Send + Sync>;
+pub type PositionReader = Arc<dyn Fn() -> Result<PartitionPositions, Fault> + Send + Sync>;
 
 /// Result of a load test of running groups.
 #[derive(Debug, Serialize)]
@@ -108,7 +108,7 @@ pub struct FollowedGroup {
     result: GroupResult,
     positions: PositionReader,
     /// Positions when the last event had reached its topic. Other publishers can keep writing.
-    goal: Option<Positions>,
+    goal: Option<PartitionPositions>,
 }
 
 impl FollowedGroup {
@@ -132,14 +132,19 @@ impl FollowedGroup {
         }
     }
 
-    async fn read_positions(&self) -> Result<Positions, Fault> {
+    async fn read_positions(&self) -> Result<PartitionPositions, Fault> {
         let read = Arc::clone(&self.positions);
         blocking(move || read()).await
     }
 
     /// Notes the positions at a time since the start. `last_event` is the time of the last event,
     /// once that has reached the group's topic.
-    fn note(&mut self, positions: &Positions, elapsed: Duration, last_event: Option<Duration>) {
+    fn note(
+        &mut self,
+        positions: &PartitionPositions,
+        elapsed: Duration,
+        last_event: Option<Duration>,
+    ) {
         let result = &mut self.result;
         for (partition, position) in positions {
             let first = position.next..position.next;
@@ -270,7 +275,7 @@ mod tests {
 
     use super::*;
 
-    fn position(next: i64, end: i64) -> Positions {
+    fn position(next: i64, end: i64) -> PartitionPositions {
         BTreeMap::from([(0, GroupPosition::of(next, &(0..end)))])
     }
 
@@ -278,7 +283,7 @@ mod tests {
     fn scripted(
         name: &str,
         router: Option<&str>,
-        answers: Vec<Result<Positions, Fault>>,
+        answers: Vec<Result<PartitionPositions, Fault>>,
     ) -> FollowedGroup {
         let answers = Mutex::new(answers);
         let read = move || {

@@ -13,14 +13,14 @@ const UNIQUE_INDEXES: &str = "SELECT FROM pg_index, LATERAL (SELECT array_agg(at
     AND (indkey::int2[])[:indnkeyatts - 1] <@ numbers";
 
 #[derive(Clone)]
-pub(super) struct RowKey {
+pub(super) struct FollowedKey {
     /// Indices of its columns among the cells of a row.
     pub(super) columns: Vec<usize>,
     /// Whether the user has named them. Otherwise they are the member `id` of the feature.
     pub(super) is_named: bool,
 }
 
-impl RowKey {
+impl FollowedKey {
     /// Finds the columns that a rule means. Refuses them unless they are unique and NOT NULL.
     pub(super) async fn find(
         client: &Client,
@@ -79,7 +79,10 @@ mod tests {
             (vec![1, 0], true, "a%2Fb/5"),
             (vec![1, 2], false, "a%2Fb/true"),
         ] {
-            assert_eq!(&*RowKey { columns, is_named }.feature_id(&cells), expected);
+            assert_eq!(
+                &*FollowedKey { columns, is_named }.feature_id(&cells),
+                expected
+            );
         }
     }
 }

@@ -22,7 +22,7 @@ use super::{
         relations,
     },
     FollowedTable, RoundRows, TableReading,
-    key::RowKey,
+    key::FollowedKey,
     reading::LIMITS,
     shape,
 };
@@ -44,7 +44,7 @@ pub struct RowList {
     transaction: Arc<OpenTransaction>,
     shape: String,
     query: TableQuery,
-    key: RowKey,
+    key: FollowedKey,
     /// A row that is gone stays here until [`Self::forget_gone`].
     rows: HashMap<Box<str>, ListedRow>,
     /// Durations of the last two listings.
@@ -90,7 +90,7 @@ impl RowList {
             let is_for_push = false;
             let relation = relations::choose(client, Some(name), is_for_push).await?;
             let query = relation.query(client, &address.geometry_columns).await?;
-            let key = RowKey::find(client, name, &query, &table.id_rule).await?;
+            let key = FollowedKey::find(client, name, &query, &table.id_rule).await?;
             Ok((shape, query, key))
         })?;
         transaction.end()?;
@@ -157,7 +157,7 @@ impl RowList {
             kinds.push(kind);
         }
         statement = format!("{statement} FROM {}", self.table.address.quoted_name);
-        let key = RowKey {
+        let key = FollowedKey {
             columns: (0..kinds.len()).collect(),
             ..self.key
         };

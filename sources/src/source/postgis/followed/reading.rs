@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use geoclaim_common::{Fault, clock::Stopwatch, values::Cell};
 use parking_lot::Mutex;
 
-use super::{super::access::OpenTransaction, key::RowKey};
+use super::{super::access::OpenTransaction, key::FollowedKey};
 
 /// Time without a row after which a reading is abandoned, because the users' DDL waits for its lock.
 const STALL: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ struct Progress {
 #[derive(Clone)]
 pub(in super::super) struct RoundRows {
     pub(super) reading: TableReading,
-    pub(super) key: RowKey,
+    pub(super) key: FollowedKey,
     pub(super) transaction: Arc<OpenTransaction>,
 }
 
