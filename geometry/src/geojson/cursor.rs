@@ -395,6 +395,27 @@ impl<'a> Cursor<'a> {
         Err(ScanError::new(start, "unterminated object"))
     }
 
+    /// Moves from a value of an object to the value of its next member `name`. Looks only at strings and
+    /// braces, and so passes coordinates at once. Returns `None` at the end of the object.
+    pub(super) fn find_member_unchecked(&mut self, name: &str) -> Option<()> {
+        loop {
+            self.at += memchr::memchr3(b'"', b'{', b'}', &self.bytes[self.at..])?;
+            match self.bytes[self.at] {
+                b'{' => self.skip_object_unchecked().ok()?,
+                b'}' => return None,
+                _ => {
+                    let key = self.quoted().ok()?;
+                    self.skip_whitespace();
+                    if self.peek() == Some(b':') && self.key_is(&key, name) {
+                        self.at += 1;
+                        self.skip_whitespace();
+                        return Some(());
+                    }
+                }
+            }
+        }
+    }
+
     /// Moves behind the closing quote of a string.
     fn skip_string_unchecked(&mut self) -> ScanResult<()> {
         let start = self.at;

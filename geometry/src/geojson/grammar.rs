@@ -65,6 +65,15 @@ fn duplicate_member(at: usize, content: usize) -> ScanError {
     ScanError::new(at, format!("duplicate member \"{}\"", CONTENT[content]))
 }
 
+fn missing_content(at: usize, kind: GeoJsonType) -> ScanError {
+    let name = CONTENT[content_of(kind)];
+    let mut problem = format!("missing member \"{name}\" of a {kind}");
+    if kind == GeoJsonType::FeatureCollection {
+        problem += "; hint: if it has none, write \"features\": []";
+    }
+    ScanError::new(at, problem)
+}
+
 pub(super) struct Scanner<'a, V> {
     pub(super) cursor: Cursor<'a>,
     body: &'a [u8],
@@ -96,7 +105,9 @@ impl<V: Visitor> Scanner<'_, V> {
         // Members that are repeated before `type`. This is an error only for the member that
         // counts.
         let mut repeated = seen;
-        let mut is_content_read = false;
+        // The value of a `type` that is still to come. It is looked for at most once.
+        let mut kind_ahead = None;
+        let mut content_result = None;
         let mut id = None;
         let mut properties = None;
         let mut geometry = None;
@@ -121,15 +132,19 @@ impl<V: Visitor> Scanner<'_, V> {
                                 return Err(duplicate_member(at, content));
                             }
                             self.content(kind, depth)?;
-                            is_content_read = true;
+                            content_result = Some(Ok(()));
                         }
                         Some(_) => self.cursor.skip_value()?,
-                        None => {
-                            if is_repeated {
-                                repeated[content] = Some(at);
-                            }
+                        None if is_repeated => {
+                            repeated[content] = Some(at);
                             self.cursor.skip_value()?;
                         }
+                        None => match *kind_ahead.get_or_insert_with(|| self.kind_ahead(role)) {
+                            Some(kind) if content_of(kind) == content => {
+                                content_result = Some(self.early_content(kind, depth)?);
+                            }
+                            _ => self.cursor.skip_value()?,
+                        },
                     }
                 }
                 (b"crs", _) => self.crs()?,
@@ -150,9 +165,7 @@ impl<V: Visitor> Scanner<'_, V> {
         if let Some(at) = repeated[content_of(kind)] {
             return Err(duplicate_member(at, content_of(kind)));
         }
-        if !is_content_read {
-            self.pending_content(kind, seen[content_of(kind)], start, depth)?;
-        }
+        content_result.ok_or_else(|| missing_content(start, kind))??;
 
         let members = MemberRanges {
             kind,
@@ -165,28 +178,25 @@ impl<V: Visitor> Scanner<'_, V> {
         Ok(members)
     }
 
-    /// Reads content that comes before the `type` member. The scan skipped it at first.
-    fn pending_content(
-        &mut self,
-        kind: GeoJsonType,
-        at: Option<usize>,
-        start: usize,
-        depth: usize,
-    ) -> ScanResult<()> {
-        let Some(at) = at else {
-            let name = CONTENT[content_of(kind)];
-            let mut problem = format!("missing member \"{name}\" of a {kind}");
-            if kind == GeoJsonType::FeatureCollection {
-                problem += "; hint: if it has none, write \"features\": []";
-            }
-            return Err(ScanError::new(start, problem));
-        };
+    /// Returns the type of the current object, if a later member has a valid one. The cursor stays.
+    fn kind_ahead(&mut self, role: Role) -> Option<GeoJsonType> {
+        let cursor = self.cursor.clone();
+        let found = self.cursor.find_member_unchecked("type");
+        let kind = found.and_then(|()| self.kind(role).ok());
+        self.cursor = cursor;
+        kind
+    }
 
-        let end = self.cursor.position();
-        self.cursor.move_to(at);
-        self.content(kind, depth)?;
-        self.cursor.move_to(end);
-        Ok(())
+    /// Reads content that comes before the `type` member. If it is JSON, but invalid, the inner result has
+    /// the error. A later member can show its cause, such as a `crs`, and is then reported instead.
+    fn early_content(&mut self, kind: GeoJsonType, depth: usize) -> ScanResult<ScanResult<()>> {
+        let cursor = self.cursor.clone();
+        let result = self.content(kind, depth);
+        if result.is_err() {
+            self.cursor = cursor;
+            self.cursor.skip_value()?;
+        }
+        Ok(result)
     }
 
     fn kind(&mut self, role: Role) -> ScanResult<GeoJsonType> {

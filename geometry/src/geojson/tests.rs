@@ -369,3 +369,71 @@ fn a_member_is_found_behind_an_object_without_parsing_its_coordinates() {
     assert_eq!(value("properties"), Some(&br#"{"a":"}\"{"}"#[..]));
     assert_eq!(value("coordinates"), None);
 }
+
+#[test]
+fn a_later_type_is_that_of_the_same_object() {
+    let decoys =
+        r#""a":"type","b":["type",{"type":"Point"}],"c":{"type":"Point"},"d":"\"type\":}{""#;
+    for name in ["type", r"\u0074ype"] {
+        let line = format!(r#"{{"coordinates":[[1,2],[3,4]],{decoys},"{name}" : "LineString"}}"#);
+        let feature = format!(r#"{{"coordinates":7,"geometry":{line},{decoys},"type":"Feature"}}"#);
+        let collection = format!(r#"{{"features":[{feature}],"type":"FeatureCollection"}}"#);
+        for body in [line, feature, collection] {
+            assert_eq!(log(&body), "LineString<{( 1 2 3 4)}>", "{body}");
+        }
+    }
+}
+
+#[test]
+fn content_before_its_type_is_read_in_its_place() {
+    // The scan ends at the invalid `id`. A scan that returns to the content later has not seen it then.
+    let body = br#"{"geometry":{"coordinates":[1,2],"type":"Point"},"id":01,"type":"Feature"}"#;
+    let mut log = Log::default();
+    assert!(scan(body, &ScanOptions::default(), &mut log).is_err());
+    assert_eq!(log.0, "Point<{ 1 2}>");
+}
+
+#[test]
+fn an_invalid_body_with_a_later_type_is_refused_for_its_cause() {
+    let crs = r#""crs":{"type":"name","properties":{"name":"EPSG:25832"}}"#;
+    for (members, cause) in [
+        (r#""coordinates":[1,95],"type":"Point""#, "latitude 95"),
+        (r#""coordinates":[1,2,],"type":"Point""#, "a JSON value"),
+        (
+            r#""coordinates":[1,2],"a":[},"type":"Point""#,
+            "a JSON value",
+        ),
+        (
+            r#""coordinates":[1,2],"a":{"type":"Point"}"#,
+            "missing member \"type\"",
+        ),
+        (r#""coordinates":[1,2],"type":"Dot""#, "Dot"),
+        (
+            r#""coordinates":[1,2],"type":"Point","type":"Point""#,
+            "duplicate",
+        ),
+        (
+            r#""coordinates":[1,2],"coordinates":[1,2],"type":"Point""#,
+            "duplicate",
+        ),
+        (
+            r#""coordinates":[1,2],"type":"Point","coordinates":[1,2]"#,
+            "duplicate",
+        ),
+        (
+            r#""geometry":null,"type":"Point""#,
+            "missing member \"coordinates\"",
+        ),
+        (
+            r#""geometry":{"coordinates":[1],"type":"Point"},"type":"Feature""#,
+            "two numbers",
+        ),
+        (
+            &format!(r#""coordinates":[5e5,6e6],{crs},"type":"Point""#),
+            "25832",
+        ),
+    ] {
+        let error = error(&format!("{{{members}}}"));
+        assert!(error.contains(cause), "{members}: {error}");
+    }
+}
