@@ -4,14 +4,17 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{Envelope, Fault, FaultKind, chunk_table::ChunkTable};
 use geoclaim_geometry::{
-    Bbox, cover,
-    extent::{Extent, LongEdges, MeasureOptions, holds, measure},
+    Bbox,
+    extent::{
+        EdgeTracker, Extent, LongEdges, MeasureOptions, holds, measure, measure_beside,
+        plumbing::{CoverCheck, Together},
+    },
     geojson::{BodyCrs, MemberRanges, ScanError},
     reproject,
 };
 
 use crate::{
-    areas::{AreaSet, refine_around, refine_reduced},
+    areas::{AreaSet, RefineVisitor, refine_around, refine_reduced},
     resolve::{BodyBytes, PartialBody},
     sink::{ChangeKind, FeatureState},
 };
@@ -39,6 +42,8 @@ pub(super) fn crs_of(envelope: &Envelope) -> Result<BodyCrs, Fault> {
 /// `crs` is the result of [`crs_of`]. Returns `None` if the body meets only areas that are not
 /// selected.
 ///
+/// One scan does all of it, if the envelope has the exact bbox and no edge is ambiguous.
+///
 /// # Errors
 /// - [`FaultKind::Malformed`] if the body is not valid GeoJSON.
 /// - [`FaultKind::Mismatch`] if the body contradicts the envelope.
@@ -49,14 +54,32 @@ pub(super) fn examine(
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
     let options = options_for(crs);
-    let (extent, members) = measure_body(body.bytes(), &options)?;
-    check_extent(envelope, &extent, body.bytes(), &options)?;
-    let declared = if envelope.suspect {
-        None
-    } else {
-        envelope.bbox
-    };
-    locate(body, crs, (extent, members), declared, areas)
+    let declared = envelope.bbox.filter(|_| !envelope.suspect);
+    let cover = envelope.cells.as_ref().and(envelope.cover().ok().flatten());
+    let mut cells = CoverCheck::new(cover.as_ref(), TOLERANCE_DEGREES);
+    let mut refinement = declared
+        .filter(|_| areas.written_for(crs).is_none())
+        .map(|bbox| RefineVisitor::new(&bbox, areas.all(), EdgeTracker::default()));
+
+    let (extent, members) = match &mut refinement {
+        Some(refinement) => measure_beside(
+            body.bytes(),
+            &options,
+            &mut Together(&mut cells, refinement),
+        ),
+        None => measure_beside(body.bytes(), &options, &mut cells),
+    }
+    .map_err(invalid_geojson)?;
+    check_extent(envelope, &extent, cells.holds(), body.bytes(), &options)?;
+
+    match refinement {
+        // The declared bbox has chosen the candidates, so the result counts only if that is the measured one.
+        Some(refinement) if extent.bbox == declared && !extent.suspect => {
+            let met_areas = refinement.met_areas();
+            Ok(change_of(body, crs, (extent, members), &met_areas, areas))
+        }
+        _ => locate(body, crs, (extent, members), declared, areas),
+    }
 }
 
 /// Compares a body without an envelope with the areas. `declared` is the box that its publisher has found.
@@ -184,6 +207,7 @@ fn invalid_geojson(error: ScanError) -> Fault {
 fn check_extent(
     envelope: &Envelope,
     extent: &Extent,
+    is_in_cells: bool,
     body: &[u8],
     options: &MeasureOptions,
 ) -> Result<(), Fault> {
@@ -214,7 +238,7 @@ fn check_extent(
     if contains_bbox
         || holds(body, &declared, TOLERANCE_DEGREES, &options.scan).map_err(invalid_geojson)?
     {
-        return check_cells(envelope, body, options);
+        return check_cells(is_in_cells);
     }
 
     let actual = extent.bbox.map(|bbox| bbox.to_string()).unwrap_or_default();
@@ -226,13 +250,13 @@ fn check_extent(
 /// Checks that the cells of the envelope, if any, contain the whole body.
 ///
 /// With an incomplete cover, other consumers would discard an envelope that meets their areas.
-fn check_cells(envelope: &Envelope, body: &[u8], options: &MeasureOptions) -> Result<(), Fault> {
-    let Some(cover) = envelope.cells.as_ref().and(envelope.cover().ok().flatten()) else {
-        return Ok(());
-    };
-    if cover::holds(body, &cover, TOLERANCE_DEGREES, &options.scan).map_err(invalid_geojson)? {
+fn check_cells(is_in_cells: bool) -> Result<(), Fault> {
+    if is_in_cells {
         return Ok(());
     }
     let detail = "the cells of the envelope's cover do not contain the whole body";
     Err(Fault::new(FaultKind::Mismatch, detail))
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,7 +2,7 @@
 
 use super::Cover;
 use crate::{
-    geojson::{Position, ScanError, ScanOptions, Visitor},
+    geojson::{LineGroup, Position, ScanError, ScanOptions, Visitor, bounds_of_positions},
     reproject,
 };
 
@@ -17,18 +17,14 @@ pub fn holds(
     tolerance: f64,
     options: &ScanOptions,
 ) -> Result<bool, ScanError> {
-    let mut check = CoverCheck {
-        cover,
-        tolerance,
-        last: [f64::INFINITY; 4],
-        holds: true,
-    };
+    let mut check = CoverCheck::new(Some(cover), tolerance);
     reproject::scan(body, options, &mut check)?;
     Ok(check.holds)
 }
 
-struct CoverCheck<'a> {
-    cover: &'a Cover,
+/// Visitor that does the work of [`holds`].
+pub struct CoverCheck<'a> {
+    cover: Option<&'a Cover>,
     tolerance: f64,
     /// The box that contained the last position. It usually contains the next one too.
     last: [f64; 4],
@@ -43,13 +39,54 @@ impl Visitor for CoverCheck<'_> {
             self.look_up(x, y);
         }
     }
+
+    #[inline]
+    fn positions(&mut self, positions: &[[f64; 2]]) {
+        let [west, south, east, north] = bounds_of_positions(positions);
+        let [w, s, e, n] = self.last;
+        if west < w || east > e || south < s || north > n {
+            for &[x, y] in positions {
+                self.position(Position { x, y, z: None });
+            }
+        }
+    }
+
+    fn can_take(&self, _lines: &LineGroup) -> bool {
+        true
+    }
+
+    fn lines(&mut self, lines: &LineGroup) {
+        self.positions(lines.positions());
+    }
 }
 
-impl CoverCheck<'_> {
+impl<'a> CoverCheck<'a> {
+    /// Creates a check with a tolerance in degrees. Without a cover, each body passes it.
+    pub fn new(cover: Option<&'a Cover>, tolerance: f64) -> Self {
+        let low = cover.map_or(f64::MIN, |_| f64::MAX);
+        Self {
+            cover,
+            tolerance,
+            last: [low, low, f64::MAX, f64::MAX],
+            holds: true,
+        }
+    }
+
+    /// Returns whether the cover contains all positions so far.
+    pub fn holds(&self) -> bool {
+        self.holds
+    }
+
     #[inline(never)]
     fn look_up(&mut self, x: f64, y: f64) {
-        let tolerance = self.tolerance;
+        let Some(cover) = self.cover else { return };
         let x = x - 360.0 * f64::from(crate::extent::turns_of(x));
+        if let Some(piece) = cover.piece_at(x, y) {
+            self.last = piece;
+            return;
+        }
+
+        let tolerance = self.tolerance;
         // A vertex on ±180 may be covered on either side of the antimeridian.
         let sides = if x.abs() == 180.0 {
             [180.0, -180.0]
@@ -59,7 +96,7 @@ impl CoverCheck<'_> {
 
         self.holds &= sides.into_iter().any(|x| {
             let around = [x - tolerance, y - tolerance, x + tolerance, y + tolerance];
-            self.cover.any_within(around, |piece| {
+            cover.any_within(around, |piece| {
                 self.last = piece;
                 true
             })

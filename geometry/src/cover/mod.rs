@@ -47,7 +47,7 @@
 //! decision is yes, and bound is subtracted from both code and range. While range < 2²⁴, both are
 //! shifted left by eight bits, and the next byte becomes the lowest byte of code.
 
-mod check;
+pub(crate) mod check;
 mod choose;
 mod coder;
 mod fill;
@@ -71,6 +71,9 @@ const KIND: u8 = 1;
 
 /// Levels that a cell may have: from 256 degrees to about a decimetre.
 const LEVELS: std::ops::RangeInclusive<i8> = -8..=20;
+
+/// Number of cells of the deepest possible level in one degree.
+const FINEST_CELLS_PER_DEGREE: f64 = (1 << *LEVELS.end()) as f64;
 
 /// The encoded cells of a cover.
 #[derive(Clone, PartialEq, Eq)]
@@ -164,23 +167,39 @@ impl Cover {
                 .any(|planar| !are_disjoint(planar, window) && test(planar));
         };
 
-        let mut open: Vec<u32> = (1..=tree.roots).rev().collect();
-        while let Some(id) = open.pop() {
-            let node = &tree.nodes[id as usize];
-            let mut pieces = self
-                .within_bbox(node)
-                .filter(|piece| !are_disjoint(*piece, window));
-            match node.state {
-                CellState::Empty | CellState::Open => {}
-                CellState::Full if pieces.any(&mut test) => return true,
-                CellState::Full => {}
-                CellState::Split if pieces.next().is_some() => {
-                    open.extend((node.quarters..node.quarters + 4).rev())
-                }
-                CellState::Split => {}
+        (1..=tree.roots).any(|root| self.any_in_cell(tree, root, window, &mut test))
+    }
+
+    /// Does the work of [`Self::any_within`] for one cell and its quarters.
+    fn any_in_cell(
+        &self,
+        tree: &Tree,
+        id: u32,
+        window: [f64; 4],
+        test: &mut impl FnMut([f64; 4]) -> bool,
+    ) -> bool {
+        let node = &tree.nodes[id as usize];
+        let mut pieces = self
+            .within_bbox(node)
+            .filter(|piece| !are_disjoint(*piece, window));
+        match node.state {
+            CellState::Empty | CellState::Open => false,
+            CellState::Full => pieces.any(test),
+            CellState::Split => {
+                pieces.next().is_some()
+                    && (node.quarters..node.quarters + 4)
+                        .any(|quarter| self.any_in_cell(tree, quarter, window, test))
             }
         }
-        false
+    }
+
+    /// Returns a planar box of the cells that contains a position. Looks only at one cell, so it can miss a
+    /// position on an edge.
+    fn piece_at(&self, x: f64, y: f64) -> Option<[f64; 4]> {
+        let unrolled = if x < self.bbox.west() { x + 360.0 } else { x };
+        let node = self.tree.as_ref()?.leaf_at([unrolled, y]);
+        self.within_bbox(node)
+            .find(|piece| node.state == CellState::Full && !are_disjoint(*piece, [x, y, x, y]))
     }
 
     /// Returns the planar boxes of the cover.
@@ -196,7 +215,8 @@ impl Cover {
     /// Returns the part of a cell within the bbox, as at most two planar boxes. If the bbox crosses
     /// the antimeridian, a cell that touches ±180 yields a box on each side.
     fn within_bbox(&self, node: &Node) -> impl Iterator<Item = [f64; 4]> + use<> {
-        let size = (-f64::from(node.level)).exp2();
+        // 2⁻ⁿ, without the time of `exp2`.
+        let size = f64::from(1 << (LEVELS.end() - node.level)) / FINEST_CELLS_PER_DEGREE;
         let [column, row] = [node.column, node.row].map(|at| f64::from(at) * size);
         // The second piece of a box that crosses the antimeridian lies 360 degrees further east.
         // The edges of cells are exact, so the comparison needs no tolerance.

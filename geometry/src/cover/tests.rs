@@ -297,3 +297,23 @@ fn what_no_writer_makes_is_an_error_and_never_a_panic() {
         let _ = read(Bbox::WORLD, &bytes).map(|cover| cover.boxes());
     }
 }
+
+#[test]
+fn the_descent_finds_the_box_at_each_position_that_is_on_no_edge() {
+    for west in [-20.3, 160.7] {
+        let corners = [
+            [west, -9.1],
+            [west + 40.0, -9.1],
+            [west, 30.2],
+            [west, -9.1],
+        ];
+        let cover = cover(&polygon(&[&corners]));
+        let boxes = cover.boxes();
+        for step in 0..2_500 {
+            let x = (west + 175.001 + f64::from(step % 50)) % 360.0 - 180.0;
+            let y = f64::from(step / 50) - 14.001;
+            let expected = boxes.iter().find(|at| !are_disjoint(**at, [x, y, x, y]));
+            assert_eq!(cover.piece_at(x, y).as_ref(), expected, "{x} {y}");
+        }
+    }
+}

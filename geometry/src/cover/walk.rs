@@ -1,7 +1,10 @@
 //! Walks the tree of cells level by level, for both encoder and decoder. The context of a decision
 //! is the number of empty and the number of full cells among the four neighbours.
 
-use super::coder::{Coder, Model};
+use super::{
+    FINEST_CELLS_PER_DEGREE, LEVELS,
+    coder::{Coder, Model},
+};
 use crate::Bbox;
 
 /// State of a cell in the tree.
@@ -105,6 +108,7 @@ pub(super) struct Tree {
     pub(super) nodes: Vec<Node>,
     /// Number of roots.
     pub(super) roots: u32,
+    grid: Roots,
 }
 
 /// Encodes or decodes a tree of cells. `given` returns the state of each cell in the order of the
@@ -177,7 +181,21 @@ impl Tree {
         Self {
             roots: nodes.len() as u32 - 1,
             nodes,
+            grid: roots,
         }
+    }
+
+    /// Returns the undivided cell at a position, or the outside.
+    pub(super) fn leaf_at(&self, position: [f64; 2]) -> &Node {
+        let [column, row] = position.map(|at| (at * FINEST_CELLS_PER_DEGREE).floor() as i32);
+        let mut shift = LEVELS.end() - self.grid.level;
+        let mut node = &self.nodes[self.grid.node_index(column >> shift, row >> shift) as usize];
+        while node.state == CellState::Split {
+            shift -= 1;
+            let quarter = ((column >> shift) & 1) + 2 * ((row >> shift) & 1);
+            node = &self.nodes[node.quarters as usize + quarter as usize];
+        }
+        node
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 use crate::geojson::{GeometryType, LineGroup, Position, Visitor};
 
 /// Two visitors of the same scan.
-pub(super) struct Together<'a, A, B>(pub(super) &'a mut A, pub(super) &'a mut B);
+pub struct Together<'a, A, B>(pub &'a mut A, pub &'a mut B);
 
 impl<A: Visitor, B: Visitor> Visitor for Together<'_, A, B> {
     fn reach(&mut self, at: usize) -> usize {

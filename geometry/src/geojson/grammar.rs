@@ -23,6 +23,9 @@ pub fn scan<V: Visitor>(
     options: &ScanOptions,
     visitor: &mut V,
 ) -> ScanResult<MemberRanges> {
+    #[cfg(debug_assertions)]
+    crate::extent::plumbing::SCANS.with(|scans| scans.update(|count| count + 1));
+
     let mut scanner = Scanner {
         cursor: Cursor::after_byte_order_mark(body),
         body,

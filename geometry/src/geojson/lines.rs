@@ -114,7 +114,7 @@ pub(crate) fn more(a: f64, b: f64) -> f64 {
 /// Returns west, south, east and north of positions without NaN. Without positions, the result is
 /// infinite.
 #[inline]
-pub(crate) fn bounds_of_positions(positions: &[[f64; 2]]) -> [f64; 4] {
+pub fn bounds_of_positions(positions: &[[f64; 2]]) -> [f64; 4] {
     let mut low = [f64::INFINITY; 2];
     let mut high = [f64::NEG_INFINITY; 2];
     for position in positions {

@@ -21,7 +21,7 @@ mod crs_name;
 mod cursor;
 mod decimal;
 mod grammar;
-mod lines;
+pub(crate) mod lines;
 mod mend;
 mod number;
 mod options;

@@ -21,15 +21,17 @@ use std::{
 use geo_types::{Coord, Line};
 use geoclaim_geometry::{
     Bbox,
-    extent::{EdgeTracker, MeasureOptions, measure_wkb, turns_of},
-    geojson::{BodyCrs, GeometryType, MemberRanges, Position, ScanError, ScanOptions, Visitor},
+    extent::{EdgeTracker, MeasureOptions, measure_wkb, plumbing::bounds_of_positions, turns_of},
+    geojson::{
+        BodyCrs, GeometryType, LineGroup, MemberRanges, Position, ScanError, ScanOptions, Visitor,
+    },
     reproject::{scan, scan_wkb},
     wkb::NOWHERE,
 };
 
 use super::{
     AreaIndex,
-    planar::{bounds_of, join, shifted},
+    planar::{bounds_of, boxes_meet, join, shifted},
     shape::AreaShape,
 };
 use probes::{Probe, Probes};
@@ -125,7 +127,7 @@ pub(crate) fn refine_reduced(
 }
 
 /// Visitor that compares a body with the areas near its bbox.
-pub(super) struct RefineVisitor<'a> {
+pub(crate) struct RefineVisitor<'a> {
     index: &'a AreaIndex,
     /// Numbers of the shapes whose boxes meet the bbox of the body.
     candidates: Vec<u32>,
@@ -153,7 +155,7 @@ impl<'a> RefineVisitor<'a> {
     }
 
     /// Creates a visitor whose candidates are the shapes near the bbox of a body.
-    fn new(bbox: &Bbox, index: &'a AreaIndex, first_edges: EdgeTracker) -> Self {
+    pub(crate) fn new(bbox: &Bbox, index: &'a AreaIndex, first_edges: EdgeTracker) -> Self {
         let mut unmet = HashSet::default();
         let mut candidates = Vec::new();
         let mut probes = Vec::new();
@@ -202,7 +204,7 @@ impl<'a> RefineVisitor<'a> {
     }
 
     /// Returns the indices of the areas that the body meets.
-    pub(super) fn met_areas(&self) -> BTreeSet<usize> {
+    pub(crate) fn met_areas(&self) -> BTreeSet<usize> {
         self.candidates
             .iter()
             .filter(|shape| !self.unmet.contains(*shape))
@@ -262,6 +264,25 @@ impl<'a> RefineVisitor<'a> {
         }
     }
 
+    /// Returns whether the edges within a planar box can be left out. The box must be strictly within ±180
+    /// and ±90.
+    ///
+    /// If it meets no unmet shape, neither do these edges, and no probe lies in it. So each path between two
+    /// positions in the box adds the same to a winding number, and a ring adds nothing.
+    fn is_far(&self, planar: [f64; 4]) -> bool {
+        let [west, _, east, _] = self.candidate_bounds;
+        // A probe beyond ±180 also counts in another turn, where its shape is not.
+        let has_one_turn = self.middle.is_none() && west >= -180.0 && east <= 180.0;
+        let is_near_shape = || {
+            self.index
+                .shapes_near(planar)
+                .any(|shape| self.unmet.contains(&shape.number) && shape.meets_box(planar))
+        };
+        has_one_turn
+            && planar[2] - planar[0] <= 180.0
+            && !(boxes_meet(self.candidate_bounds, planar) && is_near_shape())
+    }
+
     /// Applies `test` to the candidates near a planar box, and marks those that are met.
     fn meet(&mut self, near: [f64; 4], test: impl Fn(&AreaShape<'_>) -> bool) {
         if self.unmet.is_empty() {
@@ -296,6 +317,10 @@ impl Visitor for RefineVisitor<'_> {
 
     #[inline]
     fn position(&mut self, Position { x, y, .. }: Position) {
+        if self.unmet.is_empty() {
+            return;
+        }
+
         let point = Coord { x, y };
         // An edge that spans more than 180 degrees of longitude can run either way round the Earth.
         if let Some(edges) = &mut self.edges
@@ -318,6 +343,29 @@ impl Visitor for RefineVisitor<'_> {
                 self.line = self.edges.is_some().then_some((point, point));
             }
         }
+    }
+
+    #[inline]
+    fn positions(&mut self, positions: &[[f64; 2]]) {
+        if self.unmet.is_empty() {
+            return;
+        }
+
+        let needed = match *positions {
+            [first, _, .., last] if self.is_far(bounds_of_positions(positions)) => {
+                &[first, last][..]
+            }
+            _ => positions,
+        };
+        for &[x, y] in needed {
+            self.position(Position { x, y, z: None });
+        }
+    }
+
+    /// Takes only lines that change nothing.
+    #[inline]
+    fn can_take(&self, lines: &LineGroup) -> bool {
+        self.unmet.is_empty() || self.is_far(lines.bounds())
     }
 
     fn end_line(&mut self) {

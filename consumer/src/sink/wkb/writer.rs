@@ -9,6 +9,9 @@ use geoclaim_geometry::{
     wkb::{GeometryKind, NOWHERE},
 };
 
+/// Number of positions that are appended at once.
+const PIECE_POSITIONS: usize = 16;
+
 /// Geometry as ISO WKB, after a header.
 pub(in crate::sink) struct Wkb {
     pub(in crate::sink) bytes: Bytes,
@@ -113,6 +116,15 @@ impl WkbWriter {
         )
     }
 
+    /// Counts a position as the last one of the line, and adds it to the bounds.
+    #[inline]
+    fn include(&mut self, x: f64, y: f64) {
+        self.line.last = [x, y];
+        self.line.points += 1;
+        let [west, south, east, north] = self.bounds;
+        self.bounds = [west.min(x), south.min(y), east.max(x), north.max(y)];
+    }
+
     fn ordinates(&mut self, position: [f64; 3]) {
         let bytes = position.map(f64::to_le_bytes);
         if self.has_z {
@@ -186,14 +198,30 @@ impl Visitor for WkbWriter {
             }
         }
 
-        self.line.last = [x, y];
-        self.line.points += 1;
-        let [west, south, east, north] = self.bounds;
-        self.bounds = [west.min(x), south.min(y), east.max(x), north.max(y)];
+        self.include(x, y);
         if let Some(frame) = self.frames.last_mut() {
             frame.has_position = true;
         }
         self.ordinates([x, y, z.unwrap_or(f64::NAN)]);
+    }
+
+    fn positions(&mut self, mut positions: &[[f64; 2]]) {
+        // The first position of a line also begins it.
+        while (self.line.points == 0 || self.has_z)
+            && let Some(&[x, y]) = positions.split_off_first()
+        {
+            self.position(Position { x, y, z: None });
+        }
+
+        for piece in positions.chunks(PIECE_POSITIONS) {
+            let mut bytes = [[[0; 8]; 2]; PIECE_POSITIONS];
+            for (encoded, &[x, y]) in bytes.iter_mut().zip(piece) {
+                *encoded = [x, y].map(f64::to_le_bytes);
+                self.include(x, y);
+            }
+            self.out
+                .push(bytes[..piece.len()].as_flattened().as_flattened());
+        }
     }
 
     fn end_line(&mut self) {
@@ -234,6 +262,35 @@ impl Visitor for WkbWriter {
             GeometryType::Point if !frame.has_position => self.ordinates([f64::NAN; 3]),
             GeometryType::Point | GeometryType::LineString | GeometryType::Polygon => {}
             _ => self.fill(frame.count_at, frame.count),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use geoclaim_geometry::geojson::{ScanOptions, scan};
+
+    use super::{super::IN_MEMORY, *};
+
+    #[test]
+    fn runs_have_the_bytes_of_single_positions() {
+        let encode = |body: &str, has_z| {
+            let mut writer = WkbWriter::new(0, &IN_MEMORY, has_z, 0);
+            scan(body.as_bytes(), &ScanOptions::default(), &mut writer).unwrap();
+            let wkb = writer.finish().unwrap();
+            (wkb.bytes, wkb.bounds)
+        };
+
+        for length in [1, 2, 16, 17, 18, 64, 65, 200] {
+            let ring: Vec<_> = (0..length).map(|n| [n * 7 % 50, n % 9 - 4]).collect();
+            let rings = format!("[[{ring:?},[],{ring:?}],[[],{ring:?}],[{ring:?}]]");
+            let body =
+                format!(r#"{{"type":"MultiPolygon","coordinates":{rings}}}"#).replace(' ', "");
+            // The scanner finds no runs in this text.
+            let spaced = body.replace('[', "[  ");
+            for has_z in [false, true] {
+                assert_eq!(encode(&body, has_z), encode(&spaced, has_z), "{length}");
+            }
         }
     }
 }
