@@ -3,7 +3,9 @@
 
 use futures_util::FutureExt as _;
 use tokio::sync::{Mutex, MutexGuard};
-use tokio_postgres::{Client, Error, IsolationLevel, Row, Transaction, types::ToSql};
+use tokio_postgres::{
+    Client, Error, IsolationLevel, Row, SimpleQueryMessage, Transaction, types::ToSql,
+};
 
 use super::{Database, FIND_POSTGIS_LOCALLY, cannot};
 use crate::Fault;
@@ -13,6 +15,11 @@ use crate::Fault;
 /// statements of each large batch anew.
 const SETTINGS: &str = "SET LOCAL synchronous_commit = on; SET LOCAL idle_in_transaction_session_timeout = '60s';
   SET LOCAL client_min_messages = warning; SET LOCAL standard_conforming_strings = on; SET LOCAL jit = off";
+
+/// Compresses large values with `lz4` until the transaction ends, which takes the server far less time than its
+/// default. Has no effect and no row if the server lacks `lz4`, or if somebody has chosen a method.
+pub const PREFER_LZ4: &str = "SELECT set_config(name, 'lz4', true) FROM pg_settings
+  WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals) AND source = 'default'";
 
 type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 
@@ -31,9 +38,18 @@ impl TransactionClient {
     pub async fn connect(database: &Database) -> Result<Self, Fault> {
         // A pooler can accept the login, and report a wrong database only for the first statement.
         let client = database.connect_with("SELECT").await?;
+        let mut beginning = format!("{SETTINGS}; {FIND_POSTGIS_LOCALLY}");
+        // `pg_settings` is too slow for each transaction. A role that may not read it keeps the default.
+        let answer = client.simple_query(PREFER_LZ4).await.unwrap_or_default();
+        if answer
+            .iter()
+            .any(|message| matches!(message, SimpleQueryMessage::Row(_)))
+        {
+            beginning += "; SET LOCAL default_toast_compression = lz4";
+        }
         Ok(Self {
             client,
-            beginning: format!("{SETTINGS}; {FIND_POSTGIS_LOCALLY}"),
+            beginning,
             has_own_beginning: false,
         })
     }

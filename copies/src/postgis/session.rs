@@ -5,7 +5,7 @@ use std::time::Duration;
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
-    plumbing::unshared,
+    plumbing::{PREFER_LZ4, unshared},
     postgres::{Database, fault_of, has_code},
 };
 use tokio_postgres::{Client, Row, error::SqlState, types::ToSql};
@@ -22,6 +22,8 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTINGS: &str =
     "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off; SET LOCAL row_security = off;
   SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
+
+const READS_SETTINGS: &str = "SELECT WHERE has_table_privilege('pg_catalog.pg_settings', 'SELECT')";
 
 /// One attempt to lock tables. Autovacuum gives way after one second.
 const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";
@@ -59,7 +61,12 @@ impl Session {
     /// Begins a transaction, after which the connection ends.
     pub(super) async fn begin(server: &PostgisServer) -> Result<Self, Fault> {
         let idle = server.idle.lock().await.take();
-        Self::resume(idle, &server.url).await
+        let session = Self::resume(idle, &server.url).await?;
+        // A role that may not read `pg_settings` keeps the default.
+        if session.has_row(READS_SETTINGS, &[]).await? {
+            session.run(PREFER_LZ4).await?;
+        }
+        Ok(session)
     }
 
     /// Runs a transaction that only reads, and keeps the connection. Other readers wait for it.
