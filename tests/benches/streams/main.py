@@ -10,6 +10,7 @@ import http_listener
 import http_sink
 import live_router
 import lone_events
+import regions
 import router_backlog
 import small_events
 import table_follower
@@ -43,6 +44,11 @@ def arguments() -> argparse.Namespace:
     work.add_argument("--rate", type=int, default=4_000, help="events a second of the feed")
     work.add_argument("--countries", type=int, default=250, help="number of countries in the task large")
     work.add_argument("--megabytes", type=float, nargs="+", default=[5, 30], help="delay sends the countries nearest in size")
+
+    cut = command("regions", "large features in regions that cut them, in several forms of text, and into PostGIS")
+    cut.add_argument("--countries", type=int, default=250, help="number of countries")
+    cut.add_argument("--bodies", type=int, default=120, help="number of generated bodies of 1 MiB; a quarter are also projected")
+    cut.add_argument("--rounds", type=int, default=3, help="runs of each job")
 
     http = command("http", "the rate of --sink http://, with answers after 5 ms; then after 50 ms, and 1 in 100 after 2 s")
     http.add_argument("--count", type=int, default=20_000, help="number of buildings; the slow answers get a quarter")
@@ -116,6 +122,8 @@ def main() -> None:
     elif args.command == "workloads":
         plan = workloads.Plan(set(args.tasks), args.rows, args.rate, args.countries, args.megabytes)
         workloads.measure(variants, plan, args.rounds, figures)
+    elif args.command == "regions":
+        regions.measure(variants, args.countries, args.bodies, args.rounds, figures)
     elif args.command == "lone":
         lone_events.measure(variants, args.count, figures)
     elif args.command == "follow":
