@@ -11,9 +11,9 @@ pub(super) struct RejectedRows(pub(super) HashMap<Box<str>, String>);
 impl RejectedRows {
     /// Takes the result of a source that has had the rows with these ids, in this order. Calls `report` for each
     /// row whose problem is new.
-    pub(super) fn update(
+    pub(super) fn update<'a>(
         &mut self,
-        ids: &[Box<str>],
+        ids: impl Iterator<Item = &'a str>,
         problems: Vec<Problem>,
         report: impl Fn(&str, &Problem),
     ) {
@@ -27,7 +27,7 @@ impl RejectedRows {
                 if earlier.as_ref() != Some(&problem.problem) {
                     report(id, &problem);
                 }
-                self.0.insert(id.clone(), problem.problem);
+                self.0.insert(id.into(), problem.problem);
             }
         }
     }
@@ -47,7 +47,6 @@ mod tests {
         ids: &[&str],
         problem: Option<(u64, &str)>,
     ) -> Vec<String> {
-        let ids: Vec<Box<str>> = ids.iter().map(|id| (*id).into()).collect();
         let problem = problem.map(|(index, text)| Problem {
             source: String::new(),
             place: SourceLocation::in_table(index, true),
@@ -56,7 +55,7 @@ mod tests {
         });
         let reported = RefCell::new(Vec::new());
         let report = |id: &str, _: &Problem| reported.borrow_mut().push(id.to_owned());
-        rows.update(&ids, problem.into_iter().collect(), report);
+        rows.update(ids.iter().copied(), problem.into_iter().collect(), report);
         reported.into_inner()
     }
 

@@ -246,12 +246,15 @@ impl TableFollower {
 
         let problems = std::mem::take(&mut *problems.lock());
         let ids = reading.take_ids();
-        let Some(ids) = ids.filter(|ids| report.failed == 0 && report.read == ids.len() as u64)
+        let Some(ids) =
+            ids.filter(|ids| report.failed == 0 && report.read == ids.matches('\0').count() as u64)
         else {
             return Err(self.failure_among(&problems));
         };
-        self.rejected
-            .update(&ids, problems, |id, problem| match &self.job.on_problem {
+        self.rejected.update(
+            ids.split_terminator('\0'),
+            problems,
+            |id, problem| match &self.job.on_problem {
                 Some(on_problem) => on_problem(problem),
                 None => {
                     let cause = Fault::malformed(&problem.problem).one_line();
@@ -261,7 +264,8 @@ impl TableFollower {
                         "cannot publish a row; its feature stays as it was"
                     );
                 }
-            });
+            },
+        );
         Ok(())
     }
 

@@ -14,7 +14,7 @@ SQUARES = """INSERT INTO zones SELECT id, 'zone ' || id, ST_MakeEnvelope(x, y, x
   FROM generate_series(3, {rows}) id, LATERAL (VALUES (10 + id % 1000 * 0.01, 10 + id / 1000 * 0.01)) corner (x, y)"""
 SMALL = "INSERT INTO zones VALUES (1, 'small', ST_MakeEnvelope(0.1, 0.1, 0.2, 0.2, 4326))"
 # Its GeoJSON has 30 MB.
-LARGE = "INSERT INTO zones VALUES (2, 'large', ST_Buffer(ST_Point(0.5, 0.5, 4326), 0.4, 197000))"
+LARGE = "INSERT INTO zones VALUES (2, 'large', ST_Buffer(ST_Point(0.5, 0.5, 4326), 0.4, 186000))"
 IDLE_SECONDS = 20
 
 

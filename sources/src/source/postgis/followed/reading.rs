@@ -25,8 +25,9 @@ pub struct TableReading(Arc<Mutex<Progress>>);
 
 struct Progress {
     since_row: Stopwatch,
-    /// Ids of the rows that the source has had, in their order.
-    ids: Vec<Box<str>>,
+    /// Ids of the rows that the source has had, in their order. Each ends with NUL, which no text of PostgreSQL
+    /// has. A string for each would take seven times the memory.
+    ids: String,
     /// Result of the source, after its last row.
     end: Option<Result<(), Fault>>,
 }
@@ -44,7 +45,7 @@ impl TableReading {
     pub fn start() -> Self {
         Self(Arc::new(Mutex::new(Progress {
             since_row: Stopwatch::start(),
-            ids: Vec::new(),
+            ids: String::new(),
             end: None,
         })))
     }
@@ -80,8 +81,9 @@ impl TableReading {
         }
     }
 
-    /// Returns the ids of the rows of the source, in their order; `None` unless it has had all of them.
-    pub fn take_ids(&self) -> Option<Vec<Box<str>>> {
+    /// Returns the ids of the rows of the source, in their order and each before a NUL; `None` unless it has
+    /// had all of them.
+    pub fn take_ids(&self) -> Option<String> {
         let mut progress = self.0.lock();
         (progress.end == Some(Ok(()))).then(|| std::mem::take(&mut progress.ids))
     }
@@ -90,7 +92,8 @@ impl TableReading {
 impl RoundRows {
     pub(in super::super) fn add(&self, cells: &[Cell<'_>]) {
         self.reading.advance();
-        self.reading.0.lock().ids.push(self.key.feature_id(cells));
+        let id = self.key.feature_id(cells);
+        self.reading.0.lock().ids.extend([&id, "\0"]);
     }
 
     /// Frees the lock as soon as the last row is read. After an error, closing the connection does that.
