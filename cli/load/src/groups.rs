@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use geoclaim_common::{
     Clock as _, Fault, FaultKind,
     clock::{Stopwatch, SystemClock},
@@ -57,7 +58,7 @@ impl GroupTestReport {
     pub fn has_passed(&self) -> bool {
         let has_passed =
             |group: &GroupResult| group.has_caught_up() && group.incomplete != Some(true);
-        self.failed == 0 && self.groups.iter().all(has_passed)
+        self.failed == 0 && self.acknowledged == self.sent && self.groups.iter().all(has_passed)
     }
 }
 
@@ -176,7 +177,7 @@ impl FollowedGroup {
 }
 
 /// Publishes events for the set duration or until `shutdown` completes. Then waits until each group
-/// has caught up, for at most the patience of the settings.
+/// has caught up, for at most the patience of the settings, or until `shutdown` completes during that wait.
 ///
 /// # Errors
 /// Returns an error if the publisher stops, or if the offsets cannot be read.
@@ -193,23 +194,31 @@ pub async fn test_groups(
         group.note(&positions, INTERVAL, None);
     }
 
+    let shutdown = shutdown.shared();
     let clock = Stopwatch::start();
     let last_event = OnceLock::new();
     let mut report = LoadReport::default();
     let publishing = async {
         let started = SystemClock.now();
         publisher
-            .publish(store, topic, started, shutdown, &mut report)
+            .publish(store, topic, started, shutdown.clone(), &mut report)
             .await?;
         last_event.get_or_init(|| clock.elapsed());
         Ok(())
     };
-    let following = follow(
-        &mut groups,
-        &clock,
-        &last_event,
-        publisher.settings.patience,
-    );
+    // A shutdown before the last event ends only the publishing.
+    let giving_up = async {
+        shutdown.clone().await;
+        if last_event.get().is_none() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let following = async {
+        tokio::select! {
+            followed = follow(&mut groups, &clock, &last_event, publisher.settings.patience) => followed,
+            () = giving_up => Ok(()),
+        }
+    };
     tokio::try_join!(publishing, following)?;
 
     let progress = publisher.progress()();

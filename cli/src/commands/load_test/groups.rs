@@ -43,16 +43,22 @@ pub(super) async fn run(
         })
         .await?;
 
-    let stream = connection.status().await?;
+    // An outage at the end must not cost the measurement.
+    let stream = connection
+        .status()
+        .await
+        .inspect_err(|fault| output::warning(&fault.one_line()));
     for result in &mut report.groups {
-        let row = stream
-            .consumers
-            .iter()
-            .find(|row| row.topic == result.topic && row.group.as_ref() == Some(&result.group));
-        // Only in a topic with a state does a group record its dead letters.
-        result.incomplete = row
-            .and_then(|row| row.lacks_features)
-            .filter(|lacks_features| *lacks_features || stream.features.is_some());
+        if let Ok(stream) = &stream {
+            let row = stream
+                .consumers
+                .iter()
+                .find(|row| row.topic == result.topic && row.group.as_ref() == Some(&result.group));
+            // Only in a topic with a state does a group record its dead letters.
+            result.incomplete = row
+                .and_then(|row| row.lacks_features)
+                .filter(|lacks_features| *lacks_features || stream.features.is_some());
+        }
         #[cfg(feature = "kafka")]
         count_routed(place, result).await?;
     }
@@ -84,14 +90,22 @@ async fn find(connection: &Connection, names: &[String]) -> Result<Vec<FollowedG
 
     let mut wanted = Vec::new();
     for name in names {
-        let row = stream
+        let topics: Vec<_> = stream
             .consumers
             .iter()
-            .find(|row| row.group.as_ref() == Some(name));
-        let topic = match row {
-            Some(row) => &row.topic,
-            None if has_local_member(connection, name)? => source,
-            None => {
+            .filter(|row| row.group.as_ref() == Some(name))
+            .map(|row| row.topic.as_str())
+            .collect();
+        let topic = match topics[..] {
+            [topic] => topic,
+            [_, _, ..] => {
+                return Err(Failure::misuse(format!(
+                    "cannot test group {name}: it has offsets in the topics {}; hint: start the consumer with a new group",
+                    topics.join(" and ")
+                )));
+            }
+            [] if has_local_member(connection, name)? => source,
+            [] => {
                 return Err(Failure::misuse(format!(
                     "cannot test group {name}: it reads neither topic {source} nor a topic behind its routers; hint: check the name, and start the consumer with that group first"
                 )));
