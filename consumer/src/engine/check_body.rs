@@ -42,7 +42,8 @@ pub(super) fn crs_of(envelope: &Envelope) -> Result<BodyCrs, Fault> {
 /// `crs` is the result of [`crs_of`]. Returns `None` if the body meets only areas that are not
 /// selected.
 ///
-/// One scan does all of it, if the envelope has the exact bbox and no edge is ambiguous.
+/// One scan does all of it, if the envelope has the exact bbox, no edge is ambiguous, and the areas are
+/// not written in the CRS of the body.
 ///
 /// # Errors
 /// - [`FaultKind::Malformed`] if the body is not valid GeoJSON.

@@ -2,13 +2,9 @@
 
 use super::{MeasureOptions, Nothing, measure_with};
 pub use super::{edges::ROUNDING_DEGREES, together::Together};
-pub use crate::{cover::check::CoverCheck, geojson::lines::bounds_of_positions};
-
 #[cfg(debug_assertions)]
-thread_local! {
-    /// Number of the scans of GeoJSON on this thread, for tests.
-    pub static SCANS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
-}
+pub use crate::geojson::grammar::SCANS;
+pub use crate::{cover::check::CoverCheck, geojson::lines::bounds_of_positions};
 
 /// Returns whether a body has long edges, or a ring around a pole, and a box of all longitudes. From
 /// such a box, a consumer cannot tell which way the edges run. An invalid body has neither.

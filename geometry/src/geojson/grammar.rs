@@ -12,6 +12,12 @@ use super::{
 };
 use crate::limits;
 
+#[cfg(debug_assertions)]
+thread_local! {
+    /// Number of the scans of GeoJSON on this thread, for tests.
+    pub static SCANS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
 /// Scans one body and passes its geometries to `visitor`. A byte order mark and white space around
 /// the object are skipped. Any other text after the object is an error.
 ///
@@ -24,7 +30,7 @@ pub fn scan<V: Visitor>(
     visitor: &mut V,
 ) -> ScanResult<MemberRanges> {
     #[cfg(debug_assertions)]
-    crate::extent::plumbing::SCANS.with(|scans| scans.update(|count| count + 1));
+    SCANS.with(|scans| scans.update(|count| count + 1));
 
     let mut scanner = Scanner {
         cursor: Cursor::after_byte_order_mark(body),

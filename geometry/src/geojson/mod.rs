@@ -20,7 +20,7 @@ mod crs;
 mod crs_name;
 mod cursor;
 mod decimal;
-mod grammar;
+pub(crate) mod grammar;
 pub(crate) mod lines;
 mod mend;
 mod number;
