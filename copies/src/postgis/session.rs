@@ -23,8 +23,6 @@ const SETTINGS: &str =
     "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off; SET LOCAL row_security = off;
   SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
 
-const READS_SETTINGS: &str = "SELECT WHERE has_table_privilege('pg_catalog.pg_settings', 'SELECT')";
-
 /// One attempt to lock tables. Autovacuum gives way after one second.
 const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";
 
@@ -63,9 +61,7 @@ impl Session {
         let idle = server.idle.lock().await.take();
         let session = Self::resume(idle, &server.url).await?;
         // A role that may not read `pg_settings` keeps the default.
-        if session.has_row(READS_SETTINGS, &[]).await? {
-            session.run(PREFER_LZ4).await?;
-        }
+        let _refusal = session.in_savepoint(session.run(PREFER_LZ4)).await?;
         Ok(session)
     }
 
