@@ -1,6 +1,9 @@
 //! Tests with a proxy that cuts the answer of a real PostgreSQL or Apache Kafka.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use geoclaim_common::{
     FaultKind,
@@ -19,9 +22,14 @@ use crate::support::{
     ConsumerFixture, THEN, assert_adds_up, kafka_behind_a_proxy, memory, produces, published,
 };
 
-fn commits(sent: &[u8]) -> bool {
+/// Finds the commit of a transaction that writes a feature with `lost` in its id. Other transactions only read.
+/// Each test has its own number.
+fn commits<const TEST: usize>(sent: &[u8]) -> bool {
+    static HAS_WRITTEN: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
+    let has = |word: &[u8]| sent.windows(word.len()).any(|part| part == word);
+    HAS_WRITTEN[TEST].fetch_or(has(b"lost"), Ordering::SeqCst);
     // Without its end, the word is also in READ COMMITTED.
-    sent.windows(7).any(|word| word == b"COMMIT\0")
+    has(b"COMMIT\0") && HAS_WRITTEN[TEST].swap(false, Ordering::SeqCst)
 }
 
 /// Returns the cluster, a new database, the proxy and the database URL through the proxy.
@@ -42,10 +50,15 @@ async fn a_commit_whose_answer_is_lost_is_unknown_and_the_ledger_tells() {
     // The first batch also creates the attribute columns, in a transaction of its own.
     let before = Arc::new(vec![change("e", "e0", None, 0)]);
     assert_eq!(sink.apply(before).await.unwrap(), [Effect::Applied]);
-    let batch = || Arc::new(vec![change("f", "e1", None, 1), change("g", "e2", None, 2)]);
+    let batch = || {
+        Arc::new(vec![
+            change("lost", "e1", None, 1),
+            change("g", "e2", None, 2),
+        ])
+    };
     let first = batch();
     let second = batch();
-    proxy.set(ProxyMode::CutAnswerTo(commits));
+    proxy.set(ProxyMode::CutAnswerTo(commits::<0>));
     let fault = sink.apply(Arc::clone(&first)).await.unwrap_err();
     assert_eq!(
         (fault.kind, proxy.cuts()),
@@ -73,7 +86,7 @@ async fn a_consumer_whose_commits_are_cut_acknowledges_what_the_ledger_has_and_n
     };
     let store = memory();
     let points: Vec<String> = (0..200)
-        .map(|n| point(&format!("f{n:03}"), 1.0, 1.0))
+        .map(|n| point(&format!("lost-{n:03}"), 1.0, 1.0))
         .collect();
     let records = published(&store, lines(&points)).await;
     let mut bench = ConsumerFixture::new();
@@ -82,9 +95,10 @@ async fn a_consumer_whose_commits_are_cut_acknowledges_what_the_ledger_has_and_n
     let consumer = bench.builder(sink, "[0,0,40,40]", store).build().unwrap();
     let source = MemorySource::new(records, THEN);
     let watermark = source.watermark();
-    proxy.set(ProxyMode::CutAnswerTo(commits));
+    proxy.set(ProxyMode::CutAnswerTo(commits::<1>));
     let running = tokio::spawn(consumer.run(source));
     while proxy.cuts() < 3 {
+        assert!(!running.is_finished(), "the consumer has ended");
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     let next = watermark.lock().next();
