@@ -73,10 +73,21 @@ fn hold_to_record(name: &str, counted: u64) {
     );
 }
 
+/// Returns a feature with a geometry that begins with its `type`. In both, `type` then comes last.
+fn with_sorted_keys(geometry: &str) -> String {
+    let (kind, coordinates) = geometry[1..geometry.len() - 1].split_once(',').unwrap();
+    format!(r#"{{"geometry":{{{coordinates},{kind}}},"type":"Feature"}}"#)
+}
+
 fn main() {
     let folder = tempfile::tempdir().unwrap();
     let mut bodies = vec![
         ("squares", squares(120).into(), 72_000),
+        (
+            "sorted_keys",
+            with_sorted_keys(&squares(120)).into(),
+            72_000,
+        ),
         ("fifteen_digits", fifteen_digits(100_000).into(), 100_000),
         ("beyond_180", beyond_180(50_000).into(), 50_000),
     ];
