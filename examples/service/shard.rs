@@ -85,7 +85,7 @@ impl Shard {
     /// would take the whole region out of service, and stop each rolling deploy.
     pub(crate) fn why_unready(&self) -> Option<String> {
         if let Some((time, cause)) = self.status.stalled_for().zip(self.status.stall_cause()) {
-            Some(format!("stuck for {} s: {cause}", time.as_secs()))
+            Some(format!("stalled for {} s: {cause}", time.as_secs()))
         } else if !self.status.has_joined() {
             Some("starting".to_owned())
         } else {

@@ -1,6 +1,6 @@
-//! Finds out for how long a job has been stuck, and shows that in its status, a gauge and the log.
+//! Finds out for how long a job has been stalled, and shows that in its status, a gauge and the log.
 //!
-//! A job is stuck while the same event stays its first unfinished one. The age of that event would
+//! A job is stalled while the same event stays its first unfinished one. The age of that event would
 //! not tell: a job that works off a backlog has only old ones. Without an event, any step of a load
 //! is progress, and so is an answer of the brokers to a job that has nothing to do.
 
@@ -16,7 +16,7 @@ use super::{plan::Step, status::ConsumeStatus};
 #[cfg(feature = "kafka")]
 use crate::{Notice, route::RouterPulse};
 
-/// Time without progress from which a job counts as stuck.
+/// Time without progress from which a job counts as stalled.
 const STALL_TIME: Duration = Duration::from_secs(30);
 
 /// Time without progress after which an idle job asks the brokers.
@@ -73,7 +73,10 @@ impl<'a> StallDisplay<'a> {
                 .last_warning
                 .is_none_or(|last| last.elapsed() >= WARNING_INTERVAL)
         {
-            tracing::warn!(group = self.status.group, "stuck for {seconds} s: {cause}");
+            tracing::warn!(
+                group = self.status.group,
+                "stalled for {seconds} s: {cause}"
+            );
             self.last_warning = Some(Stopwatch::start());
         }
     }
@@ -195,7 +198,7 @@ pub(super) async fn watch_router(status: &ConsumeStatus, pulse: &RouterPulse) ->
 
         if is_new {
             let cause = format!(
-                "stuck for {} s: the router makes no progress, so the regions get no events; check the brokers and the store",
+                "stalled for {} s: the router makes no progress, so the regions get no events; check the brokers and the store",
                 silent.as_secs()
             );
             status.notices.give(Notice::Routing { cause });

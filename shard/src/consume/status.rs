@@ -125,7 +125,7 @@ pub(super) struct CopyHealth {
     pub(super) is_paused: AtomicBool,
     pub(super) gauges: JobGauges,
     pub(super) regional_topics: Mutex<Vec<String>>,
-    /// For how long the job has been stuck, and why.
+    /// For how long the job has been stalled, and why.
     pub(super) stall: Mutex<Option<(Duration, String)>>,
     /// The step that the job takes.
     pub(super) step: Mutex<Option<Step>>,
@@ -237,15 +237,15 @@ impl ConsumeStatus {
         self.copy.regional_topics.lock().clone()
     }
 
-    /// Returns for how long the job has been stuck, once that is half a minute. A job that is idle, or
-    /// works off a backlog, is not stuck.
+    /// Returns for how long the job has been stalled, once that is half a minute. A job that is idle, or
+    /// works off a backlog, is not stalled.
     ///
     /// Use it for alerts and readiness, but not for liveness. The job goes on by itself after an outage.
     pub fn stalled_for(&self) -> Option<Duration> {
         self.copy.stall.lock().as_ref().map(|(time, _)| *time)
     }
 
-    /// Returns what a [stuck](Self::stalled_for) job waits for, with the feature if there is one.
+    /// Returns what a [stalled](Self::stalled_for) job waits for, with the feature if there is one.
     /// The text is for people, and can change.
     pub fn stall_cause(&self) -> Option<String> {
         self.copy.stall.lock().clone().map(|(_, cause)| cause)

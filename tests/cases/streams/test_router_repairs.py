@@ -235,7 +235,7 @@ def test_a_router_whose_transaction_reaches_no_broker_shows_that_and_can_be_stop
         change_all(world, "second")
         wait_until(lambda: proxy.is_down)
         world.wait_until_said(router, "the router makes no progress")
-        assert "the router makes no progress" in re.search("stuck for .*", router.output(1))[0]
+        assert "the router makes no progress" in re.search("stalled for .*", router.output(1))[0]
         assert age() >= 30
         assert re.search(rb"\ngeoclaim_consumer_stalled_seconds [1-9]", fetch(f"http://{address}/metrics"))
         with pytest.raises(HTTPError) as probe:

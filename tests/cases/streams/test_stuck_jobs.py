@@ -107,7 +107,7 @@ def test_a_stuck_job_names_what_it_waits_for_and_stays_alive_and_an_idle_or_slow
             world.send(upsert("rhine", "blocked", shapely.Point(1, 1)), envelope)
             program.run("inspect", "--feature=rhine", f"--sink={database}").says("verdict for rhine: unknown", "a lock")
             for cause, job in stuck.items():
-                job.wait_for(rf"stuck for \d+ s: {cause}")
+                job.wait_for(rf"stalled for \d+ s: {cause}")
                 wait_until(lambda job=job: job.stalled_seconds() >= 30 and job.probe("readyz") == 503, 0.2)
                 assert job.probe("healthz") == 200
             wait_until(lambda: all(job.stalled_seconds() == 0 for job in healthy))
@@ -146,7 +146,7 @@ def test_a_load_that_fails_again_and_again_is_stuck(program):
         store.program.start(*consume, "--sink=copy.gpkg", f"--group={world.name}-copy") as copy,
         store.program.start(*consume, "--sink=stdout:", f"--group={world.name}-handler") as handler,
     ):
-        world.wait_until_said(copy, "stuck for")
-        world.wait_until_said(handler, "stuck for")
+        world.wait_until_said(copy, "stalled for")
+        world.wait_until_said(handler, "stalled for")
         store.is_failing = False
         wait_until(lambda: '"first"' in handler.output(0))
