@@ -7,7 +7,7 @@ import pytest
 from guides import ROOT, blocks, shell
 
 CONCEPTS = ["streams", "event-ids", "handlers", "state", "patches", "selection", "geometries", "copies"]
-DATASETS = ["push-and-pull", "databases", "changes", "history", "damage"]
+DATASETS = ["push-and-pull", "databases", "changes", "history", "damage", "geometries"]
 
 
 def follow(program, name):
