@@ -173,7 +173,6 @@ pub use publish::{Followed, TableFollower};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
     base::{
-        delete_limit::DeleteLimit,
         new_feature::NewFeature,
         selection::TargetCrs,
         values::{FieldValue, ValueChange},
@@ -192,7 +191,7 @@ pub use {
         ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
         ConsumedLayer, FeatureChange, FeatureQuestion, FeatureVerdict, LayerOwners, OpenConsume,
         RegionFeature, SelectionHandle, SnapshotJob, SnapshotReport, StateProgress, Verified,
-        VerifyJob, topics,
+        VerifyJob, plumbing::DeleteLimit, topics,
     },
     handler::{RegionEvent, SendHandler},
     maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},

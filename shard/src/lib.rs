@@ -108,6 +108,8 @@ mod feature;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod parts;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod publishers;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod state;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;

@@ -1,6 +1,8 @@
 //! What the crate `geoclaim` needs for its publishers and datasets. What 0.1.4 had stays, and later
 //! items can change in any version.
 
+#[cfg(feature = "gpkg")]
+pub use crate::publishers::lock::PublisherLock;
 pub use crate::{
     base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
     notice::{
@@ -46,6 +48,11 @@ pub use crate::{
         spatial_order::{SIZE_CLASSES, class_of, enlarged, key_of_box},
         transfers::{LARGE_TRANSFERS, TRANSFERS, UploadQueue, transfers_for},
         uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
+    },
+    publishers::{
+        delete_limit::{DeleteLimit, is_within_limit},
+        input_sameness::InputSameness,
+        turn::Turn,
     },
     state::{
         extent::StateExtent,

@@ -5,15 +5,9 @@ pub(crate) mod areas_file;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod address;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod delete_limit;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod input_sameness;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod new_feature;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod selection;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod turn;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod values;
 

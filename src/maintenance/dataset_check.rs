@@ -7,7 +7,7 @@ use geoclaim_common::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, Worker},
+    plumbing::{NoticeList, Turn, Worker},
 };
 use object_store::{ObjectStore as _, path::Path};
 use serde::Serialize;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::derived::{remove_emptied, site_damage};
 use crate::{
     JobFuture, Notice, StateProgress,
-    base::{address::check_name, turn::Turn},
+    base::address::check_name,
     dataset::{
         release::{
             AcceptedDamage, CheckDepth, DamagedFile, DatasetSettings, FileFlaw, FileRemedy,

@@ -20,7 +20,7 @@ use geoclaim_common::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{Snapshots, span},
+    plumbing::{PublisherLock, Snapshots, span},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
@@ -50,34 +50,6 @@ const LEEWAY: Duration = Duration::from_secs(3_600);
 
 /// Time without a change after which a staging file belongs to no running write.
 const LONGEST_WRITE: Duration = Duration::from_secs(3_600);
-
-/// Lock of the bodies of a directory. Publishers share it, because a new envelope can refer to any
-/// body. The cleaner holds it alone.
-#[derive(Debug)]
-pub(crate) struct PublisherLock {
-    _held: FileLock,
-}
-
-impl PublisherLock {
-    /// Takes the lock for a publisher; waits while bodies are being deleted. Returns `None` for Kafka.
-    pub(crate) async fn share(connection: &Connection) -> Result<Option<Self>, Fault> {
-        let Some(directory) = connection.place().directory().cloned() else {
-            return Ok(None);
-        };
-        blocking(move || {
-            let lock = FileLock::wait_shared(directory.lock_file()?)
-                .map_err(|error| directory.fault("lock", &error))?;
-            Ok(Some(Self { _held: lock }))
-        })
-        .await
-    }
-
-    /// Takes the lock for the cleaner. Returns `None` while a publisher runs.
-    fn take(directory: &LocalDirectory) -> Result<Option<Self>, Fault> {
-        let lock = FileLock::try_new(directory.lock_file()?).ok();
-        Ok(lock.map(|lock| Self { _held: lock }))
-    }
-}
 
 /// Deletes what the local topic of a connection no longer needs. Does nothing for a plain topic, for
 /// Kafka and while a region is read, and nothing but return an error if a kept snapshot is damaged.

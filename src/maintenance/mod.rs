@@ -24,7 +24,7 @@ mod turns;
 mod upkeep;
 
 #[cfg(feature = "gpkg")]
-pub(crate) use local::{PublisherLock, clean_local, clean_local_releases};
+pub(crate) use local::{clean_local, clean_local_releases};
 pub(crate) use upkeep::Upkeep;
 #[cfg(feature = "kafka")]
 pub use {

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use geoclaim_common::{Fault, store::Store};
-use geoclaim_shard::{Connection, plumbing::NoticeList};
-
-use crate::base::turn::Turn;
+use geoclaim_shard::{
+    Connection,
+    plumbing::{NoticeList, Turn},
+};
 
 /// Takes the turns of datasets, so that no push runs beside a sweep.
 pub(super) struct DatasetTurns {

@@ -21,7 +21,7 @@ use geoclaim_producer::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{CurrentState, NoticeList},
+    plumbing::{CurrentState, DeleteLimit, NoticeList, is_within_limit},
 };
 
 use super::{
@@ -29,7 +29,7 @@ use super::{
     late_deletions::remove_late,
     plain::{self, SentFeatures},
 };
-use crate::{Notice, StateProgress, base::delete_limit::DeleteLimit};
+use crate::{Notice, StateProgress};
 
 /// Approximate number of deletions that are in memory at the same time.
 pub(super) const BATCH: usize = 20_000;
@@ -182,7 +182,7 @@ impl Deletions {
             "the input itself is published; "
         };
         match self.limit {
-            Some(limit) if !limit.allows(deleted, existing) => {
+            Some(limit) if !is_within_limit(limit, deleted, existing) => {
                 Err(Fault::malformed(format!("cannot delete missing features: the input lacks {deleted} of {existing}, and the limit is {limit}; {published}hint: check that it is whole, or raise the limit")).about(Setting::MaxDelete))
             }
             None if deleted * 2 > existing && !self.is_dry_run => {

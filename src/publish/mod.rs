@@ -25,10 +25,10 @@ use geoclaim_producer::{
     EventMetadata, EventOrder, EventProperties, IdRule, Problem, PublishSettings, Source,
     publish::feed::FeedEvent, read::CrsRule,
 };
-use geoclaim_shard::Connection;
+use geoclaim_shard::{Connection, plumbing::DeleteLimit};
 use parking_lot::Mutex;
 
-use crate::{DeleteLimit, JobFuture, base::ProblemHandler};
+use crate::{JobFuture, base::ProblemHandler};
 pub use changes::ChangeCounts;
 pub use feed::{FeedReceipt, FeedSender};
 #[cfg(feature = "postgis")]

@@ -19,7 +19,7 @@ use geoclaim_producer::{
     read::{InputNote, InputNotes},
 };
 use geoclaim_shard::plumbing::{
-    CurrentState, NoticeList, Shutdown, SnapshotRule, run_until_refused,
+    CurrentState, InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, run_until_refused,
 };
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -30,11 +30,7 @@ use super::{
     changes::ChangeGate,
     deletions::{DeletionTally, Deletions},
 };
-use crate::{
-    JobFuture, Notice, StateProgress,
-    base::{ProblemHandler, input_sameness::InputSameness, turn::Turn},
-    maintenance::Upkeep,
-};
+use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler, maintenance::Upkeep};
 
 /// Time between two looks for new notes about an input that may never end.
 const NOTE_INTERVAL: Duration = Duration::from_millis(250);
@@ -325,7 +321,7 @@ impl OpenPublish {
             let _publisher_lock = if parts.deletions.is_dry_run {
                 None
             } else {
-                crate::maintenance::PublisherLock::share(&parts.deletions.connection).await?
+                geoclaim_shard::plumbing::PublisherLock::share(&parts.deletions.connection).await?
             };
             match self.work {
                 PublishWork::Sources(sources) => {

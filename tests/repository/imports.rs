@@ -242,6 +242,7 @@ const SHARD_LAYERS: &[&[&str]] = &[
         "http_handler",
         "order",
         "owners",
+        "publishers",
         "redrive",
         "route",
         "takeover_plan",

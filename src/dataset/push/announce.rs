@@ -230,7 +230,7 @@ impl Announcer {
 
             // Only the topic is going to refer to the bodies of whole features.
             #[cfg(feature = "gpkg")]
-            let bodies = crate::maintenance::PublisherLock::share(self.connection()).await?;
+            let bodies = geoclaim_shard::plumbing::PublisherLock::share(self.connection()).await?;
             let announcer = Arc::clone(self);
             let maker = self.maker(release);
             let checked_state = state.clone().compare_with_log().await?;

@@ -27,7 +27,7 @@ mod schema;
 
 use std::{fmt, sync::Arc};
 
-use geoclaim_shard::Connection;
+use geoclaim_shard::{Connection, plumbing::DeleteLimit};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -35,8 +35,7 @@ use self::{
     draft::metadata::DescriptionRequest, guards::limits::Guards, input::tables::TableRequest,
 };
 use crate::{
-    DeleteLimit, Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings, Source,
-    StateProgress,
+    Fault, IdRule, InputNote, JobFuture, Notice, Problem, PublishSettings, Source, StateProgress,
     base::ProblemHandler,
     dataset::release::{
         DatasetDownload, DatasetSettings, DownloadFormat, GEOMETRY_LEVEL, KeepReleases, ReleaseDate,

@@ -29,7 +29,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Fault, Spool, store::layout::RELEASES};
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, TRANSFERS},
+    plumbing::{NoticeList, TRANSFERS, Turn},
 };
 use object_store::path::Path;
 use parking_lot::Mutex;
@@ -41,7 +41,6 @@ use self::{
 };
 use crate::{
     Notice,
-    base::turn::Turn,
     dataset::release::{
         DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
         ReleaseFiles, datasets,

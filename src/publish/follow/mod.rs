@@ -16,10 +16,10 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, telemetry::metrics};
 use geoclaim_producer::{PublishSettings, plumbing::FollowedTable};
-use geoclaim_shard::plumbing::{CurrentState, Shutdown, run_until_refused};
+use geoclaim_shard::plumbing::{CurrentState, Shutdown, Turn, run_until_refused};
 
 use super::{PublishJob, deletions::Deletions};
-use crate::{JobFuture, Notice, base::turn::Turn};
+use crate::{JobFuture, Notice};
 use rejected::RejectedRows;
 pub use status::Followed;
 use status::FollowerStatus;

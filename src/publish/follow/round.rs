@@ -9,7 +9,7 @@ use geoclaim_producer::{
     plumbing::{Listing, RowList, TableReading},
 };
 use geoclaim_shard::{
-    plumbing::{CurrentState, LogSpan, SnapshotRule, span},
+    plumbing::{CurrentState, InputSameness, LogSpan, SnapshotRule, span},
     topics::blocking,
 };
 use parking_lot::Mutex;
@@ -20,7 +20,6 @@ use super::{
     open::{open_list, plain_topic},
 };
 use crate::{
-    base::input_sameness::InputSameness,
     maintenance::Upkeep,
     publish::{
         bases::StateBases,
@@ -232,7 +231,7 @@ impl TableFollower {
         // A local directory must not be cleaned while new envelopes can refer to any body.
         #[cfg(feature = "gpkg")]
         let _publisher_lock =
-            crate::maintenance::PublisherLock::share(&self.job.connection).await?;
+            geoclaim_shard::plumbing::PublisherLock::share(&self.job.connection).await?;
         let report = publisher.run([rows]).await?;
         self.expected_records += report.published;
         self.status.followed.published += report.published;

@@ -1,12 +1,9 @@
 //! First requests of a push: checks the store, reserves the folder, and takes the turn.
 
 use geoclaim_common::{Fault, FaultKind, Setting, retention::states, store};
-use geoclaim_shard::plumbing::{NoticeList, is_dataset};
+use geoclaim_shard::plumbing::{NoticeList, Turn, is_dataset};
 
-use crate::{
-    base::turn::Turn,
-    dataset::{push::PushJob, release::ReleaseFiles},
-};
+use crate::dataset::{push::PushJob, release::ReleaseFiles};
 
 /// What a store has of a dataset.
 #[derive(Clone, Copy, PartialEq)]

@@ -357,7 +357,7 @@ impl PushJob {
         }
         // A local directory must not be cleaned until the commit refers to the new bodies.
         #[cfg(feature = "gpkg")]
-        let bodies = crate::maintenance::PublisherLock::share(&self.connection).await?;
+        let bodies = geoclaim_shard::plumbing::PublisherLock::share(&self.connection).await?;
         let is_upgrade = before.as_ref().is_some_and(Release::is_before_upgrade);
         let storage = BodyStorage::new(&files.0.store, &self.settings, self.resends);
         let write = {

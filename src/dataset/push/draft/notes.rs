@@ -2,13 +2,10 @@
 
 use geoclaim_common::Fault;
 use geoclaim_producer::read::{InputNote, NoteKind};
-use geoclaim_shard::plumbing::NoticeList;
+use geoclaim_shard::plumbing::{InputSameness, NoticeList};
 
 use super::table::ExaminedTable;
-use crate::{
-    base::input_sameness::InputSameness,
-    dataset::{push::PushJob, release::ReleasedTable},
-};
+use crate::dataset::{push::PushJob, release::ReleasedTable};
 
 impl PushJob {
     /// Gives the notices for the notes about a table.

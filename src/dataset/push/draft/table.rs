@@ -12,12 +12,11 @@ use geoclaim_producer::{
     read::{InputNote, InputNotes},
     source::{DescriptionNeed, EarlierData, InputRole},
 };
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
+use geoclaim_shard::plumbing::{CurrentState, InputSameness, NoticeList, Worker};
 use geoclaim_table::RowHead;
 
 use crate::{
     Source,
-    base::input_sameness::InputSameness,
     dataset::{
         push::{
             PushJob,

@@ -6,9 +6,10 @@ use geoclaim_common::{
     Fault, FaultKind, Setting,
     message::{FURTHER_CAUSE, NOTHING_SENT},
 };
+use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
 
 use super::refusals::{NAMED, OF_INPUT, of_table};
-use crate::{DeleteLimit, base::selection::listed, dataset::release::TableComparison};
+use crate::{base::selection::listed, dataset::release::TableComparison};
 
 /// Number of violations that an error names, in all tables together.
 const ALL_NAMED: usize = 3 * NAMED;
@@ -187,7 +188,7 @@ impl Guards {
         }: &TableComparison,
     ) -> Option<String> {
         let deleted = counts.deleted;
-        if limit.allows(deleted, *existing) {
+        if is_within_limit(limit, deleted, *existing) {
             return None;
         }
         Some(format!(
@@ -204,7 +205,7 @@ impl Guards {
         let changes = counts.sum();
         let limit = limit?;
         // The first rows of a table are all additions, and would exceed any share.
-        if *existing == 0 || limit.allows(changes, *existing) {
+        if *existing == 0 || is_within_limit(limit, changes, *existing) {
             return None;
         }
         Some(format!(

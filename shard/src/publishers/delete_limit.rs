@@ -13,14 +13,12 @@ pub enum DeleteLimit {
     Percent(f64),
 }
 
-impl DeleteLimit {
-    /// Returns whether `deleted` of `existing` features may be deleted.
-    pub(crate) fn allows(self, deleted: u64, existing: u64) -> bool {
-        match self {
-            Self::Count(limit) => deleted <= limit,
-            Self::Percent(limit) => {
-                deleted == 0 || deleted as f64 * 100.0 / existing as f64 <= limit
-            }
+/// Returns whether `deleted` of `existing` features may be deleted.
+pub fn is_within_limit(limit: DeleteLimit, deleted: u64, existing: u64) -> bool {
+    match limit {
+        DeleteLimit::Count(limit) => deleted <= limit,
+        DeleteLimit::Percent(limit) => {
+            deleted == 0 || deleted as f64 * 100.0 / existing as f64 <= limit
         }
     }
 }
@@ -69,7 +67,7 @@ mod tests {
         ] {
             let limit: DeleteLimit = text.parse().unwrap();
             assert!(
-                limit.allows(most, 1_000) && !limit.allows(most + 1, 1_000),
+                is_within_limit(limit, most, 1_000) && !is_within_limit(limit, most + 1, 1_000),
                 "{text}"
             );
         }

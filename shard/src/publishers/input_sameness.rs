@@ -1,19 +1,18 @@
 //! Keeps the notes about an input from becoming warnings in each run of a scheduled job.
 
-use geoclaim_producer::read::{InputNote, NoteKind};
-use geoclaim_shard::plumbing::NoticeList;
+use geoclaim_common::{InputNote, NoteKind};
 
-use crate::Notice;
+use crate::{Notice, notice::NoticeList};
 
 /// What an input has in common with the one before it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct InputSameness {
+pub struct InputSameness {
     /// It has the same columns and the same CRS.
-    pub(crate) schema: bool,
+    pub schema: bool,
     /// No feature has been added or changed.
-    pub(crate) features: bool,
+    pub features: bool,
     /// Each feature without a geometry had none before.
-    pub(crate) missing_geometries: bool,
+    pub missing_geometries: bool,
 }
 
 impl InputSameness {
@@ -47,11 +46,7 @@ impl InputSameness {
     }
 
     /// Gives a notice for each remark about the input that is new, and only logs the repeated ones.
-    pub(crate) fn give_notes(
-        self,
-        notes: impl IntoIterator<Item = InputNote>,
-        notices: &NoticeList,
-    ) {
+    pub fn give_notes(self, notes: impl IntoIterator<Item = InputNote>, notices: &NoticeList) {
         for note in notes {
             if self.repeats(note.kind) {
                 let text = note.to_string();

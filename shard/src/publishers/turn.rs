@@ -8,12 +8,8 @@ use geoclaim_common::{
     lock::FileLock,
     store::{Store, layout::RELEASES},
 };
-use geoclaim_shard::{
-    Connection,
-    plumbing::{NoticeList, directory_of},
-};
 
-use crate::Notice;
+use crate::{Connection, Notice, connection::directory_of, notice::NoticeList};
 
 /// Time for which a killed publisher delays the next one on Kafka.
 const LEASE: Duration = Duration::from_secs(20);
@@ -22,16 +18,18 @@ const LEASE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The right to publish the whole dataset of a topic.
-pub(crate) enum Turn {
+pub enum Turn {
     /// The job needs none, or may not write leases.
     Free,
+    /// A lock of a file in a local directory.
     Lock(FileLock),
+    /// A lease in the store.
     Lease(Arc<StoreLeases>, Lease),
 }
 
 impl Turn {
     /// Waits for the turn.
-    pub(crate) async fn take(
+    pub async fn take(
         connection: &Connection,
         store: &Store,
         notices: &NoticeList,
@@ -41,7 +39,7 @@ impl Turn {
 
     /// Waits for the turn to push or sweep a dataset; without a name, to delete the bodies of datasets.
     /// It depends only on the store, so jobs with and without a topic exclude each other.
-    pub(crate) async fn of_dataset(
+    pub async fn of_dataset(
         url: &str,
         store: &Store,
         name: Option<&str>,
@@ -80,7 +78,7 @@ impl Turn {
 
     /// Tries once to get the turn: a file lock for a local topic, or else a lease in the store. A publisher
     /// that may not write leases goes on without one.
-    pub(crate) async fn try_to_take(
+    pub async fn try_to_take(
         connection: &Connection,
         store: &Store,
     ) -> Result<Option<Self>, Fault> {
@@ -92,6 +90,7 @@ impl Turn {
         match Self::try_to_lease(store, &format!("geoclaim publish {topic}")).await {
             Err(fault) if fault.kind == FaultKind::Configuration => {
                 tracing::warn!(
+                    target: "geoclaim::base::turn",
                     "cannot exclude other publishers of the whole source: {}; allow this publisher to use the folders leases/ and clock/ of the store",
                     fault.one_line()
                 );
@@ -126,10 +125,7 @@ impl Turn {
     }
 
     /// Runs `work`, and ends the turn.
-    pub(crate) async fn during<T>(
-        self,
-        work: impl Future<Output = Result<T, Fault>>,
-    ) -> Result<T, Fault> {
+    pub async fn during<T>(self, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         match self {
             Self::Free => work.await,
             Self::Lock(_held) => work.await,

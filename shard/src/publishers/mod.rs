@@ -1,0 +1,7 @@
+//! What the publishers of streams and of datasets share. No job of a shard uses it.
+
+pub(crate) mod delete_limit;
+pub(crate) mod input_sameness;
+#[cfg(feature = "gpkg")]
+pub(crate) mod lock;
+pub(crate) mod turn;
