@@ -18,8 +18,8 @@ use crate::{
     ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
     FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
     ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
-    dataset::release_number::find_release, handler::ShardHandler, read::with_all_readers,
-    sink::SinkUrl, status::status_of, topics::TopicPlace,
+    base::areas_file::ALL_FORMATS, dataset::release_number::find_release, handler::ShardHandler,
+    read::StoredReleases, sink::SinkUrl, status::status_of, topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
@@ -53,7 +53,7 @@ impl Connection {
     /// Connects to a directory that has the topic and the store. The first publisher creates it.
     #[cfg(feature = "gpkg")]
     pub fn local(directory: impl AsRef<std::path::Path>) -> Self {
-        Self(with_all_readers(shard::Connection::local(directory)))
+        Self::around(shard::Connection::local(directory))
     }
 
     /// Connects to a topic of Kafka or Redpanda, and to the store of its bodies.
@@ -66,9 +66,7 @@ impl Connection {
         topic: impl Into<String>,
         store: impl Into<String>,
     ) -> Self {
-        Self(with_all_readers(shard::Connection::kafka(
-            brokers, topic, store,
-        )))
+        Self::around(shard::Connection::kafka(brokers, topic, store))
     }
 
     /// Connects as the program does, with its environment variables. Reads neither `geoclaim.toml` nor
@@ -86,7 +84,7 @@ impl Connection {
     /// Returns an error that names the variable if one is missing, empty or invalid, or needs a Cargo
     /// feature that is off.
     pub fn from_env() -> Result<Self, Fault> {
-        Ok(Self(with_all_readers(shard::Connection::from_env()?)))
+        Ok(Self::around(shard::Connection::from_env()?))
     }
 
     /// Connects to a dataset that has no topic, for `push`, `pull` and `read`.
@@ -115,9 +113,14 @@ impl Connection {
 
     /// Connects to a topic at a place that the caller chooses at run time.
     pub fn new(place: TopicPlace, topic: impl Into<String>, store: impl Into<String>) -> Self {
-        Self(with_all_readers(shard::Connection::new(
-            place, topic, store,
-        )))
+        Self::around(shard::Connection::new(place, topic, store))
+    }
+
+    /// Adds what the connection of a shard lacks: readers of datasets and of areas in each format, and the cleaning.
+    fn around(connection: shard::Connection) -> Self {
+        #[cfg(feature = "gpkg")]
+        let connection = shard::plumbing::with_cleaner(connection, crate::maintenance::boxed_clean);
+        Self(connection.with_readers(ALL_FORMATS, &StoredReleases))
     }
 
     /// Sets the topic of the envelopes.

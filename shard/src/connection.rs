@@ -19,11 +19,14 @@ use geoclaim_consumer::resolve::{BodyBudgets, Resolver};
 #[cfg(feature = "gpkg")]
 use crate::topics::LocalDirectory;
 use crate::{
-    base::{area_reader::AreaReader, areas_file::GEOJSON_AND_WKT, variables},
+    base::{area_reader::AreaReader, areas_file::GEOJSON_AND_WKT, boxed::BoxedJob, variables},
     datasets::{ReleaseReader, is_dataset},
     notice::{Notice, NoticeHandler, log},
     topics::{TopicPlace, default_dead_letters},
 };
+
+/// Cleans the local directory of a connection. The flag makes it check the bodies in any case.
+pub(crate) type LocalCleaner = fn(&Connection, bool) -> BoxedJob<'_, ()>;
 
 /// A topic with its store: at Kafka brokers, or in a directory on this machine.
 ///
@@ -44,6 +47,7 @@ pub struct Connection {
     on_notice: NoticeHandler,
     pub(crate) area_reader: AreaReader,
     releases: Option<&'static dyn ReleaseReader>,
+    pub(crate) cleaner: Option<LocalCleaner>,
 }
 
 impl Connection {
@@ -132,6 +136,7 @@ impl Connection {
             on_notice: Arc::new(log),
             area_reader: GEOJSON_AND_WKT,
             releases: None,
+            cleaner: None,
         }
     }
 

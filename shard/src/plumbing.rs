@@ -50,6 +50,7 @@ pub use crate::{
         uploads::{EncodedPart, PartUploads, base_part_bytes, change_part_bytes, index_rows},
     },
     publishers::{
+        cleaner::{clean_local, with_cleaner},
         delete_limit::{DeleteLimit, is_within_limit},
         input_sameness::InputSameness,
         turn::Turn,

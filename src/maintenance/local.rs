@@ -20,7 +20,7 @@ use geoclaim_common::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{PublisherLock, Snapshots, span},
+    plumbing::{BoxedJob, PublisherLock, Snapshots, span},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
@@ -51,12 +51,17 @@ const LEEWAY: Duration = Duration::from_secs(3_600);
 /// Time without a change after which a staging file belongs to no running write.
 const LONGEST_WRITE: Duration = Duration::from_secs(3_600);
 
+/// Runs [`clean`]. Each connection of this crate passes it to its jobs.
+pub(crate) fn boxed_clean(connection: &Connection, checks_bodies: bool) -> BoxedJob<'_, ()> {
+    Box::pin(clean(connection, checks_bodies))
+}
+
 /// Deletes what the local topic of a connection no longer needs. Does nothing for a plain topic, for
 /// Kafka and while a region is read, and nothing but return an error if a kept snapshot is damaged.
 ///
 /// Bodies stay while a [`PublisherLock`] is held, also by the caller. Reads the state only if a
 /// snapshot or a record is obsolete, or if it `checks_bodies`.
-pub(crate) async fn clean_local(connection: &Connection, checks_bodies: bool) -> Result<(), Fault> {
+async fn clean(connection: &Connection, checks_bodies: bool) -> Result<(), Fault> {
     let Some(directory) = connection.place().directory() else {
         return Ok(());
     };
@@ -116,26 +121,6 @@ pub(crate) async fn clean_local(connection: &Connection, checks_bodies: bool) ->
         delete_bodies(&store, &unused).await?;
     }
     Ok(())
-}
-
-/// Deletes the old releases of the dataset of a local directory. The caller has the turn of the dataset.
-pub(crate) async fn clean_local_releases(
-    connection: &Connection,
-    store: &Store,
-) -> Result<(), Fault> {
-    if !connection.place().is_local() {
-        return Ok(());
-    }
-    let files = ReleaseFiles::of(store, connection.topic_name());
-    if !KeptReleases::has_obsolete(&files).await? {
-        return Ok(());
-    }
-    let context = SweepContext::new(connection, &StateProgress::default());
-    let kept = KeptReleases::find(files, KeepRequest::Remembered, &context).await?;
-    let deletes = true;
-    kept.remove_obsolete(deletes, &context).await?;
-    let checks_bodies = true;
-    clean_local(connection, checks_bodies).await
 }
 
 /// Removes the files that killed writes have left in the store. The caller holds the [`PublisherLock`] alone,

@@ -10,6 +10,8 @@ mod kept;
 mod leftovers;
 #[cfg(feature = "gpkg")]
 mod local;
+#[cfg(feature = "gpkg")]
+mod local_releases;
 #[cfg(feature = "kafka")]
 mod referrers;
 #[cfg(feature = "kafka")]
@@ -23,8 +25,6 @@ mod sweep;
 mod turns;
 mod upkeep;
 
-#[cfg(feature = "gpkg")]
-pub(crate) use local::{clean_local, clean_local_releases};
 pub(crate) use upkeep::Upkeep;
 #[cfg(feature = "kafka")]
 pub use {
@@ -37,3 +37,5 @@ pub use {
     release_sweep::ReleaseSweep,
     releases::{SweptDataset, SweptReleases},
 };
+#[cfg(feature = "gpkg")]
+pub(crate) use {local::boxed_clean, local_releases::clean_local_releases};

@@ -128,7 +128,7 @@ impl ReleaseSweep {
             // The cleaning reports no counts, so they come from a listing before and after it.
             let before = cleanable_files(connection, &store).await?;
             let checks_bodies = true;
-            super::local::clean_local(connection, checks_bodies).await?;
+            geoclaim_shard::plumbing::clean_local(connection, checks_bodies).await?;
             let after = cleanable_files(connection, &store).await?;
             for (_, bytes) in before.iter().filter(|(key, _)| !after.contains_key(key)) {
                 swept.files_deleted += 1;

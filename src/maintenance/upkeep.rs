@@ -3,7 +3,7 @@
 use geoclaim_common::{Fault, FaultKind, store::Store};
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, SnapshotRule},
+    plumbing::{NoticeList, SnapshotRule, clean_local},
 };
 
 use crate::{Notice, StateProgress};
@@ -38,15 +38,10 @@ impl Upkeep {
 
     /// Deletes what a local directory no longer needs. With Kafka, the sweep does that.
     pub(crate) async fn clean(&self) {
-        #[cfg(feature = "gpkg")]
-        {
-            let checks_bodies = false;
-            if let Err(fault) =
-                crate::maintenance::clean_local(&self.connection, checks_bodies).await
-            {
-                let cause = fault.one_line();
-                self.notices.give(Notice::NotCleaned { cause });
-            }
+        let checks_bodies = false;
+        if let Err(fault) = clean_local(&self.connection, checks_bodies).await {
+            let cause = fault.one_line();
+            self.notices.give(Notice::NotCleaned { cause });
         }
     }
 

@@ -6,22 +6,17 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, FeatureFilter, store::Store};
 use geoclaim_consumer::areas::AreaSet;
 use geoclaim_producer::PublishSettings;
-use geoclaim_shard::{
-    Connection,
-    plumbing::{BoxedJob, FeatureRow, LogSpan, ReleaseAhead, ReleaseReader, Worker, is_dataset},
+use geoclaim_shard::plumbing::{
+    BoxedJob, FeatureRow, LogSpan, ReleaseAhead, ReleaseReader, Worker, is_dataset,
 };
 
 use crate::{
-    base::{areas_file::ALL_FORMATS, selection::filter_for},
+    base::selection::filter_for,
     dataset::release::{EnvelopeMaker, Release, ReleaseFiles},
 };
 
-/// Lets a connection read datasets, and areas in each format. Each connection of this crate needs that.
-pub(crate) fn with_all_readers(connection: Connection) -> Connection {
-    connection.with_readers(ALL_FORMATS, &StoredReleases)
-}
-
-struct StoredReleases;
+/// The reader that each connection of the crate `geoclaim` has.
+pub(crate) struct StoredReleases;
 
 #[async_trait]
 impl ReleaseReader for StoredReleases {

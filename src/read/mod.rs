@@ -34,7 +34,7 @@ use crate::{
     dataset::release::ReleaseChoice,
 };
 pub(crate) use batches::PropertyForm;
-pub(crate) use for_consumers::with_all_readers;
+pub(crate) use for_consumers::StoredReleases;
 pub(crate) use held::{CopyGeometries, FindGeometry, GeometryMarks};
 pub(crate) use rows::RowReading;
 #[cfg(feature = "parquet")]

@@ -45,7 +45,6 @@ use crate::{
         DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
         ReleaseFiles, datasets,
     },
-    read::with_all_readers,
     status::DatasetStatus,
     topics::TopicPlace,
 };
@@ -91,12 +90,8 @@ impl DatasetSite {
     ) -> Self {
         let name = files.0.folder.filename().unwrap_or_default();
         Self {
-            connection: with_all_readers(Connection::new(
-                TopicPlace::Nowhere,
-                name,
-                connection.store_url(),
-            ))
-            .object_store(files.0.store.clone()),
+            connection: Connection::new(TopicPlace::Nowhere, name, connection.store_url())
+                .object_store(files.0.store.clone()),
             files: files.clone(),
             spool: spool.clone(),
             notices: notices.clone(),
