@@ -54,6 +54,7 @@ pub use crate::{
         delete_limit::{DeleteLimit, is_within_limit},
         input_sameness::InputSameness,
         turn::Turn,
+        upkeep::Upkeep,
     },
     state::{
         extent::StateExtent,

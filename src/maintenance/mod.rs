@@ -23,9 +23,7 @@ mod state_log;
 #[cfg(feature = "kafka")]
 mod sweep;
 mod turns;
-mod upkeep;
 
-pub(crate) use upkeep::Upkeep;
 #[cfg(feature = "kafka")]
 pub use {
     audit::OpenAudit,

@@ -19,7 +19,8 @@ use geoclaim_producer::{
     read::{InputNote, InputNotes},
 };
 use geoclaim_shard::plumbing::{
-    CurrentState, InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, run_until_refused,
+    CurrentState, InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, Upkeep,
+    run_until_refused,
 };
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -29,8 +30,9 @@ use super::{
     bases::BaseFinder,
     changes::ChangeGate,
     deletions::{DeletionTally, Deletions},
+    upkeep::{confirm, keep_regularly},
 };
-use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler, maintenance::Upkeep};
+use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler};
 
 /// Time between two looks for new notes about an input that may never end.
 const NOTE_INTERVAL: Duration = Duration::from_millis(250);
@@ -350,7 +352,7 @@ impl OpenPublish {
             if !parts.takes_turn
                 && let Some(upkeep) = &upkeep
             {
-                upkeep.keep_regularly(SnapshotRule::Feed).await
+                keep_regularly(upkeep, SnapshotRule::Feed).await
             } else {
                 std::future::pending().await
             }
@@ -394,7 +396,7 @@ impl OpenPublish {
         let upkeep_result = match (upkeep, gate) {
             (Some(upkeep), Some(gate)) if parts.takes_turn && (has_sent || !is_complete) => {
                 tokio::select! {
-                    result = Box::pin(upkeep.confirm(gate, gate.mode.resends || !is_complete)) => result,
+                    result = Box::pin(confirm(&upkeep, gate, gate.mode.resends || !is_complete)) => result,
                     () = shutdown => return Ok(self.status.interrupted()),
                 }
             }

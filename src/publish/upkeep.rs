@@ -3,10 +3,9 @@
 use std::{convert::Infallible, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_shard::plumbing::{CurrentState, SnapshotRule};
+use geoclaim_shard::plumbing::{CurrentState, SnapshotRule, Upkeep};
 
 use super::changes::ChangeGate;
-use crate::maintenance::Upkeep;
 
 /// Time between two looks of a running feed at the last snapshot.
 const FEED_INTERVAL: Duration = Duration::from_secs(30);
@@ -14,45 +13,47 @@ const FEED_INTERVAL: Duration = Duration::from_secs(30);
 /// Further pause after a snapshot has failed, because each attempt reads the whole tail.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
-impl Upkeep {
-    /// Writes the snapshots that become due by `rule`, beside a job that may never end.
-    pub(super) async fn keep_regularly(&self, rule: SnapshotRule) -> Infallible {
-        let mut last_state: Option<CurrentState> = None;
-        loop {
-            tokio::time::sleep(FEED_INTERVAL).await;
-            // A known manifest is not read again, so a look costs the store one listing.
-            let state = match last_state.take() {
-                Some(state) => state.again().await,
-                None => CurrentState::find(&self.connection, &self.store).await,
-            };
+/// Writes the snapshots that become due by `rule`, beside a job that may never end.
+pub(super) async fn keep_regularly(upkeep: &Upkeep, rule: SnapshotRule) -> Infallible {
+    let mut last_state: Option<CurrentState> = None;
+    loop {
+        tokio::time::sleep(FEED_INTERVAL).await;
+        // A known manifest is not read again, so a look costs the store one listing.
+        let state = match last_state.take() {
+            Some(state) => state.again().await,
+            None => CurrentState::find(&upkeep.connection, &upkeep.store).await,
+        };
 
-            if let Ok(state) = state
-                && !state.is_due(rule)
-            {
-                last_state = Some(state);
-                self.clean().await;
-            } else if !self.keep_by(rule).await {
-                tokio::time::sleep(FAILURE_PAUSE).await;
-            }
+        if let Ok(state) = state
+            && !state.is_due(rule)
+        {
+            last_state = Some(state);
+            upkeep.clean().await;
+        } else if !upkeep.keep_by(rule).await {
+            tokio::time::sleep(FAILURE_PAUSE).await;
         }
     }
+}
 
-    /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
-    pub(super) async fn confirm(&self, gate: &ChangeGate, has_sent_all: bool) -> Result<(), Fault> {
-        if has_sent_all {
-            self.complete().await?;
-        } else {
-            self.keep().await;
-        }
-
-        let state = CurrentState::find(&self.connection, &self.store).await?;
-        let result = gate.confirm(state).await;
-        if matches!(&result, Err(fault) if fault.kind == FaultKind::Mismatch) {
-            // Across partitions, timestamps order the records since the last snapshot, so a wrong clock
-            // can hide the input. A record always wins over a snapshot, so a new one lets the next run succeed.
-            let job = self.connection.snapshot().within(&self.progress);
-            let _ = job.run_in(&self.store, false).await;
-        }
-        result
+/// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
+pub(super) async fn confirm(
+    upkeep: &Upkeep,
+    gate: &ChangeGate,
+    has_sent_all: bool,
+) -> Result<(), Fault> {
+    if has_sent_all {
+        upkeep.complete().await?;
+    } else {
+        upkeep.keep().await;
     }
+
+    let state = CurrentState::find(&upkeep.connection, &upkeep.store).await?;
+    let result = gate.confirm(state).await;
+    if matches!(&result, Err(fault) if fault.kind == FaultKind::Mismatch) {
+        // Across partitions, timestamps order the records since the last snapshot, so a wrong clock
+        // can hide the input. A record always wins over a snapshot, so a new one lets the next run succeed.
+        let job = upkeep.connection.snapshot().within(&upkeep.progress);
+        let _ = job.run_in(&upkeep.store, false).await;
+    }
+    result
 }

@@ -6,3 +6,4 @@ pub(crate) mod input_sameness;
 #[cfg(feature = "gpkg")]
 pub(crate) mod lock;
 pub(crate) mod turn;
+pub(crate) mod upkeep;

@@ -21,8 +21,8 @@ use geoclaim_producer::{
 use geoclaim_shard::{
     Connection,
     plumbing::{
-        CurrentState, Delta, FeatureRow, RowSorter, SortedRows, StateEntry, StateReader, Worker,
-        content_of, difference, span, values_of,
+        CurrentState, Delta, FeatureRow, RowSorter, SortedRows, StateEntry, StateReader, Upkeep,
+        Worker, content_of, difference, span, values_of,
     },
 };
 use geoclaim_table::{Losses, SortedBatches};
@@ -32,7 +32,6 @@ use crate::{
     dataset::release::{
         Announced, BodyStorage, EnvelopeMaker, Release, ReleaseFiles, ReleaseTally, ReleasedTable,
     },
-    maintenance::Upkeep,
 };
 
 /// Number of times that the topic is compared while another writer adds records.

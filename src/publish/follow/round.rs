@@ -9,7 +9,7 @@ use geoclaim_producer::{
     plumbing::{Listing, RowList, TableReading},
 };
 use geoclaim_shard::{
-    plumbing::{CurrentState, InputSameness, LogSpan, SnapshotRule, span},
+    plumbing::{CurrentState, InputSameness, LogSpan, SnapshotRule, Upkeep, span},
     topics::blocking,
 };
 use parking_lot::Mutex;
@@ -19,13 +19,11 @@ use super::{
     TableFollower,
     open::{open_list, plain_topic},
 };
-use crate::{
-    maintenance::Upkeep,
-    publish::{
-        bases::StateBases,
-        changes::{ChangeGate, GateMode},
-        deletions::{BATCH, DeletionTally},
-    },
+use crate::publish::{
+    bases::StateBases,
+    changes::{ChangeGate, GateMode},
+    deletions::{BATCH, DeletionTally},
+    upkeep::{confirm, keep_regularly},
 };
 
 /// Time after which the whole table is compared again.
@@ -62,7 +60,7 @@ impl TableFollower {
         };
         tokio::select! {
             ended = Box::pin(self.later_rounds(list)) => ended,
-            never = upkeep.keep_regularly(SnapshotRule::Table) => match never {},
+            never = keep_regularly(&upkeep, SnapshotRule::Table) => match never {},
         }
     }
 
@@ -105,7 +103,7 @@ impl TableFollower {
             write_feature_list(&upkeep.store, topic, &Default::default()).await?;
         }
         if refusal.is_none() && (self.expected_records > records || !is_complete) {
-            upkeep.confirm(&gate, !is_complete).await?;
+            confirm(upkeep, &gate, !is_complete).await?;
         }
         tracing::info!(
             table = self.table.name(),

@@ -9,7 +9,7 @@ use geoclaim_common::{
     store,
 };
 use geoclaim_producer::IdRule;
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Upkeep, Worker};
 use geoclaim_table::TableKey;
 
 use super::open::refusal_without_topic;
@@ -28,7 +28,6 @@ use crate::{
         },
         site::DatasetSite,
     },
-    maintenance::Upkeep,
 };
 
 /// Maximum length of a message, in bytes.
