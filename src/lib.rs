@@ -191,7 +191,9 @@ pub use {
         ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
         ConsumedLayer, FeatureChange, FeatureQuestion, FeatureVerdict, LayerOwners, OpenConsume,
         RegionFeature, SelectionHandle, SnapshotJob, SnapshotReport, StateProgress, Verified,
-        VerifyJob, plumbing::DeleteLimit, topics,
+        VerifyJob,
+        plumbing::{DeleteLimit, GroupLag, GroupStatus, RouterStatus},
+        topics,
     },
     handler::{RegionEvent, SendHandler},
     maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},
@@ -200,7 +202,7 @@ pub use {
         Published,
     },
     read::{FeatureStream, ReadJob, ReadReport},
-    status::{DatasetStatus, GroupLag, GroupStatus, ReleaseSummary, RouterStatus, StoreStatus},
+    status::{DatasetStatus, ReleaseSummary, StoreStatus},
 };
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 pub use {

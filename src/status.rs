@@ -1,12 +1,6 @@
 //! Overview of a store and its datasets. Of a dataset, it reads only manifests; of a stream, also the tail.
 
-mod groups;
-#[cfg(feature = "kafka")]
-mod kafka_groups;
-#[cfg(feature = "gpkg")]
-mod local_groups;
-
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
@@ -18,7 +12,9 @@ use geoclaim_common::{
 use geoclaim_geometry::wkb;
 use geoclaim_shard::{
     Connection,
-    plumbing::{BoxedJob, CurrentState, StateExtent},
+    plumbing::{
+        BoxedJob, CurrentState, GroupLag, GroupStatus, RouterStatus, StateExtent, groups_of,
+    },
 };
 use geoclaim_table::description::About;
 use serde::Serialize;
@@ -30,9 +26,7 @@ use crate::{
         DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
         no_dataset, released,
     },
-    topics::TopicPlace,
 };
-pub use groups::GroupStatus;
 
 /// Most tables whose lists of parts are read at the same time.
 const TABLES_AT_ONCE: usize = 8;
@@ -105,22 +99,6 @@ pub struct DatasetStatus {
     pub router: Option<RouterStatus>,
 }
 
-/// The router of a regional topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct RouterStatus {
-    /// Topic that it reads.
-    pub source: String,
-    /// Its consumer group.
-    pub group: String,
-    /// Id of the area of the regional topic.
-    pub area: String,
-    /// Number of records of the source that it has not routed; `None` if this client cannot find out.
-    pub lag: Option<u64>,
-    /// Whether it no longer has the area, so that the topic gets no further changes.
-    pub is_retired: bool,
-}
-
 /// A release, and how it differs from the one before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -142,16 +120,6 @@ pub struct ReleaseSummary {
     pub changed: u64,
     /// Features that it has deleted.
     pub deleted: u64,
-}
-
-/// How far a consumer group is behind.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct GroupLag {
-    /// Name of the group.
-    pub group: String,
-    /// Number of records that it has not read.
-    pub lag: u64,
 }
 
 impl StoreStatus {
@@ -216,23 +184,6 @@ impl StoreStatus {
 }
 
 impl DatasetStatus {
-    /// Sets the lag of the topic's own groups, and the list of all consumers, the worst first.
-    fn set_groups(&mut self, mut rows: Vec<GroupStatus>) {
-        rows.sort_by_key(|row| (row.topic.clone(), row.group.clone()));
-        for row in rows
-            .iter()
-            .filter(|row| row.topic == self.topic && !row.is_new)
-        {
-            if let Some((group, lag)) = row.group.clone().zip(row.lag) {
-                self.groups.push(GroupLag { group, lag });
-            }
-        }
-
-        rows.retain(|row| !row.is_ended_replay());
-        rows.sort_by_key(|row| Reverse(row.severity()));
-        self.consumers = rows;
-    }
-
     /// Describes a dataset, with its releases down to the number `first`; `None` if it has no release.
     async fn of(store: &Store, name: &str, first: u64) -> Result<Option<Self>, Fault> {
         let files = ReleaseFiles::of(store, name);
@@ -353,7 +304,7 @@ fn summary(release: &Release) -> ReleaseSummary {
 #[inline(never)]
 pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> {
     Box::pin(async move {
-        let place = connection.place().clone();
+        let place = connection.place();
         let name = connection.topic_name().to_owned();
         let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
         let (store, _) = open_source(connection.store_url(), connection.held_store())?;
@@ -373,18 +324,10 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
         };
 
         if has_topic {
-            status.set_groups(match &place {
-                #[cfg(feature = "kafka")]
-                TopicPlace::Kafka(kafka) => kafka_groups::read(kafka, &store, &name).await?,
-                #[cfg(feature = "gpkg")]
-                TopicPlace::Local(directory) => {
-                    local_groups::read(directory, &store, &name).await?
-                }
-                _ => Vec::new(),
-            });
+            (status.groups, status.consumers) = groups_of(connection, &store).await?;
             #[cfg(feature = "kafka")]
             {
-                status.router = router_status(connection, &store).await;
+                status.router = geoclaim_shard::plumbing::router_status(connection, &store).await;
             }
         }
         Ok(status)
@@ -414,34 +357,12 @@ async fn not_found(connection: &Connection, store: &Store) -> Fault {
 
     let address = match connection.place() {
         #[cfg(feature = "kafka")]
-        TopicPlace::Kafka(kafka) => kafka.brokers.as_str(),
+        crate::topics::TopicPlace::Kafka(kafka) => kafka.brokers.as_str(),
         _ => "the local directory",
     };
     let detail =
         format!("cannot find topic {name}: it does not exist at {address}; hint: check its name");
     Fault::new(FaultKind::Missing, detail).about(Setting::Topic)
-}
-
-/// Returns the router that fills the connection's topic; `None` if there is none, or its record cannot be
-/// read.
-#[cfg(feature = "kafka")]
-async fn router_status(connection: &Connection, store: &Store) -> Option<RouterStatus> {
-    let kafka = connection.place().kafka()?;
-    let record = geoclaim_shard::plumbing::RouteRecord::read(store, connection.topic_name())
-        .await
-        .ok()??;
-    let span = geoclaim_shard::plumbing::span(connection).await;
-    let lag = record.lag(kafka).await;
-
-    // A recreated topic lacks features, however far the router is.
-    let is_fed = span.is_ok_and(|span| span.has_id(&record.topic_id));
-    Some(RouterStatus {
-        lag: if is_fed { lag } else { None },
-        source: record.source,
-        group: record.group,
-        area: record.area,
-        is_retired: record.is_retired,
-    })
 }
 
 /// Returns `None` for a plain topic, and if this client cannot read all of the state.

@@ -122,6 +122,8 @@ mod consume;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod copy;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod groups;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod handler;
 #[cfg(all(feature = "http", any(feature = "kafka", feature = "gpkg")))]
 mod http_handler;

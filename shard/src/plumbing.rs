@@ -13,6 +13,7 @@ pub use crate::{
 #[cfg(feature = "kafka")]
 pub use crate::{
     base::variables::kafka_settings,
+    groups::router_status,
     state::route::{RouteRecord, TopicRoute, check_unrouted, deleted_topic},
     topics::transactions::wait_for_transactions,
 };
@@ -30,6 +31,7 @@ pub use crate::{
     connection::directory_of,
     datasets::{POINTER_FILE, ReleaseAhead, ReleaseReader, is_dataset},
     feature::new::id_of,
+    groups::{GroupLag, GroupStatus, RouterStatus, groups_of},
     parts::{
         difference::{Delta, difference},
         digests::values_of,

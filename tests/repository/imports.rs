@@ -238,6 +238,7 @@ const SHARD_LAYERS: &[&[&str]] = &[
         "changes",
         "consume",
         "copy",
+        "groups",
         "handler",
         "http_handler",
         "order",

@@ -11,10 +11,13 @@ use geoclaim_common::{
     store::Store,
     stream::{GroupPosition, GroupProgress},
 };
-use geoclaim_shard::plumbing::{GroupGaps, RouteRecord, Snapshots};
 
-use super::groups::{GroupStatus, or_unknown};
-use crate::topics::blocking;
+use super::row::{GroupStatus, or_unknown};
+use crate::{
+    parts::Snapshots,
+    state::{GroupGaps, route::RouteRecord},
+    topics::blocking,
+};
 
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 16;

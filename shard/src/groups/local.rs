@@ -1,10 +1,13 @@
 //! The consumer groups of a local topic.
 
 use geoclaim_common::{Fault, store::Store, stream::GroupProgress};
-use geoclaim_shard::plumbing::{GroupGaps, Snapshots};
 
-use super::groups::{GroupStatus, or_unknown};
-use crate::topics::{LocalDirectory, blocking};
+use super::row::{GroupStatus, or_unknown};
+use crate::{
+    parts::Snapshots,
+    state::GroupGaps,
+    topics::{LocalDirectory, blocking},
+};
 
 /// Returns the status of each consumer group of a local topic, which has one partition.
 pub(super) async fn read(
