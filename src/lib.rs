@@ -186,6 +186,7 @@ pub use {
             ReleaseChoice, ReleaseDate,
         },
         release_cursor::ReleaseCursor,
+        status::{DatasetStatus, ReleaseSummary},
     },
     geoclaim_shard::{
         ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
@@ -202,7 +203,7 @@ pub use {
         Published,
     },
     read::{FeatureStream, ReadJob, ReadReport},
-    status::{DatasetStatus, ReleaseSummary, StoreStatus},
+    status::StoreStatus,
 };
 #[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
 pub use {

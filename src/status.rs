@@ -2,34 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::{StreamExt as _, TryStreamExt as _};
 use geoclaim_common::{
-    Fault, FaultKind, Setting, Timestamp,
+    Fault, FaultKind, Setting,
     retention::states,
-    schema::SchemaColumn,
     store::{Store, open_source},
 };
-use geoclaim_geometry::wkb;
 use geoclaim_shard::{
     Connection,
-    plumbing::{
-        BoxedJob, CurrentState, GroupLag, GroupStatus, RouterStatus, StateExtent, groups_of,
-    },
+    plumbing::{BoxedJob, CurrentState, StateExtent, groups_of},
 };
-use geoclaim_table::description::About;
 use serde::Serialize;
 
 use crate::{
     StateProgress,
-    base::address::{check_name, local_topic_of},
-    dataset::release::{
-        DatasetDownload, DatasetList, KeepReleases, Release, ReleaseFiles, ReleasedTable,
-        no_dataset, released,
+    base::address::local_topic_of,
+    dataset::{
+        release::{no_dataset, released},
+        status::{DatasetStatus, dataset_status, datasets_with_pages},
     },
 };
-
-/// Most tables whose lists of parts are read at the same time.
-const TABLES_AT_ONCE: usize = 8;
 
 /// The datasets and streams of a store.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -47,81 +38,6 @@ pub struct StoreStatus {
     pub problems: Vec<String>,
 }
 
-/// A dataset at its latest release. Of a stream, only the name, the features, the extent and the groups are known.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[non_exhaustive]
-pub struct DatasetStatus {
-    /// Its name.
-    pub topic: String,
-    /// In one of [`Self::tables`], the name of the table.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub table: Option<String>,
-    /// Its title, description, licence and attribution.
-    #[serde(flatten)]
-    pub about: About,
-    /// Number of the latest release; `None` for a stream.
-    pub release: Option<u64>,
-    /// Number of its features; `None` for a stream without a complete state.
-    pub features: Option<u64>,
-    /// West, south, east and north of all features, in WGS 84. That of a stream shrinks only with its next snapshot.
-    pub extent: Option<[f64; 4]>,
-    /// Its CRS, such as `EPSG:2056`; `None` for a table without geometry, and for several tables.
-    pub crs: Option<String>,
-    /// Type of all geometries; `None` if they can differ.
-    pub geometry_type: Option<String>,
-    /// Its columns.
-    pub columns: Vec<SchemaColumn>,
-    /// Bytes that a first pull of all features downloads, without large bodies.
-    pub bytes: u64,
-    /// Length of its large bodies, in bytes. The store has them compressed.
-    pub body_bytes: u64,
-    /// Each table, if the tables have names. The dataset then has their sums, and no columns of its own.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub tables: Vec<DatasetStatus>,
-    /// The kept releases, the newest first.
-    pub releases: Vec<ReleaseSummary>,
-    /// Which releases a sweep keeps, if the dataset remembers that.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub keep_releases: Option<KeepReleases>,
-    /// Path of its web page below the URL of the store, if it has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub page: Option<String>,
-    /// The plain files that it offers, those of the newest release first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub downloads: Vec<DatasetDownload>,
-    /// The consumer groups that have read its topic.
-    pub groups: Vec<GroupLag>,
-    /// These groups in detail, and those of the regional topics behind its routers. The worst comes first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub consumers: Vec<GroupStatus>,
-    /// The router that fills its topic, if that is a regional one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub router: Option<RouterStatus>,
-}
-
-/// A release, and how it differs from the one before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct ReleaseSummary {
-    /// Its number.
-    pub number: u64,
-    /// Its [date](crate::PushJob::date), or else the time of its push, in RFC 3339.
-    pub time: String,
-    /// Time of its push, if it has a date of its own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pushed: Option<String>,
-    /// Text that describes it.
-    pub message: String,
-    /// Number of its features.
-    pub features: u64,
-    /// Features that it has added.
-    pub added: u64,
-    /// Features that it has changed.
-    pub changed: u64,
-    /// Features that it has deleted.
-    pub deleted: u64,
-}
-
 impl StoreStatus {
     /// Lists the store at a URL. That needs the permission to list it. Of a web server, returns the datasets that have pages.
     ///
@@ -134,14 +50,8 @@ impl StoreStatus {
             // This fault means that the store cannot be listed: it is a web server, or the client
             // lacks the permission. The published index then names the datasets that have pages.
             Err(fault) if fault.kind == FaultKind::Configuration => {
-                match DatasetList::of(&store).await? {
-                    Some(list) => list
-                        .datasets
-                        .into_iter()
-                        .map(|dataset| dataset.name)
-                        // The index is not verified, and each name becomes part of a path.
-                        .filter(|name| check_name(name).is_ok())
-                        .collect(),
+                match datasets_with_pages(&store).await? {
+                    Some(names) => names,
                     None if url.starts_with("http") => return Err(no_dataset(url, None)),
                     None => return Err(fault),
                 }
@@ -157,7 +67,7 @@ impl StoreStatus {
         let mut damaged = Vec::new();
         for name in names {
             // With the highest number as the lower bound, only the latest release is read.
-            match DatasetStatus::of(&store, &name, u64::MAX).await {
+            match dataset_status(&store, &name, u64::MAX).await {
                 Err(fault) if fault.kind == FaultKind::Corrupt => damaged.push(fault),
                 status => datasets.extend(status?),
             }
@@ -183,123 +93,6 @@ impl StoreStatus {
     }
 }
 
-impl DatasetStatus {
-    /// Describes a dataset, with its releases down to the number `first`; `None` if it has no release.
-    async fn of(store: &Store, name: &str, first: u64) -> Result<Option<Self>, Fault> {
-        let files = ReleaseFiles::of(store, name);
-        let Some(pointer) = files.pointer().await? else {
-            return Ok(None);
-        };
-
-        let latest = files.release(&pointer.sha256).await?;
-        let mut releases = files.history(latest, first).await?;
-        // The damaged releases that the publisher has given up are not listed.
-        if releases.len() > 1 {
-            let given_up = files.accepted_damage().await?.releases;
-            releases.retain(|release| {
-                release.digest == pointer.sha256 || !given_up.contains(&release.digest)
-            });
-        }
-
-        let (mut status, summary) =
-            tokio::try_join!(Self::of_releases(&files, &releases), files.summary())?;
-        // A server need not offer the settings, and can give any response then.
-        status.keep_releases = files.settings().await.unwrap_or_default().keep_releases;
-        if let Some(summary) = summary {
-            status.page = summary.page;
-            status.downloads = summary.downloads;
-        }
-        Ok(Some(status))
-    }
-
-    /// Describes a dataset at the newest of `releases`, which comes first, and lists them all.
-    pub(crate) async fn of_releases(
-        files: &ReleaseFiles,
-        releases: &[Release],
-    ) -> Result<Self, Fault> {
-        let name = files.0.folder.filename().unwrap_or_default();
-        let latest = &releases[0];
-        let reads: Vec<_> = latest
-            .tables
-            .iter()
-            .map(|table| Self::of_table(files, table))
-            .collect();
-        let mut tables: Vec<_> = futures_util::stream::iter(reads)
-            .buffered(TABLES_AT_ONCE)
-            .try_collect()
-            .await?;
-        for table in &mut tables {
-            name.clone_into(&mut table.topic);
-            table.release = Some(latest.number);
-        }
-
-        let mut status = match &tables[..] {
-            [only] => only.clone(),
-            _ => Self {
-                topic: name.to_owned(),
-                release: Some(latest.number),
-                features: tables.iter().map(|table| table.features).sum(),
-                extent: tables
-                    .iter()
-                    .filter_map(|table| table.extent)
-                    .reduce(wkb::joined),
-                bytes: tables.iter().map(|table| table.bytes).sum(),
-                body_bytes: tables.iter().map(|table| table.body_bytes).sum(),
-                ..Self::default()
-            },
-        };
-        // Only named tables are listed. The only table without a name is the dataset itself.
-        tables.retain(|table| table.table.is_some());
-        status.table = None;
-        status.tables = tables;
-        status.about = latest.about.clone();
-        status.releases = releases.iter().map(summary).collect();
-        Ok(status)
-    }
-
-    /// Describes one table. Reads its lists of parts to find the size of a first pull.
-    async fn of_table(files: &ReleaseFiles, table: &ReleasedTable) -> Result<Self, Fault> {
-        let reads: Vec<_> = table
-            .since_base()
-            .iter()
-            .map(|change_set| &change_set.parts)
-            .chain([&table.base.parts])
-            .map(|list| files.parts(list))
-            .collect();
-        let parts = futures_util::future::try_join_all(reads).await?;
-
-        let shape = &table.schema;
-        Ok(Self {
-            table: Some(table.name.clone()).filter(|name| !name.is_empty()),
-            features: Some(table.tally.features),
-            extent: table.extent,
-            crs: (!shape.lacks_geometry).then(|| shape.system.to_string()),
-            geometry_type: shape.geometry_type.clone(),
-            columns: shape.columns.clone(),
-            bytes: parts.iter().flatten().map(|part| part.bytes).sum(),
-            body_bytes: table.body_bytes,
-            ..Self::default()
-        })
-    }
-}
-
-fn summary(release: &Release) -> ReleaseSummary {
-    let sum = |count: fn(&ReleasedTable) -> u64| release.tables.iter().map(count).sum();
-    ReleaseSummary {
-        number: release.number,
-        time: release.date().to_rfc3339(),
-        pushed: release
-            .date_ms
-            .is_some()
-            .then(|| Timestamp::from_millis(release.written_ms).to_rfc3339()),
-        features: sum(|table| table.tally.features),
-        added: sum(|table| table.counts.added),
-        changed: sum(|table| table.counts.changed),
-        deleted: sum(|table| table.counts.deleted),
-        message: release.message.clone(),
-    }
-}
-
 /// Describes the dataset or the stream of a connection.
 #[inline(never)]
 pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> {
@@ -309,16 +102,15 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
         let has_topic = !place.is_nowhere() && place.has_topic(&name).await?;
         let (store, _) = open_source(connection.store_url(), connection.held_store())?;
 
-        let mut status = match DatasetStatus::of(&store, &name, 0).await? {
+        let mut status = match dataset_status(&store, &name, 0).await? {
             Some(status) => status,
             None if has_topic => {
                 let extent = stream_extent(connection, &store).await;
-                DatasetStatus {
-                    topic: name.clone(),
-                    features: extent.as_ref().map(|extent| extent.features),
-                    extent: extent.and_then(|extent| extent.bbox),
-                    ..DatasetStatus::default()
-                }
+                let mut status = DatasetStatus::default();
+                status.topic.clone_from(&name);
+                status.features = extent.as_ref().map(|extent| extent.features);
+                status.extent = extent.and_then(|extent| extent.bbox);
+                status
             }
             None => return Err(not_found(connection, &store).await),
         };

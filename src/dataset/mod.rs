@@ -17,3 +17,4 @@ pub(crate) mod release;
 pub(crate) mod release_cursor;
 pub(crate) mod release_number;
 pub(crate) mod site;
+pub(crate) mod status;

@@ -211,7 +211,12 @@ const LAYERS: &[&[&str]] = &[
     &["base"],
     &["dataset/release"],
     &["read"],
-    &["dataset/release_number", "dataset/site", "status"],
+    &[
+        "dataset/release_number",
+        "dataset/site",
+        "dataset/status",
+        "status",
+    ],
     &["maintenance"],
     APART,
     &["connection"],

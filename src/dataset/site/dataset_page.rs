@@ -11,8 +11,8 @@ use super::{
     },
     locator,
 };
-use crate::{
-    dataset::release::{ListedDataset, Release},
+use crate::dataset::{
+    release::{ListedDataset, Release},
     status::DatasetStatus,
 };
 

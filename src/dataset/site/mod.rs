@@ -41,11 +41,13 @@ use self::{
 };
 use crate::{
     Notice,
-    dataset::release::{
-        DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
-        ReleaseFiles, datasets,
+    dataset::{
+        release::{
+            DatasetDownload, DatasetList, DatasetSettings, DownloadFormat, ListedDataset, Release,
+            ReleaseFiles, datasets,
+        },
+        status::status_of_releases,
     },
-    status::DatasetStatus,
     topics::TopicPlace,
 };
 #[cfg(not(feature = "parquet"))]
@@ -194,7 +196,7 @@ impl DatasetSite {
         has_page: bool,
         rows: Option<Vec<String>>,
     ) -> Result<ListedDataset, Fault> {
-        let status = DatasetStatus::of_releases(&self.files, releases).await?;
+        let status = status_of_releases(&self.files, releases).await?;
         let key = self.files.0.below(PAGE);
         let summary = ListedDataset {
             name: self.name().to_owned(),
