@@ -3,36 +3,69 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use geoclaim_common::{Fault, FaultKind, retention::LogRetention};
-use geoclaim_producer::sweep::{BodyReference, ReferenceLog};
+use geoclaim_producer::sweep::{BodyReference, ReferenceLog, Sweep};
+use geoclaim_shard::Connection;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{
-    releases::{KeepRequest, KeptReleases, SweepContext},
-    state_log::StateCounters,
-};
+use super::releases::{KeepRequest, KeptReleases, SweepContext};
 use crate::dataset::{release::ReleaseFiles, site::DatasetSite};
+
+/// What a sweep has deleted of all datasets.
+#[derive(Debug, Default)]
+pub(crate) struct ReleaseCounters {
+    /// Number of old releases.
+    pub(crate) releases_deleted: AtomicU64,
+    /// Number of files in the folders of datasets.
+    pub(crate) release_files_deleted: AtomicU64,
+}
 
 /// The kept releases of a dataset whose turn the sweep has.
 #[derive(Debug)]
-pub(super) struct ReleaseLog {
-    pub(super) name: String,
-    pub(super) files: ReleaseFiles,
-    pub(super) rule: KeepRequest,
-    pub(super) site: DatasetSite,
-    pub(super) deletes: bool,
-    pub(super) context: SweepContext,
+pub(crate) struct ReleaseLog {
+    name: String,
+    files: ReleaseFiles,
+    rule: KeepRequest,
+    site: DatasetSite,
+    deletes: bool,
+    context: SweepContext,
     /// Whether the dataset has turned out to be damaged.
-    pub(super) is_damaged: AtomicBool,
-    pub(super) runtime: Handle,
-    pub(super) counters: Arc<StateCounters>,
-    pub(super) plan: Mutex<Option<KeptReleases>>,
+    is_damaged: AtomicBool,
+    runtime: Handle,
+    counters: Arc<ReleaseCounters>,
+    plan: Mutex<Option<KeptReleases>>,
+}
+
+impl ReleaseLog {
+    /// Prepares the dataset `name` for a sweep. Reads nothing yet.
+    pub(crate) fn new(
+        name: &str,
+        rule: KeepRequest,
+        sweep: &Sweep,
+        connection: &Connection,
+        context: &SweepContext,
+        counters: &Arc<ReleaseCounters>,
+    ) -> Self {
+        let files = ReleaseFiles::of(&sweep.store, name);
+        Self {
+            name: format!("releases/{name}"),
+            site: DatasetSite::new(connection, &files, &sweep.spool(), &context.notices),
+            files,
+            rule,
+            deletes: sweep.settings.delete,
+            context: context.clone(),
+            is_damaged: AtomicBool::new(false),
+            runtime: Handle::current(),
+            counters: Arc::clone(counters),
+            plan: Mutex::default(),
+        }
+    }
 }
 
 impl ReferenceLog for ReleaseLog {

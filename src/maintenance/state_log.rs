@@ -34,8 +34,6 @@ pub(super) struct StateCounters {
     pub(super) snapshots_written: AtomicU64,
     pub(super) snapshots_deleted: AtomicU64,
     pub(super) records_deleted: AtomicU64,
-    pub(super) releases_deleted: AtomicU64,
-    pub(super) release_files_deleted: AtomicU64,
     /// The source and the group of each router. The list costs a request for each topic.
     routers: OnceCell<BTreeSet<(String, String)>>,
 }

@@ -32,17 +32,14 @@ use tokio::runtime::Handle;
 use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
-    release_log::{ReleaseLog, trim_sound_datasets},
+    release_log::{ReleaseCounters, ReleaseLog, trim_sound_datasets},
     releases::{KeepRequest, SweepContext},
     state_log::{StateCounters, StateLog},
     turns::DatasetTurns,
 };
 use crate::{
     JobFuture, StateProgress,
-    dataset::{
-        release::{KeepReleases, ReleaseFiles, datasets},
-        site::DatasetSite,
-    },
+    dataset::release::{KeepReleases, datasets},
 };
 
 /// Result of a sweep.
@@ -73,6 +70,7 @@ pub struct SweepStatus {
     started: Stopwatch,
     bodies: Arc<SweepCounters>,
     states: Arc<StateCounters>,
+    releases: Arc<ReleaseCounters>,
 }
 
 impl SweepStatus {
@@ -83,8 +81,8 @@ impl SweepStatus {
             patches: self.bodies.patches(),
             snapshots_written: self.states.snapshots_written.load(Relaxed),
             snapshots_deleted: self.states.snapshots_deleted.load(Relaxed),
-            releases_deleted: self.states.releases_deleted.load(Relaxed),
-            release_files_deleted: self.states.release_files_deleted.load(Relaxed),
+            releases_deleted: self.releases.releases_deleted.load(Relaxed),
+            release_files_deleted: self.releases.release_files_deleted.load(Relaxed),
             records_deleted: self.states.records_deleted.load(Relaxed),
         }
     }
@@ -163,6 +161,7 @@ impl OpenSweep {
             started: Stopwatch::start(),
             bodies: Arc::default(),
             states: Arc::default(),
+            releases: Arc::default(),
         };
 
         let mut logs = Vec::<Arc<dyn ReferenceLog>>::new();
@@ -249,7 +248,7 @@ impl OpenSweep {
             let mut shutdown = pin!(shutdown);
             let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
             let prepared = tokio::select! {
-                prepared = async { self.write_snapshots().await.and(datasets(&turns.store).await) } => prepared,
+                prepared = async { self.write_snapshots().await.and(datasets(&self.sweep.store).await) } => prepared,
                 () = &mut shutdown => Err(stopped()),
             };
 
@@ -336,25 +335,16 @@ impl OpenSweep {
         let context = SweepContext::new(&self.connection, &self.status.states.progress);
         let mut logs = Vec::new();
         for name in datasets {
-            let files = ReleaseFiles::of(&self.sweep.store, name);
-            let site = DatasetSite::new(
+            let rule = self.keep_request_for(name);
+            let counters = &self.status.releases;
+            logs.push(Arc::new(ReleaseLog::new(
+                name,
+                rule,
+                &self.sweep,
                 &self.connection,
-                &files,
-                &self.sweep.spool(),
-                &context.notices,
-            );
-            logs.push(Arc::new(ReleaseLog {
-                name: format!("releases/{name}"),
-                files,
-                rule: self.keep_request_for(name),
-                site,
-                deletes: self.sweep.settings.delete,
-                context: context.clone(),
-                is_damaged: Default::default(),
-                runtime: Handle::current(),
-                counters: Arc::clone(&self.status.states),
-                plan: Default::default(),
-            }));
+                &context,
+                counters,
+            )));
         }
         for log in &logs {
             self.sweep.logs.push(log.clone());
