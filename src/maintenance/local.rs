@@ -13,7 +13,7 @@ use geoclaim_common::{
     retention::{states, topics},
     store::{
         self, Store,
-        layout::{BODIES, RELEASES, folders},
+        layout::{BODIES, folders},
         own_staging_files,
     },
     stream::{FileTopic, ReplayFrom, StoredRecord},
@@ -26,11 +26,10 @@ use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::{
     kept::{DAY, KeepRule, KeptSnapshots},
-    releases::{KeepRequest, KeptReleases, SweepContext},
+    local_releases::{keep_release_bodies, lock_other_datasets},
 };
 use crate::{
     StateProgress,
-    dataset::release::{ReleaseFiles, datasets},
     topics::{LocalDirectory, blocking},
 };
 
@@ -254,32 +253,6 @@ async fn keep_snapshot_bodies(
     .await
 }
 
-/// Takes the turns of the datasets that have no topic in the directory, whose pushes do not take its
-/// [`PublisherLock`]. Returns `None` if such a push runs, or has made a release.
-async fn lock_other_datasets(
-    directory: &LocalDirectory,
-    store: &Store,
-) -> Result<Option<Vec<FileLock>>, Fault> {
-    let local_topics = directory.topics()?;
-    let folder = PathBuf::from(directory.store()).join(RELEASES);
-
-    let mut turns = Vec::new();
-    for name in &datasets(store).await? {
-        if local_topics.contains(name) {
-            continue;
-        }
-        // The file of `Turn::of_dataset`, which would wait.
-        let file = geoclaim_common::platform::open_lock(&folder.join(format!(".{name}.lock")));
-        match file.ok().and_then(|file| FileLock::try_new(file).ok()) {
-            Some(turn) if ReleaseFiles::of(store, name).committed().await?.is_none() => {
-                turns.push(turn)
-            }
-            _ => return Ok(None),
-        }
-    }
-    Ok(Some(turns))
-}
-
 /// Returns those of the `unused` bodies to which no topic of the directory refers. Returns none if a
 /// topic elsewhere can refer to them. `checked` are the snapshots of the connection's topic, whose
 /// bodies are no longer among the `unused` ones.
@@ -292,14 +265,7 @@ async fn unreferenced_bodies(
 ) -> Result<HashSet<Digest>, Fault> {
     let mut other_topics = topics(store).await?;
     let mut other_states = states(store).await?;
-    for name in datasets(store).await? {
-        let context = SweepContext::new(connection, &StateProgress::default());
-        let kept =
-            KeptReleases::find(ReleaseFiles::of(store, &name), KeepRequest::ALL, &context).await?;
-        for (digest, _) in kept.inventory.bodies.values() {
-            unused.remove(digest);
-        }
-    }
+    keep_release_bodies(connection, store, &mut unused).await?;
 
     for name in directory.topics()? {
         // Publishers register a local topic with a prefix, and consumers without.
