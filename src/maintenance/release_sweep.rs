@@ -32,6 +32,9 @@ use crate::{
     },
 };
 
+/// The released target of these log events.
+const LOG_TARGET: &str = "geoclaim::maintenance::release_sweep";
+
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.
 ///
 /// Made by [`Connection::sweep_releases`](crate::Connection::sweep_releases).
@@ -152,6 +155,7 @@ impl ReleaseSweep {
     async fn sweep(&self, store: &Store, names: &BTreeSet<String>) -> Result<SweptReleases, Fault> {
         let bodies = Arc::new(stored_files(store).await?);
         tracing::info!(
+            target: LOG_TARGET,
             datasets = names.len(),
             body_files = bodies.len(),
             "listed the store"
@@ -181,6 +185,7 @@ impl ReleaseSweep {
                     if is_chosen && !kept.kept.is_empty() {
                         let summary = kept.summary(name.clone());
                         tracing::info!(
+                            target: LOG_TARGET,
                             dataset = summary.topic,
                             kept = summary.releases_kept,
                             old = summary.releases_deleted,
@@ -232,7 +237,7 @@ impl ReleaseSweep {
         } else {
             "found the unused files"
         };
-        tracing::info!(files = deleted.files, bytes = deleted.bytes, "{step}");
+        tracing::info!(target: LOG_TARGET, files = deleted.files, bytes = deleted.bytes, "{step}");
         swept.files_deleted = deleted.files;
         swept.bytes_deleted = deleted.bytes;
         Ok(swept)

@@ -32,6 +32,9 @@ use crate::{
     read::batches::{feature_of_row, rows_of_features},
 };
 
+/// The released target of these log events.
+const LOG_TARGET: &str = "geoclaim::read::run";
+
 /// Rows of the state, ready to be read.
 pub(super) enum StateRows {
     Region(Box<Region>),
@@ -152,6 +155,7 @@ impl OpenedRead {
             }
         };
         tracing::info!(
+            target: LOG_TARGET,
             features = report.features,
             part_bytes = progress.bytes_read().saturating_sub(read_before),
             body_bytes = report.bytes_fetched,
@@ -236,8 +240,9 @@ impl ReadJob {
                 .await
                 .map_err(awaiting_mirror)?;
             match state_report.release {
-                Some(release) => tracing::info!(release, "found the release"),
+                Some(release) => tracing::info!(target: LOG_TARGET, release, "found the release"),
                 None => tracing::info!(
+                    target: LOG_TARGET,
                     snapshot = state_report.snapshot_time,
                     "found the state of the topic"
                 ),

@@ -27,6 +27,9 @@ use crate::{
 pub use report::{FeatureDiff, FeatureDiffKind, TableDiff};
 pub(crate) use sides::{TableSide, compare};
 
+/// The released target of these log events.
+const LOG_TARGET: &str = "geoclaim::dataset::diff";
+
 /// Job that compares two kept releases of a dataset. Made by [`ReadJob::diff`].
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
@@ -138,6 +141,7 @@ impl DiffJob {
         let new = files.chosen(latest.clone(), self.to).await?;
         let old = self.from.find(&files, latest.clone(), &new).await?;
         tracing::info!(
+            target: LOG_TARGET,
             from = old.as_ref().map_or(0, |release| release.number),
             to = new.number,
             "found the releases"
@@ -305,6 +309,7 @@ pub(crate) async fn compare_table(
 
     let mut diff = Box::pin(compare(detail, old_side, new_side, reading)).await?;
     tracing::info!(
+        target: LOG_TARGET,
         table = new_table.or(old_table).and_then(ReleasedTable::logged_name),
         added = diff.added,
         changed = diff.changed,

@@ -29,6 +29,9 @@ use crate::{
     read::{GeometryMarks, RowOrigin, RowReading},
 };
 
+/// The released target of these log events.
+const LOG_TARGET: &str = "geoclaim::dataset::pull::apply";
+
 /// The rows that a layer needs, in temporary files.
 struct StagedChange {
     plan: Arc<PullPlan>,
@@ -92,6 +95,7 @@ impl PullJob {
             }
             if scope != RowScope::Check {
                 tracing::info!(
+                    target: LOG_TARGET,
                     release = group.metadata.number,
                     layers = staged.len(),
                     "committed the copy"
@@ -121,6 +125,7 @@ impl PullJob {
     ) -> Result<StagedChange, Fault> {
         let (strategy, scope) = plan.strategy(job_scope);
         tracing::info!(
+            target: LOG_TARGET,
             layer = plan.layer,
             release = plan.metadata.number,
             plan = strategy.describe(),
@@ -144,6 +149,7 @@ impl PullJob {
         };
         staged.scope = scope;
         tracing::info!(
+            target: LOG_TARGET,
             layer = plan.layer,
             rows = staged.rows.rows,
             body_bytes = staged.body_bytes,
@@ -308,6 +314,7 @@ impl StagedChange {
         let layer = &self.plan.layer;
         if self.scope == RowScope::Check {
             tracing::info!(
+                target: LOG_TARGET,
                 layer,
                 equal = differences.equal,
                 missing = differences.missing,
@@ -317,6 +324,7 @@ impl StagedChange {
             );
         } else {
             tracing::info!(
+                target: LOG_TARGET,
                 layer,
                 added = differences.missing,
                 changed = differences.different,

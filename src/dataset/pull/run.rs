@@ -17,6 +17,9 @@ use crate::{
     dataset::release::{Release, ReleaseFiles, ReleasePointer, awaiting_mirror, no_dataset},
 };
 
+/// The released target of these log events.
+const LOG_TARGET: &str = "geoclaim::dataset::pull::run";
+
 /// Most attempts of a pull, which starts again if its release or its copy is replaced meanwhile.
 const ATTEMPTS: usize = 10;
 
@@ -147,6 +150,7 @@ impl PullJob {
                 all_traffic.iter().map(|traffic| traffic.bytes()).sum();
             outcome.pulled.requests = all_traffic.iter().map(|traffic| traffic.requests()).sum();
             tracing::info!(
+                target: LOG_TARGET,
                 bytes = outcome.pulled.bytes_downloaded,
                 requests = outcome.pulled.requests,
                 "downloaded in all"
@@ -188,6 +192,7 @@ impl PullJob {
         } = self.open_source(&metadata).await?;
         all_traffic.push(Arc::clone(&traffic));
         tracing::info!(
+            target: LOG_TARGET,
             dataset = topic,
             release = latest_pointer.number,
             release_of_copy = newest_metadata(&existing).map(|metadata| metadata.number),
@@ -272,7 +277,7 @@ impl PullJob {
         }
 
         if scope == RowScope::Changes && self.is_current(&metadata, existing) {
-            tracing::info!(release = metadata.number, "the copy is current");
+            tracing::info!(target: LOG_TARGET, release = metadata.number, "the copy is current");
             let layers = existing
                 .iter()
                 .map(|layer| match (&layer.metadata.layers, &self.layer) {
