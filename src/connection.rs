@@ -1,5 +1,5 @@
 //! The way into the library: all methods of a connection. Each one only calls its job, which is in
-//! the crate `geoclaim-shard` for a consumer, and in this one otherwise.
+//! `geoclaim-shard` for a consumer, in `geoclaim-datasets` for a dataset or a read, and in this crate otherwise.
 
 use std::{fmt, num::NonZeroUsize};
 
@@ -18,8 +18,8 @@ use crate::{
     ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
     FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
     ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
-    base::areas_file::ALL_FORMATS, dataset::release_number::find_release, handler::ShardHandler,
-    read::StoredReleases, sink::SinkUrl, status::status_of, topics::TopicPlace,
+    base::areas_file::ALL_FORMATS, dataset::plumbing as datasets, handler::ShardHandler,
+    sink::SinkUrl, status::status_of, topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
@@ -120,7 +120,7 @@ impl Connection {
     fn around(connection: shard::Connection) -> Self {
         #[cfg(feature = "gpkg")]
         let connection = shard::plumbing::with_cleaner(connection, crate::maintenance::boxed_clean);
-        Self(connection.with_readers(ALL_FORMATS, &StoredReleases))
+        Self(connection.with_readers(ALL_FORMATS, &datasets::StoredReleases))
     }
 
     /// Sets the topic of the envelopes.
@@ -370,7 +370,7 @@ impl Connection {
 impl Connection {
     /// Reads the features that the topic has now.
     pub fn read(&self) -> ReadJob {
-        ReadJob::of_topic(&self.0)
+        datasets::read(&self.0)
     }
 
     /// Describes the dataset with its kept releases, or the stream, and the consumer groups of its topic. Changes
@@ -422,19 +422,19 @@ impl Connection {
     /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
     /// dataset, which [`Connection::publish`] refuses from then on.
     pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
-        PushJob::new(&self.0, sources)
+        datasets::push(&self.0, sources)
     }
 
     /// Makes a new release with the features and the schema of a kept one. Copies and consumers follow it like any
     /// other. No guard applies unless it is set. What the dataset withholds stays withheld.
     pub fn rollback(&self, number: u64) -> PushJob {
-        PushJob::of_rollback(&self.0, number)
+        datasets::rollback(&self.0, number)
     }
 
     /// Pulls the dataset into a copy, such as `alps.gpkg` or `postgres://user@host/database`. That needs no
     /// broker, and only the right to read objects.
     pub fn pull(&self, copy: impl Into<SinkUrl>) -> PullJob {
-        PullJob::of_dataset(&self.0, copy)
+        datasets::pull(&self.0, copy)
     }
 
     /// Returns the number of a kept release, such as the one of a date for a [rollback](Self::rollback).
@@ -442,18 +442,18 @@ impl Connection {
     /// # Errors
     /// Returns an error if the dataset cannot be read, or does not keep such a release.
     pub async fn find_release(&self, choice: ReleaseChoice) -> Result<u64, Fault> {
-        find_release(&self.0, choice).await
+        datasets::find_release(&self.0, choice).await
     }
 
     /// Checks the dataset in its store, which can be a web server. Damage is no error, but part of the result.
     pub fn verify_dataset(&self) -> DatasetCheck {
-        DatasetCheck::new(&self.0)
+        datasets::verify_dataset(&self.0)
     }
 
     /// Finds the old releases of the dataset, with the store alone. If the store has no topics, also finds
     /// the bodies that no dataset needs. With Kafka, `Connection::sweep` does both.
     pub fn sweep_releases(&self) -> ReleaseSweep {
-        ReleaseSweep::new(&self.0)
+        datasets::sweep_releases(&self.0)
     }
 }
 

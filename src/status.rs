@@ -14,11 +14,9 @@ use geoclaim_shard::{
 use serde::Serialize;
 
 use crate::{
-    StateProgress,
-    base::address::local_topic_of,
-    dataset::{
-        release::{no_dataset, released},
-        status::{DatasetStatus, dataset_status, datasets_with_pages},
+    DatasetStatus, StateProgress,
+    dataset::plumbing::{
+        dataset_status, datasets_with_pages, local_topic_of, no_dataset, released,
     },
 };
 

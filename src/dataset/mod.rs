@@ -11,6 +11,7 @@ mod column_changes;
 pub(crate) mod diff;
 #[cfg(feature = "parquet")]
 pub(crate) mod log;
+pub(crate) mod plumbing;
 pub(crate) mod pull;
 pub(crate) mod push;
 pub(crate) mod release;

@@ -24,12 +24,10 @@ use geoclaim_shard::{
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-use super::{
-    kept::{DAY, KeepRule, KeptSnapshots},
-    local_releases::{keep_release_bodies, lock_other_datasets},
-};
+use super::kept::{DAY, KeepRule, KeptSnapshots};
 use crate::{
     StateProgress,
+    dataset::plumbing::{keep_release_bodies, lock_other_datasets},
     topics::{LocalDirectory, blocking},
 };
 

@@ -11,18 +11,18 @@ mod leftovers;
 #[cfg(feature = "gpkg")]
 mod local;
 #[cfg(feature = "gpkg")]
-mod local_releases;
+pub(crate) mod local_releases;
 #[cfg(feature = "kafka")]
 mod referrers;
 #[cfg(feature = "kafka")]
-mod release_log;
+pub(crate) mod release_log;
 mod release_sweep;
-mod releases;
+pub(crate) mod releases;
 #[cfg(feature = "kafka")]
 mod state_log;
 #[cfg(feature = "kafka")]
 mod sweep;
-mod turns;
+pub(crate) mod turns;
 
 #[cfg(feature = "kafka")]
 pub use {

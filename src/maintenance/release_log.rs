@@ -143,7 +143,7 @@ impl ReferenceLog for ReleaseLog {
 }
 
 /// Deletes the old releases of the sound datasets, if a damaged one has stopped the sweep of the bodies. Blocks.
-pub(super) fn trim_sound_datasets(logs: &[Arc<ReleaseLog>]) -> Result<(), Fault> {
+pub(crate) fn trim_sound_datasets(logs: &[Arc<ReleaseLog>]) -> Result<(), Fault> {
     if !logs
         .iter()
         .any(|log| log.deletes && log.is_damaged.load(Relaxed))

@@ -24,7 +24,7 @@ use crate::{
 
 /// Which releases a sweep is asked to keep.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum KeepRequest {
+pub(crate) enum KeepRequest {
     /// Those of the dataset's own retention setting.
     Remembered,
     /// These, whatever the dataset's setting is.
@@ -143,7 +143,7 @@ pub struct SweptDataset {
 
 /// What the sweeps of all datasets of a store share.
 #[derive(Clone, Debug)]
-pub(super) struct SweepContext {
+pub(crate) struct SweepContext {
     url: String,
     progress: StateProgress,
     pub(super) notices: NoticeList,

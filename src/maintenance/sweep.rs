@@ -32,14 +32,14 @@ use tokio::runtime::Handle;
 use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
-    release_log::{ReleaseCounters, ReleaseLog, trim_sound_datasets},
-    releases::{KeepRequest, SweepContext},
     state_log::{StateCounters, StateLog},
-    turns::DatasetTurns,
 };
 use crate::{
-    JobFuture, StateProgress,
-    dataset::release::{KeepReleases, datasets},
+    JobFuture, KeepReleases, StateProgress,
+    dataset::plumbing::{
+        DatasetTurns, KeepRequest, ReleaseCounters, ReleaseLog, SweepContext, datasets,
+        trim_sound_datasets,
+    },
 };
 
 /// Result of a sweep.

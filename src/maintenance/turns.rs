@@ -10,7 +10,7 @@ use geoclaim_shard::{
 };
 
 /// Takes the turns of datasets, so that no push runs beside a sweep.
-pub(super) struct DatasetTurns {
+pub(crate) struct DatasetTurns {
     url: String,
     pub(super) store: Store,
     notices: NoticeList,
