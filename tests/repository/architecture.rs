@@ -108,7 +108,7 @@ const PRODUCT: [&str; 13] = [
     "producer/src",
     "consumer/src",
     "shard/src",
-    "copies/src",
+    "datasets/copies/src",
     "cli/src",
     "cli/load/src",
     "cli/map/src",
@@ -211,8 +211,8 @@ fn statements_of_the_sinks_name_their_tables_through_templates() {
     let folders = [
         "consumer/src/sink/gpkg/",
         "consumer/src/sink/postgis/",
-        "copies/src/gpkg/",
-        "copies/src/postgis/",
+        "datasets/copies/src/gpkg/",
+        "datasets/copies/src/postgis/",
     ];
     let mut sources = sources();
     sources.retain(|(name, _)| folders.iter().any(|it| name.starts_with(it)));
