@@ -9,6 +9,7 @@ use geoclaim_common::{Fault, store::Store};
 #[cfg(feature = "kafka")]
 use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
 use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::Sink};
+use geoclaim_datasets::plumbing as datasets;
 #[cfg(feature = "kafka")]
 use geoclaim_producer::sweep::SweepSettings;
 use geoclaim_producer::{EventMetadata, Source};
@@ -18,8 +19,8 @@ use crate::{
     ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
     FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
     ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
-    base::areas_file::ALL_FORMATS, dataset::plumbing as datasets, handler::ShardHandler,
-    sink::SinkUrl, status::status_of, topics::TopicPlace,
+    base::areas_file::ALL_FORMATS, handler::ShardHandler, sink::SinkUrl, status::status_of,
+    topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};

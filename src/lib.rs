@@ -1,8 +1,8 @@
 //! A claim-check pipeline for large map features on Kafka, with regional consumers.
 //!
 //! This crate is the whole library. It has the jobs that publish, which run the engine in
-//! `geoclaim-producer`, and those of datasets. It re-exports the consumer from `geoclaim-shard`, which is
-//! enough for a service that only consumes.
+//! `geoclaim-producer`. It re-exports the consumer from `geoclaim-shard`, which is enough for a service
+//! that only consumes, and the jobs of whole datasets from `geoclaim-datasets`.
 //!
 //! The producer stores a large feature's GeoJSON, its *body*, in an object store under its SHA-256.
 //! Only then does it publish a small [`Envelope`] with that digest and the bounding box. A small
@@ -156,37 +156,32 @@ pub mod contract;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod connection;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod dataset;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod handler;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publish;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod read;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod status;
 
+#[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
+pub use geoclaim_datasets::{
+    DiffDetail, DiffJob, ExportFormat, ExportTable, FeatureDiff, FeatureDiffKind, FeatureLog,
+    FeatureVersion, LogJob, PushPreview, RowOrder, TableBuilder, TableDiff, TablePartition,
+    VersionChange,
+};
 #[cfg(all(feature = "postgis", any(feature = "kafka", feature = "gpkg")))]
 pub use publish::{Followed, TableFollower};
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
-    base::{
-        new_feature::NewFeature,
-        selection::TargetCrs,
-        values::{FieldValue, ValueChange},
-    },
+    base::new_feature::NewFeature,
     connection::Connection,
-    dataset::{
-        pull::{LayerStatus, PullJob, Pulled, SetAsideValue},
-        push::{PushJob, Pushed},
-        release::{
-            DamagedFile, DatasetDownload, DownloadFormat, FileFlaw, FileRemedy, KeepReleases,
-            ReleaseChoice, ReleaseDate,
-        },
-        release_cursor::ReleaseCursor,
-        status::{DatasetStatus, ReleaseSummary},
+    geoclaim_datasets::{
+        CheckedDataset, DamagedFile, DatasetCheck, DatasetDownload, DatasetStatus, DownloadFormat,
+        FeatureStream, FieldValue, FileFlaw, FileRemedy, KeepReleases, LayerStatus, PullJob,
+        Pulled, PushJob, Pushed, ReadJob, ReadReport, ReleaseChoice, ReleaseCursor, ReleaseDate,
+        ReleaseSummary, ReleaseSweep, SetAsideValue, SweptDataset, SweptReleases, TargetCrs,
+        ValueChange,
     },
     geoclaim_shard::{
         ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
@@ -197,22 +192,11 @@ pub use {
         topics,
     },
     handler::{RegionEvent, SendHandler},
-    maintenance::{CheckedDataset, DatasetCheck, ReleaseSweep, SweptDataset, SweptReleases},
     publish::{
         ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob, PublishStatus,
         Published,
     },
-    read::{FeatureStream, ReadJob, ReadReport},
     status::StoreStatus,
-};
-#[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
-pub use {
-    dataset::{
-        diff::{DiffDetail, DiffJob, FeatureDiff, FeatureDiffKind, TableDiff},
-        log::{FeatureLog, FeatureVersion, LogJob, VersionChange},
-        push::PushPreview,
-    },
-    read::export::{ExportFormat, ExportTable, RowOrder, TableBuilder, TablePartition},
 };
 #[cfg(feature = "kafka")]
 pub use {
@@ -236,6 +220,9 @@ pub use geoclaim_consumer::{
     lease,
     resolve::{BodyBytes, BodyCache},
 };
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+#[doc(hidden)]
+pub use geoclaim_datasets::{DatasetAddress, PushArguments};
 pub use geoclaim_producer::{
     EventMetadata, EventOrder, IdRule, PatchReport, Problem, ProblemKind, PublishReport,
     PublishSettings, Publisher, PublisherBuilder, RunHistory, Source,
@@ -249,9 +236,6 @@ pub use geoclaim_table::description::About;
 #[cfg(all(feature = "listen", any(feature = "kafka", feature = "gpkg")))]
 #[doc(hidden)]
 pub use publish::{FeedListener, ListenAccess};
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-#[doc(hidden)]
-pub use {base::address::DatasetAddress, dataset::push::input::arguments::PushArguments};
 
 /// The crates that geoclaim consists of. They have every type that a signature names.
 pub use {

@@ -7,18 +7,16 @@ use geoclaim_common::{
     retention::states,
     store::{Store, open_source},
 };
+use geoclaim_datasets::plumbing::{
+    dataset_status, datasets_with_pages, local_topic_of, no_dataset, released,
+};
 use geoclaim_shard::{
     Connection,
     plumbing::{BoxedJob, CurrentState, StateExtent, groups_of},
 };
 use serde::Serialize;
 
-use crate::{
-    DatasetStatus, StateProgress,
-    dataset::plumbing::{
-        dataset_status, datasets_with_pages, local_topic_of, no_dataset, released,
-    },
-};
+use crate::{DatasetStatus, StateProgress};
 
 /// The datasets and streams of a store.
 #[derive(Clone, Debug, PartialEq, Serialize)]

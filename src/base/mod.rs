@@ -3,13 +3,7 @@
 pub(crate) mod areas_file;
 
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod address;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod new_feature;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod selection;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub(crate) mod values;
 
 use std::sync::Arc;
 

@@ -18,6 +18,7 @@ use geoclaim_common::{
     },
     stream::{FileTopic, ReplayFrom, StoredRecord},
 };
+use geoclaim_datasets::plumbing::{keep_release_bodies, lock_other_datasets};
 use geoclaim_shard::{
     Connection,
     plumbing::{BoxedJob, PublisherLock, Snapshots, span},
@@ -27,7 +28,6 @@ use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 use super::kept::{DAY, KeepRule, KeptSnapshots};
 use crate::{
     StateProgress,
-    dataset::plumbing::{keep_release_bodies, lock_other_datasets},
     topics::{LocalDirectory, blocking},
 };
 

@@ -43,7 +43,7 @@ pub struct Referrers {
     /// Which releases of the topic's dataset stay. Other datasets of the store keep all of theirs, unless
     /// they are among the other topics, where a longer retention of their own wins. Default: those that the dataset
     /// remembers, or else those of 30 days.
-    pub keep_releases: crate::dataset::release::KeepReleases,
+    pub keep_releases: crate::KeepReleases,
     /// Whether `keep_releases` overrules what the dataset remembers even if it has its default value. Default: `false`.
     pub overrules_datasets: bool,
 }

@@ -18,6 +18,10 @@ use geoclaim_common::{
     retention::{self, LogRetention, states},
     store::{self, Store, StoreClock},
 };
+use geoclaim_datasets::plumbing::{
+    DatasetTurns, KeepRequest, ReleaseCounters, ReleaseLog, SweepContext, datasets,
+    trim_sound_datasets,
+};
 use geoclaim_producer::sweep::{
     ArchiveLog, ReferenceLog, Sweep, SweepCounters, SweepReport, SweepSettings, SweptPatches,
     TopicLog,
@@ -34,13 +38,7 @@ use super::{
     kept::{KeepRule, KeptSnapshots},
     state_log::{StateCounters, StateLog},
 };
-use crate::{
-    JobFuture, KeepReleases, StateProgress,
-    dataset::plumbing::{
-        DatasetTurns, KeepRequest, ReleaseCounters, ReleaseLog, SweepContext, datasets,
-        trim_sound_datasets,
-    },
-};
+use crate::{JobFuture, KeepReleases, StateProgress};
 
 /// Result of a sweep.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -69,6 +69,16 @@ fn crates_depend_only_on_lower_layers() {
         beyond_base("geoclaim-copies"),
         ["geoclaim-consumer", "geoclaim-table"]
     );
+    assert_eq!(
+        beyond_base("geoclaim-datasets"),
+        [
+            "geoclaim-consumer",
+            "geoclaim-copies",
+            "geoclaim-producer",
+            "geoclaim-shard",
+            "geoclaim-table"
+        ]
+    );
     // A service that embeds only the consumer compiles no Arrow.
     for library in ["geoclaim-geometry", "geoclaim-common", "geoclaim-consumer"] {
         let has_arrow = dependencies[library]
@@ -87,6 +97,7 @@ fn crates_depend_only_on_lower_layers() {
         "geoclaim-producer",
         "geoclaim-consumer",
         "geoclaim-shard",
+        "geoclaim-datasets",
         "geoclaim-copies",
     ] {
         for foreign in ["clap", "tracing-subscriber", "indicatif", "anyhow", "ring"] {
@@ -99,7 +110,7 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 /// Folders with the code of the libraries and the binary.
-const PRODUCT: [&str; 13] = [
+const PRODUCT: [&str; 14] = [
     "src",
     "geometry/src",
     "common/src",
@@ -108,6 +119,7 @@ const PRODUCT: [&str; 13] = [
     "producer/src",
     "consumer/src",
     "shard/src",
+    "datasets/src",
     "datasets/copies/src",
     "cli/src",
     "cli/load/src",

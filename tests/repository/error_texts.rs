@@ -48,6 +48,8 @@ fn few_files_search_the_text_of_an_error() {
         "common/src/postgres/fault.rs",
         // Rewords a message, and reads one of the server.
         "common/src/postgres/refusal.rs",
+        // Rewords a message.
+        "datasets/src/base/selection/tables.rs",
         // Has the texts that the scanner writes, and reads them back.
         "geometry/src/geojson/problems.rs",
         // Rewords a hint, whose text it takes from the function that writes it.
@@ -56,8 +58,6 @@ fn few_files_search_the_text_of_an_error() {
         "shard/src/base/area_reader.rs",
         // Asks whether two attempts have found the same problem.
         "sources/src/read/accept.rs",
-        // Rewords a message.
-        "src/base/selection/tables.rs",
     ];
     let mut found = sources();
     found.retain(|(_, code)| searches_error_text(code));

@@ -44,6 +44,7 @@ fn a_shard_builds_no_sqlite_arrow_producer_or_reader() {
         "arrow",
         "geoclaim ",
         "geoclaim-copies",
+        "geoclaim-datasets",
         "geoclaim-producer",
         "geoclaim-sources",
         "geoclaim-table",

@@ -1,4 +1,4 @@
-//! The files of each crate import each other in one direction, and those of `src` and `shard` keep to their layers.
+//! The files of each crate import each other in one direction, and those of `src`, `datasets` and `shard` keep to their layers.
 //!
 //! A file imports another one if one of its paths, in a `use` or in the code, leads to an item that
 //! the other file defines. Re-exports are followed to the definition, so they hide no cycle. The files
@@ -209,20 +209,30 @@ fn no_files_import_each_other_in_a_cycle() {
 /// contains it.
 const LAYERS: &[&[&str]] = &[
     &["base"],
-    &["dataset/release"],
-    &["read"],
-    &[
-        "dataset/release_number",
-        "dataset/site",
-        "dataset/status",
-        "status",
-    ],
-    &["maintenance"],
+    &["maintenance", "status"],
     APART,
     &["connection"],
 ];
 
-const APART: &[&str] = &["contract", "dataset", "handler", "publish"];
+const APART: &[&str] = &["contract", "handler", "publish"];
+
+/// The same for `datasets/src`.
+const DATASET_LAYERS: &[&[&str]] = &[
+    &["base"],
+    &["release"],
+    &["read"],
+    &["release_number", "site", "status"],
+    &["maintenance"],
+    &[
+        "column_changes",
+        "diff",
+        "log",
+        "pull",
+        "push",
+        "release_cursor",
+    ],
+    &["plumbing"],
+];
 
 /// The same for `shard/src`.
 const SHARD_LAYERS: &[&[&str]] = &[
@@ -294,6 +304,14 @@ fn the_library_uses_only_lower_layers_and_keeps_streams_and_datasets_apart() {
         [] as [&str; 0]
     );
     assert_eq!(
+        imports_against_layers(&imports, "datasets/src/", DATASET_LAYERS),
+        [] as [&str; 0]
+    );
+    let mut publishing = sources
+        .iter()
+        .filter(|(name, _)| name.starts_with("src/publish/"));
+    assert!(publishing.all(|(_, code)| !code.contains("geoclaim_datasets")));
+    assert_eq!(
         imports_against_layers(&imports, "shard/src/", SHARD_LAYERS),
         [
             // The reader of releases gives rows of a state.
@@ -343,7 +361,7 @@ fn the_folders_of_releases_and_pushes_use_only_lower_ones() {
         "history",
     ];
     assert_eq!(
-        imports_upwards(&imports, "src/dataset/release/", &layers),
+        imports_upwards(&imports, "datasets/src/release/", &layers),
         [] as [&str; 0]
     );
     let layers = [
@@ -351,29 +369,35 @@ fn the_folders_of_releases_and_pushes_use_only_lower_ones() {
     ];
     // The one exception: the rows of a new table are sorted while they are read.
     assert_eq!(
-        imports_upwards(&imports, "src/dataset/push/", &layers),
-        ["src/dataset/push/input/read.rs -> src/dataset/push/schema/shape.rs"]
+        imports_upwards(&imports, "datasets/src/push/", &layers),
+        ["datasets/src/push/input/read.rs -> datasets/src/push/schema/shape.rs"]
     );
 }
 
 #[test]
 fn an_import_upwards_or_between_streams_and_datasets_is_found() {
     let files = [
-        ("src/lib.rs", "pub use publish::Job; pub use dataset::Push;"),
-        ("src/publish/mod.rs", "pub struct Job(crate::read::Reader);"),
-        ("src/dataset/mod.rs", "pub struct Push(crate::Job);"),
-        ("src/read/mod.rs", "pub struct Reader;"),
         (
-            "src/dataset/release/mod.rs",
-            "use crate::read::Reader; struct Release;",
+            "src/lib.rs",
+            "pub use publish::Job; pub use handler::Event;",
+        ),
+        (
+            "src/publish/mod.rs",
+            "pub struct Job(crate::status::Status);",
+        ),
+        ("src/handler.rs", "pub struct Event(crate::Job);"),
+        ("src/status.rs", "pub struct Status;"),
+        (
+            "src/base/mod.rs",
+            "use crate::status::Status; struct Limit;",
         ),
     ];
     let files = files.map(|(name, code)| (name.to_owned(), code.to_owned()));
     assert_eq!(
         imports_against_layers(&imports(&files), "src/", LAYERS),
         [
-            "src/dataset/mod.rs -> src/publish/mod.rs",
-            "src/dataset/release/mod.rs -> src/read/mod.rs"
+            "src/base/mod.rs -> src/status.rs",
+            "src/handler.rs -> src/publish/mod.rs"
         ]
     );
 }
