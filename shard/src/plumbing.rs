@@ -1,5 +1,5 @@
-//! What the crate `geoclaim` needs for its publishers and datasets. What 0.1.4 had stays, and later
-//! items can change in any version.
+//! What the crates `geoclaim` and `geoclaim-datasets` need for their jobs. What 0.1.4 had stays, and
+//! later items can change in any version.
 
 #[cfg(feature = "gpkg")]
 pub use crate::publishers::lock::PublisherLock;

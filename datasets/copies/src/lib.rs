@@ -1,6 +1,6 @@
 //! The writers of pulled copies: a table that has the columns of its source, in a GeoPackage or in PostGIS.
 //!
-//! The job `pull` of the crate `geoclaim` calls them with the rows of `geoclaim-table`. The sinks of
+//! The job `pull` of `geoclaim-datasets` calls them with the rows of `geoclaim-table`. The sinks of
 //! streams are in `geoclaim-consumer`.
 //!
 //! A table changes in one transaction with the other tables of its [group](GroupChange), and with
