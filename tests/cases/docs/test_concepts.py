@@ -28,5 +28,5 @@ def test_an_example_prints_what_its_page_shows(program, name):
 
 
 def test_the_clipped_island_is_a_fraction_of_the_download(program):
-    sizes = re.findall(r"downloaded ([\d.]+) kB", follow(program, "concepts/partial-fetch"))
-    assert [float(it) for it in sizes] == pytest.approx([440, 50], rel=0.2)
+    sizes = re.findall(r"downloaded 1 body \(([\d.]+) kB", follow(program, "concepts/partial-fetch"))
+    assert [float(it) for it in sizes] == pytest.approx([350, 40], rel=0.2)
