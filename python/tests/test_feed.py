@@ -266,7 +266,15 @@ def test_the_guide_runs(monkeypatch: pytest.MonkeyPatch) -> None:
         return subprocess.check_output([sys.executable, "-c", code], text=True, timeout=PATIENCE)
 
     guide = Path(__file__).parents[2] / "docs/guides/python-feed.md"
-    service, with_asyncio, follow = re.findall(r"```python\n(.*?)```", guide.read_text(), re.DOTALL)
+    service, with_asyncio = re.findall(r"```python\n(.*?)```", guide.read_text(), re.DOTALL)
+    follow = """
+import geoclaim
+
+for batch in geoclaim.connect().changes((8.4, 47.2, 8.7, 47.5), group="town", until_end=True):
+    for bus in batch:
+        print(bus["id"], bus.get("geoclaim", "upsert"), bus["geometry"])
+    batch.commit()
+"""
     monkeypatch.setenv("GEOCLAIM_LOCAL", "data")
     Path("vehicles.py").write_text(service)
     run(with_asyncio)

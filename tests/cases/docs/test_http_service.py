@@ -1,4 +1,4 @@
-"""The services in Java and Express of the guide to `--sink http://`."""
+"""The services in Python, Java and Express of the guide to `--sink http://`."""
 
 import contextlib
 import json
@@ -13,8 +13,6 @@ from guides import ROOT, blocks, shell
 from nginx import free_port
 from program import tool, wait_until
 from regional import RoutedTopic, feature, static
-
-pytestmark = pytest.mark.program("javac")
 
 GUIDE = "guides/http-service.md"
 SERVICE = ROOT / "examples/http/FeatureTable.java"
@@ -45,14 +43,16 @@ def running_service(port):
 
 
 def test_the_commands_of_the_guide_move_the_table_to_chile(program):
-    assert blocks(GUIDE, "java") == [SERVICE.read_text()]
-    Path("examples").symlink_to(ROOT / "examples")
-    commands = "".join(blocks(GUIDE, "sh")).replace("8080", str(free_port()))
+    port = str(free_port())
+    [service] = blocks(GUIDE, "python")
+    Path("service.py").write_text(service.replace("8080", port))
+    commands = "".join(blocks(GUIDE, "sh")).replace("8080", port)
     shell(program, f"trap 'kill $! || true' EXIT\n{commands}")
     assert_table_equals(json.loads((ROOT / "cli/sample/features.geojson").read_bytes())["features"], (-72, -35, -70, -32))
 
 
 @pytest.mark.kafka
+@pytest.mark.program("javac")
 def test_the_table_equals_the_source_after_kills_a_moved_border_and_a_feature_of_30_mb(program):
     tool("javac", "-d", ".", SERVICE)
     port = free_port()

@@ -26,6 +26,8 @@ NEEDED_FEATURES = {
     "postgres://": "postgis",
     "tokio::main": "macros",
     "tokio::signal": "signal",
+    "tokio::sync": "sync",
+    "derive(serde": "derive",
     "with_env_filter": "env-filter",
 }
 
@@ -34,15 +36,17 @@ def test_each_rust_example_is_a_doctest_as_printed_and_its_page_has_its_dependen
     compiled = re.findall(r'#\[doc = include_str!\("\.\./(.*)"\)\]', page("src/lib.rs"))
     pages = ["README.md", *(path.relative_to(ROOT).as_posix() for path in ROOT.glob("docs/**/*.md"))]
     assert {name for name in pages if "```rust" in page(name)} == set(compiled)
-    crates = {"geoclaim", "geoclaim_shard", "serde", "serde_json", "tempfile", "tokio", "tracing", "tracing_subscriber"}
+    crates = {"geoclaim", "geoclaim_shard", "serde", "serde_json", "tempfile", "tokio", "tokio_postgres"}
+    crates |= {"tracing", "tracing_subscriber"}
     for name in compiled:
         assert f'"/{name}"' in page("Cargo.toml"), f"the package lacks {name}"
         manifests = "".join(re.findall(r"```toml\n\[dependencies\]\n(.*?)```", page(name), re.DOTALL))
-        dependencies = dict(re.findall(r"^([\w-]+) = ([^#\n]*)", manifests, re.MULTILINE))
+        lines = re.findall(r"^([\w-]+) = ([^#\n]*)", manifests, re.MULTILINE)
+        dependencies = {crate.replace("-", "_"): options for crate, options in lines}
         for flags, code in re.findall(r"```rust([^\n]*)\n(.*?)```", page(name), re.DOTALL):
             assert flags in ["", ",no_run"], f"{name} has an example that is not compiled:\n{code}"
             assert not re.search(r"^\s*#( |$)", code, re.MULTILINE), f"{name} has a hidden line:\n{code}"
-            used = {crate.replace("_", "-") for crate in crates if f"{crate}::" in code}
+            used = {crate for crate in crates if f"{crate}::" in code}
             assert used <= dependencies.keys(), f"{name} lacks a dependency of:\n{code}"
             given = "".join(dependencies[crate] for crate in used)
             missing = [feature for text, feature in NEEDED_FEATURES.items() if text in code and f'"{feature}"' not in given]
@@ -50,7 +54,7 @@ def test_each_rust_example_is_a_doctest_as_printed_and_its_page_has_its_dependen
 
 
 def test_the_program_has_each_message_that_is_explained():
-    crates = [".", "cli", "common", "consumer", "copies", "geometry", "producer", "shard", "sources", "table"]
+    crates = [".", "cli", "common", "consumer", "datasets", "geometry", "producer", "shard", "sources", "table"]
     files = [it for crate in crates for it in (ROOT / crate).glob("src/**/*.rs")]
     texts = [it.read_text("utf-8").split("\n#[cfg(test)]\nmod tests {")[0] for it in files if it.name != "tests.rs"]
     code = re.sub(r"\\\n\s*|(?m:^\s*//.*)", "", "".join(texts))

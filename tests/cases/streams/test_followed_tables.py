@@ -359,4 +359,4 @@ def test_the_guide_goes_from_the_table_to_a_region(program):
         with running(consume, "postgres://writer@west-db/gis", region.url):
             wait_until(lambda: copy() == [("1", "2")])
             zones.execute(edit)
-            wait_until(lambda: copy() == [("2", "5")])
+            wait_until(lambda: copy() == [("1", "2"), ("2", "5")])

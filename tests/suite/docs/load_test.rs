@@ -102,13 +102,14 @@ async fn a_shard_that_keeps_up_reads_what_the_guide_reports_and_equals_the_expor
         return;
     };
     let guide = page("docs/guides/load-test.md")
-        .replace("--duration 30s", "--duration 1s")
-        .replace("--rate 2000 --duration 10s", "--rate 200 --duration 1s");
+        .replace("--aoi alps.wkt", &format!("--aoi={AREA}"))
+        .replace("--duration 30s", "--duration 3s");
     let commands = blocks(&guide, "sh");
     run(&commands[..1], &site.env);
+    // The second block starts the shard of the manual, whose table lacks the versions.
     let shard = Shard::start(&site.data, "alps-load").await;
 
-    let mut commands = commands[1..].to_vec();
+    let mut commands = commands[2..].to_vec();
     commands.push(format!(
         "cp expected.geojsonl lag.svg {}",
         site.directory.display()

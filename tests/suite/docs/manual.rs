@@ -94,7 +94,7 @@ fn the_commands_of_the_guide_work() {
     );
     assert_eq!(
         text.matches("the copy is equal: 1 feature").count(),
-        4,
+        3,
         "{text}"
     );
 }

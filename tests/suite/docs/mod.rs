@@ -7,3 +7,5 @@ mod load_test;
 mod manual;
 #[cfg(feature = "servers")]
 mod services;
+#[cfg(feature = "servers")]
+mod shard;

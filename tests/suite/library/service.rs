@@ -261,6 +261,34 @@ async fn the_feed_outlasts_an_outage_and_no_repeat_overtakes_a_later_line() {
     assert_eq!(western_edges, [5.0, 6.0]);
 }
 
+/// Kills the east, and changes its zones while it is down. It restarts with its saved areas.
+const LOST_SHARD: &str = r#"
+kill -9 $second
+$service feed <<END
+tisza
+prut 700 28,47
+END
+$service run 127.0.0.1:8082 east & second=$!
+caught_up 127.0.0.1:8082 east
+geoclaim verify --sink "$POSTGIS" --layer east --group "$GEOCLAIM_TOPIC-east" --aoi 20,40,30,50
+"#;
+
+/// Adds a zone and deletes it. Then repeats the first event, and sends an older one late.
+const LATE_EVENTS: &str = "\
+$service alerts east 20,40,30,50
+$service feed <<END
+@101 siret 300 26,46
+@102 siret
+END
+$service alerts east 20,40,30,50
+$service feed <<END
+@101 siret 300 26,46
+@100 siret 200 26,45
+END
+$service alerts east 20,40,30,50
+caught_up 127.0.0.1:8082 east
+";
+
 #[test]
 fn the_commands_of_the_guide_to_a_service_work() {
     let Some(site) = Deployment::new("service-guide") else {
@@ -268,7 +296,9 @@ fn the_commands_of_the_guide_to_a_service_work() {
     };
     let page = fs::read_to_string(workspace().join("docs/guides/sharded-service.md")).unwrap();
     let blocks = page.split("```sh\n").skip(1);
-    let blocks = Vec::from_iter(blocks.filter_map(|it| it.split("```").next()));
+    let mut blocks = Vec::from_iter(blocks.filter_map(|it| it.split("```").next()));
+    let stop = blocks.pop().unwrap();
+    blocks.extend([LOST_SHARD, LATE_EVENTS, stop]);
     // The first block builds the programs and starts the servers, which the suite has done.
     assert!(blocks[0].contains("--example service") && blocks[0].contains("tests/services up"));
     let mut commands = blocks[1..].concat();
