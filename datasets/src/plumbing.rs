@@ -5,22 +5,19 @@ use geoclaim_shard::{Connection, sink::SinkUrl};
 
 #[cfg(feature = "gpkg")]
 pub use crate::maintenance::local_releases::{keep_release_bodies, lock_other_datasets};
+#[cfg(feature = "kafka")]
+pub use crate::maintenance::release_log::{ReleaseCounters, ReleaseLog, trim_sound_datasets};
 use crate::{DatasetCheck, PullJob, PushJob, ReadJob, ReleaseSweep};
 pub use crate::{
     base::address::local_topic_of,
-    read::StoredReleases,
-    release::{no_dataset, released},
-    release_number::find_release,
-    status::{dataset_status, datasets_with_pages},
-};
-#[cfg(feature = "kafka")]
-pub use crate::{
     maintenance::{
-        release_log::{ReleaseCounters, ReleaseLog, trim_sound_datasets},
         releases::{KeepRequest, SweepContext},
         turns::DatasetTurns,
     },
-    release::datasets,
+    read::StoredReleases,
+    release::{datasets, no_dataset, released},
+    release_number::find_release,
+    status::{dataset_status, datasets_with_pages},
 };
 
 /// Makes the job of `Connection::push`.
