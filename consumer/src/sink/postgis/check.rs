@@ -36,8 +36,7 @@ impl LayerCheck for PostgisSink {
           JOIN pg_class ON pg_class.oid = indexrelid JOIN pg_am ON pg_am.oid = relam
           JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
           WHERE indrelid = {features_name}::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let row = client.query_one(&self.tables.sql(IS_VALID), &[]).await;
         let is_valid = row.and_then(|row| row.try_get(0)).map_err(fault_of)?;
         Ok(match is_valid {
@@ -48,8 +47,7 @@ impl LayerCheck for PostgisSink {
     }
 
     async fn rebuild_index(&self) -> Result<(), Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let statements = format!(
             "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
             index::rebuilding(&self.tables)
@@ -64,8 +62,7 @@ impl LayerCheck for PostgisSink {
         const RESTORE: &str = "SELECT UpdateGeometrySRID(nspname::varchar, relname::varchar, 'geom', 4326)
           FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE attrelid = {features_name}::regclass AND attname = 'geom' AND postgis_typmod_srid(atttypmod) NOT IN (0, 4326)";
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let statements = format!(
             "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
             self.tables.sql(RESTORE)
@@ -77,8 +74,7 @@ impl LayerCheck for PostgisSink {
     }
 
     async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let find = async {
             let transaction = client.transaction().await?;
             self.due_repairs(&transaction).await

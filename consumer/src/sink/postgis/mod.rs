@@ -64,7 +64,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind, Spool, plumbing::TransactionClient};
-use tokio::sync::Mutex;
+use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 pub use tokio_postgres;
 use tokio_postgres::Transaction;
 
@@ -319,28 +319,38 @@ impl PostgisSink {
         &self,
         slot: &'a mut Option<PreparedConnection>,
     ) -> Result<&'a mut PreparedConnection, Fault> {
-        if let Some(connection) = slot.take().filter(PreparedConnection::is_open) {
-            return Ok(slot.insert(connection));
-        }
-        let connection = match &self.read_only {
-            Some(tables) => reading::connect(&self.database, tables).await?,
-            None => {
-                PreparedConnection::new(
-                    TransactionClient::connect(&self.database).await?,
-                    &self.tables,
-                )
-                .await?
-            }
-        };
+        let connection = self.open_or_new(slot.take()).await?;
         Ok(slot.insert(connection))
     }
 
-    async fn consumer_bookkeeping<'a>(
-        &'a self,
-        slot: &'a mut Option<PreparedConnection>,
-    ) -> Result<ConsumerBookkeeping<'a>, Fault> {
+    /// Returns the last connection if it is still open, or else a new one.
+    async fn open_or_new(
+        &self,
+        last: Option<PreparedConnection>,
+    ) -> Result<PreparedConnection, Fault> {
+        if let Some(connection) = last.filter(PreparedConnection::is_open) {
+            return Ok(connection);
+        }
+        match &self.read_only {
+            Some(tables) => reading::connect(&self.database, tables).await,
+            None => {
+                let client = TransactionClient::connect(&self.database).await?;
+                PreparedConnection::new(client, &self.tables).await
+            }
+        }
+    }
+
+    /// Waits for the connection, and opens it again if it has closed. It stays locked as long as the result lives.
+    async fn lock_connected(&self) -> Result<MappedMutexGuard<'_, PreparedConnection>, Fault> {
+        let mut slot = self.connection.lock().await;
+        let connection = self.open_or_new(slot.take()).await?;
+        Ok(MutexGuard::map(slot, |slot| slot.insert(connection)))
+    }
+
+    async fn consumer_bookkeeping(&self) -> Result<ConsumerBookkeeping<'_>, Fault> {
+        let connection = self.lock_connected().await?;
         Ok(ConsumerBookkeeping {
-            client: &mut self.connected(slot).await?.client,
+            client: MappedMutexGuard::map(connection, |connection| &mut connection.client),
             tables: &self.tables,
             consumer: &self.consumer,
             note_sizes: &self.note_sizes,
@@ -391,8 +401,7 @@ impl Sink for PostgisSink {
     }
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
+        let connection = &mut self.lock_connected().await?;
         let binding = *self.binding.lock();
         write::has_applied(connection, &self.consumer, binding, &events)
             .await
@@ -400,14 +409,12 @@ impl Sink for PostgisSink {
     }
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping.features(cursor).await.map_err(fault_of)
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping
             .store_discarded(&note, max_bytes)
             .await
@@ -415,26 +422,22 @@ impl Sink for PostgisSink {
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping.load_discarded().await.map_err(fault_of)
     }
 
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping.areas().await.map_err(fault_of)
     }
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping.store_areas(&digests).await.map_err(fault_of)
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
+        let connection = &mut self.lock_connected().await?;
         bookmarks::read(&mut connection.client, &self.tables, &self.consumer, topic)
             .await
             .map(Some)
@@ -455,8 +458,7 @@ impl Sink for PostgisSink {
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        let mut slot = self.connection.lock().await;
-        let bookkeeping = self.consumer_bookkeeping(&mut slot).await?;
+        let bookkeeping = self.consumer_bookkeeping().await?;
         bookkeeping.forget(older_than, most).await.map_err(fault_of)
     }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use geoclaim_common::plumbing::TransactionClient;
+use tokio::sync::MappedMutexGuard;
 use tokio_postgres::Error;
 
 use super::index;
@@ -15,7 +16,7 @@ use crate::{
 
 /// The bookkeeping of one consumer, on an open connection.
 pub(super) struct ConsumerBookkeeping<'a> {
-    pub(super) client: &'a mut TransactionClient,
+    pub(super) client: MappedMutexGuard<'a, TransactionClient>,
     pub(super) tables: &'a LayerTables,
     pub(super) consumer: &'a str,
     pub(super) note_sizes: &'a NoteSizes,
@@ -28,7 +29,7 @@ impl ConsumerBookkeeping<'_> {
     ///
     /// A dump keeps the transaction numbers of its cluster. In another one, they can lie in the future,
     /// and only the cursor 0 returns those features.
-    pub(super) async fn features(self, cursor: u64) -> Result<Features, Error> {
+    pub(super) async fn features(mut self, cursor: u64) -> Result<Features, Error> {
         const SINCE: &str = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text, feature_id
           FROM (SELECT 1) AS always LEFT JOIN {geoclaim_features} ON consumer = $1 AND entered >= $2::text::xid8
             AND entered < CASE $2 WHEN '0' THEN '9223372036854775807' ELSE pg_snapshot_xmax(pg_current_snapshot()) END";
@@ -46,7 +47,11 @@ impl ConsumerBookkeeping<'_> {
     }
 
     /// Stores a note. Now and then, deletes the consumer's oldest notes beyond `max_bytes`.
-    pub(super) async fn store_discarded(self, note: &[u8], max_bytes: u64) -> Result<(), Error> {
+    pub(super) async fn store_discarded(
+        mut self,
+        note: &[u8],
+        max_bytes: u64,
+    ) -> Result<(), Error> {
         const STORE: &str = "INSERT INTO {geoclaim_notes} (consumer, note) VALUES ($1, $2)";
         const FORGET: &str = "DELETE FROM {geoclaim_notes} WHERE consumer = $1 AND number IN (
           SELECT number FROM (SELECT number, sum(length(note)) OVER (ORDER BY number DESC) AS newer FROM {geoclaim_notes}
@@ -64,7 +69,7 @@ impl ConsumerBookkeeping<'_> {
     }
 
     /// Returns the consumer's notes, oldest first.
-    pub(super) async fn load_discarded(self) -> Result<Vec<Vec<u8>>, Error> {
+    pub(super) async fn load_discarded(mut self) -> Result<Vec<Vec<u8>>, Error> {
         const READ: &str = "SELECT note FROM {geoclaim_notes} WHERE consumer = $1 ORDER BY number";
         let sql = self.tables.sql(READ);
         let rows = self.client.query(&sql, &[&self.consumer]).await?;
@@ -77,7 +82,7 @@ impl ConsumerBookkeeping<'_> {
     }
 
     /// Returns the digests of the consumer's areas.
-    pub(super) async fn areas(self) -> Result<Option<Vec<u64>>, Error> {
+    pub(super) async fn areas(mut self) -> Result<Option<Vec<u64>>, Error> {
         const AREAS: &str = "SELECT digests FROM {geoclaim_areas} WHERE consumer = $1";
         let sql = self.tables.sql(AREAS);
         let row = self.client.query(&sql, &[&self.consumer]).await?.pop();
@@ -85,7 +90,7 @@ impl ConsumerBookkeeping<'_> {
     }
 
     /// Stores the digests of the consumer's areas.
-    pub(super) async fn store_areas(self, digests: &[u64]) -> Result<(), Error> {
+    pub(super) async fn store_areas(mut self, digests: &[u64]) -> Result<(), Error> {
         const STORE: &str = "INSERT INTO {geoclaim_areas} VALUES ($1, $2)
           ON CONFLICT (consumer) DO UPDATE SET digests = excluded.digests";
         let sql = self.tables.sql(STORE);
@@ -97,7 +102,7 @@ impl ConsumerBookkeeping<'_> {
 
     /// Deletes old ledger events. Creates the index on their age at the first call, so that consumers
     /// that keep all events do without it.
-    pub(super) async fn forget(self, older_than: Duration, most: u32) -> Result<u64, Error> {
+    pub(super) async fn forget(mut self, older_than: Duration, most: u32) -> Result<u64, Error> {
         // No index can seek `clock_timestamp()`, and a join by the key can read the whole ledger.
         const FORGET: &str = "DELETE FROM {geoclaim_ledger} WHERE ctid = ANY (ARRAY(
           SELECT ctid FROM {geoclaim_ledger}
@@ -113,7 +118,7 @@ impl ConsumerBookkeeping<'_> {
         let index = self.tables.name_of("geoclaim_ledger_ages");
         let existing = self.client.query(HAS_INDEX, &[&ledger, &index]).await?;
         if existing.is_empty() {
-            index::build(self.client, self.tables, &[LOCK_TIMEOUT, CREATE]).await?;
+            index::build(&mut self.client, self.tables, &[LOCK_TIMEOUT, CREATE]).await?;
         }
 
         self.client

@@ -27,8 +27,7 @@ const BY_INDEX: &str = "SET LOCAL enable_sort = off";
 #[async_trait]
 impl Replica for PostgisSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let read = async {
             let transaction = client.transaction().await?;
             let status = fence::status(&transaction, &self.tables, &self.consumer, dataset).await?;
@@ -72,8 +71,7 @@ impl Replica for PostgisSink {
         let sql = self
             .tables
             .sql("SELECT consumer, dataset FROM {geoclaim_copies}");
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let rows = client.query(&sql, &[]).await.map_err(fault_of)?;
         rows.iter()
             .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
@@ -89,8 +87,7 @@ impl Replica for PostgisSink {
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
+        let connection = &mut self.lock_connected().await?;
         let binding = *self.binding.lock();
         entries(connection, &self.consumer, binding, after.as_deref(), most)
             .await
@@ -113,8 +110,7 @@ impl Replica for PostgisSink {
     }
 
     async fn build_indexes(&self) -> Result<(), Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         index::complete(client, &self.tables).await
     }
 
@@ -198,29 +194,25 @@ impl Bookkeeping for PostgisSink {
     /// A restored table has another oid, and a truncated one another file.
     async fn table_identity(&self) -> Result<String, Fault> {
         const READ: &str = "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = {features_name}::regclass";
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         let row = client.query_one(&self.tables.sql(READ), &[]).await;
         row.and_then(|row| row.try_get(0)).map_err(fault_of)
     }
 
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         owners::list(client, &self.tables).await.map_err(fault_of)
     }
 
     async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         owners::rows_of(client, &self.tables, &owner)
             .await
             .map_err(fault_of)
     }
 
     async fn remove_owner(&self, owner: OwnerKey) -> Result<u64, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         owners::remove(client, &self.tables, &owner)
             .await
             .map_err(fault_of)
@@ -231,8 +223,7 @@ impl Bookkeeping for PostgisSink {
     }
 
     async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
+        let client = &mut self.lock_connected().await?.client;
         owners::take_over(client, &self.tables, &self.consumer, dataset, &retired)
             .await
             .map_err(fault_of)
