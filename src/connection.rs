@@ -371,7 +371,7 @@ impl Connection {
 impl Connection {
     /// Reads the features that the topic has now.
     pub fn read(&self) -> ReadJob {
-        datasets::read(&self.0)
+        datasets::read_job(&self.0)
     }
 
     /// Describes the dataset with its kept releases, or the stream, and the consumer groups of its topic. Changes
@@ -423,19 +423,19 @@ impl Connection {
     /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
     /// dataset, which [`Connection::publish`] refuses from then on.
     pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
-        datasets::push(&self.0, sources)
+        datasets::push_job(&self.0, sources)
     }
 
     /// Makes a new release with the features and the schema of a kept one. Copies and consumers follow it like any
     /// other. No guard applies unless it is set. What the dataset withholds stays withheld.
     pub fn rollback(&self, number: u64) -> PushJob {
-        datasets::rollback(&self.0, number)
+        datasets::rollback_job(&self.0, number)
     }
 
     /// Pulls the dataset into a copy, such as `alps.gpkg` or `postgres://user@host/database`. That needs no
     /// broker, and only the right to read objects.
     pub fn pull(&self, copy: impl Into<SinkUrl>) -> PullJob {
-        datasets::pull(&self.0, copy)
+        datasets::pull_job(&self.0, copy)
     }
 
     /// Returns the number of a kept release, such as the one of a date for a [rollback](Self::rollback).
@@ -448,13 +448,13 @@ impl Connection {
 
     /// Checks the dataset in its store, which can be a web server. Damage is no error, but part of the result.
     pub fn verify_dataset(&self) -> DatasetCheck {
-        datasets::verify_dataset(&self.0)
+        datasets::check_job(&self.0)
     }
 
     /// Finds the old releases of the dataset, with the store alone. If the store has no topics, also finds
     /// the bodies that no dataset needs. With Kafka, `Connection::sweep` does both.
     pub fn sweep_releases(&self) -> ReleaseSweep {
-        datasets::sweep_releases(&self.0)
+        datasets::sweep_job(&self.0)
     }
 }
 

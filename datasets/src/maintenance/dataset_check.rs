@@ -77,14 +77,13 @@ struct DatasetFindings {
     accepted: AcceptedDamage,
 }
 
-impl DatasetCheck {
-    pub(crate) fn new(connection: &Connection) -> Self {
-        Self {
-            connection: connection.clone(),
-            repairs: false,
-            gives_up: false,
-            progress: StateProgress::default(),
-        }
+/// Makes the job of `Connection::verify_dataset`.
+pub fn check_job(connection: &Connection) -> DatasetCheck {
+    DatasetCheck {
+        connection: connection.clone(),
+        repairs: false,
+        gives_up: false,
+        progress: StateProgress::default(),
     }
 }
 

@@ -12,8 +12,8 @@ mod release_sweep;
 pub(crate) mod releases;
 pub(crate) mod turns;
 
-pub use dataset_check::{CheckedDataset, DatasetCheck};
+pub use dataset_check::{CheckedDataset, DatasetCheck, check_job};
 #[cfg(feature = "gpkg")]
 pub(crate) use local_releases::clean_local_releases;
-pub use release_sweep::ReleaseSweep;
+pub use release_sweep::{ReleaseSweep, sweep_job};
 pub use releases::{SweptDataset, SweptReleases};

@@ -47,16 +47,15 @@ pub struct ReleaseSweep {
     progress: StateProgress,
 }
 
-impl ReleaseSweep {
-    pub(crate) fn new(connection: &Connection) -> Self {
-        Self {
-            connection: connection.clone(),
-            rule: None,
-            deletes: false,
-            sweeps_all: false,
-            reports_damage: false,
-            progress: StateProgress::default(),
-        }
+/// Makes the job of `Connection::sweep_releases`.
+pub fn sweep_job(connection: &Connection) -> ReleaseSweep {
+    ReleaseSweep {
+        connection: connection.clone(),
+        rule: None,
+        deletes: false,
+        sweeps_all: false,
+        reports_damage: false,
+        progress: StateProgress::default(),
     }
 }
 

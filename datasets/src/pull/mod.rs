@@ -151,15 +151,14 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-impl PullJob {
-    pub(crate) fn of_dataset(connection: &Connection, copy: impl Into<SinkUrl>) -> Self {
-        Self {
-            memory: connection.held_store(),
-            on_notice: connection.notice_handler(),
-            ..Self::of_copy(copy)
-                .store(connection.store_url())
-                .topic(connection.topic_name())
-        }
+/// Makes the job of `Connection::pull`.
+pub fn pull_job(connection: &Connection, copy: impl Into<SinkUrl>) -> PullJob {
+    PullJob {
+        memory: connection.held_store(),
+        on_notice: connection.notice_handler(),
+        ..PullJob::of_copy(copy)
+            .store(connection.store_url())
+            .topic(connection.topic_name())
     }
 }
 

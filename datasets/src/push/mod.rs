@@ -159,53 +159,53 @@ pub struct Pushed {
     pub seconds: f64,
 }
 
-impl PushJob {
-    pub(crate) fn new(connection: &Connection, sources: impl IntoIterator<Item = Source>) -> Self {
-        Self {
-            connection: connection.for_job(),
-            sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
-            downloads: Mutex::default(),
-            restart: Mutex::default(),
-            settings: PublishSettings::default(),
-            id_rules: Vec::new(),
-            table_id_rules: Vec::new(),
-            tables: TableRequest::default(),
-            added_tables: Vec::new(),
-            descriptions: DescriptionRequest::default(),
-            dataset_settings: DatasetSettings::default(),
-            message: String::new(),
-            date: None,
-            guards: Guards {
-                max_delete: DeleteLimit::Percent(50.0),
-                max_change: None,
-                of_tables: Default::default(),
-                allows_schema_change: false,
-            },
-            forgets_columns: false,
-            forgets_box: false,
-            accepts_row_security: false,
-            resends: false,
-            is_dry_run: false,
-            stages_all: false,
-            geometry_level: GEOMETRY_LEVEL,
-            restored: None,
-            changes: None,
-            parent: None,
-            expected_features: None,
-            new_partitions: None,
-            on_problem: None,
-            progress: StateProgress::default(),
-        }
+/// Makes the job of `Connection::push`.
+pub fn push_job(connection: &Connection, sources: impl IntoIterator<Item = Source>) -> PushJob {
+    PushJob {
+        connection: connection.for_job(),
+        sources: Mutex::new(Source::of_one_dataset(sources.into_iter().collect())),
+        downloads: Mutex::default(),
+        restart: Mutex::default(),
+        settings: PublishSettings::default(),
+        id_rules: Vec::new(),
+        table_id_rules: Vec::new(),
+        tables: TableRequest::default(),
+        added_tables: Vec::new(),
+        descriptions: DescriptionRequest::default(),
+        dataset_settings: DatasetSettings::default(),
+        message: String::new(),
+        date: None,
+        guards: Guards {
+            max_delete: DeleteLimit::Percent(50.0),
+            max_change: None,
+            of_tables: Default::default(),
+            allows_schema_change: false,
+        },
+        forgets_columns: false,
+        forgets_box: false,
+        accepts_row_security: false,
+        resends: false,
+        is_dry_run: false,
+        stages_all: false,
+        geometry_level: GEOMETRY_LEVEL,
+        restored: None,
+        changes: None,
+        parent: None,
+        expected_features: None,
+        new_partitions: None,
+        on_problem: None,
+        progress: StateProgress::default(),
     }
+}
 
-    pub(crate) fn of_rollback(connection: &Connection, number: u64) -> Self {
-        let job = Self::new(connection, []).message(format!("rollback to release {number}"));
-        Self {
-            restored: Some(number),
-            ..job
-                .allow_schema_change()
-                .max_delete(DeleteLimit::Percent(100.0))
-        }
+/// Makes the job of `Connection::rollback`.
+pub fn rollback_job(connection: &Connection, number: u64) -> PushJob {
+    let job = push_job(connection, []).message(format!("rollback to release {number}"));
+    PushJob {
+        restored: Some(number),
+        ..job
+            .allow_schema_change()
+            .max_delete(DeleteLimit::Percent(100.0))
     }
 }
 

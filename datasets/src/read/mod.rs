@@ -155,10 +155,9 @@ impl ReadReport {
     }
 }
 
-impl ReadJob {
-    pub(crate) fn of_topic(connection: &Connection) -> Self {
-        Self::new(StateOrigin::Topic(connection.for_job()))
-    }
+/// Makes the job of `Connection::read`.
+pub fn read_job(connection: &Connection) -> ReadJob {
+    ReadJob::new(StateOrigin::Topic(connection.for_job()))
 }
 
 impl ReadJob {

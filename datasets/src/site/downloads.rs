@@ -121,7 +121,7 @@ impl DatasetSite {
             spool: self.spool.clone(),
             ..Default::default()
         };
-        let mut job = crate::ReadJob::of_topic(&self.connection)
+        let mut job = crate::read::read_job(&self.connection)
             .settings(settings)
             .release(release);
         if let Some(table) = &file.table {
