@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::{
-    error::{Error, guarded},
+    error::{Error, guarded, with_arguments},
     fork::{CountedJob, has_lost_threads},
     table::PythonTable,
 };
@@ -23,6 +23,18 @@ pub(crate) type JobOutcome = (String, Option<String>, Option<PythonTable>);
 pub(crate) fn outcome(report: &impl Serialize, gap: Option<String>) -> PyResult<JobOutcome> {
     let report = serde_json::to_string(report).map_err(|why| Error::new_err(why.to_string()))?;
     Ok((report, gap, None))
+}
+
+/// Returns the outcome of a read, and warns of what `subject`, such as "the result", cannot represent.
+pub(crate) fn read_outcome(subject: &str, report: &geoclaim::ReadReport) -> PyResult<JobOutcome> {
+    for notice in geoclaim::Notice::of_losses(subject, report.losses.clone()) {
+        tracing::warn!("{notice}");
+    }
+    let gap = report
+        .check()
+        .err()
+        .map(|fault| with_arguments(&fault.detail));
+    outcome(report, gap)
 }
 
 type DescribeProgress = Box<dyn Fn() -> String + Send>;

@@ -6,8 +6,8 @@ use geoclaim::{ConsumeSettings, Fault, TablePartition};
 use pyo3::prelude::*;
 
 use crate::{
-    error::{exception, with_arguments},
-    job::{JobOutcome, PythonJob, outcome},
+    error::exception,
+    job::{JobOutcome, PythonJob, outcome, read_outcome},
     table::PythonTable,
 };
 
@@ -61,14 +61,7 @@ pub(crate) fn read_partition(text: &str, arguments: PartitionArguments) -> PyRes
     PythonJob::start(async move |control| {
         let read = partition.read(store.as_deref(), settings);
         let (table, report) = control.run(read).await?;
-        for notice in geoclaim::Notice::of_losses("the partition", report.losses.clone()) {
-            tracing::warn!("{notice}");
-        }
-        let gap = report
-            .check()
-            .err()
-            .map(|fault| with_arguments(&fault.detail));
-        let (report, gap, _) = outcome(&report, gap)?;
+        let (report, gap, _) = read_outcome("the partition", &report)?;
         let table = PythonTable::of(table).map_err(exception)?;
         Ok((report, gap, Some(table)))
     })

@@ -8,8 +8,8 @@ use std::{
 
 use geoclaim::{
     AreaSet, Connection, ConsumeJob, ConsumeReport, ConsumeSettings, Consumed, ConsumedLayer,
-    DatasetCheck, ExportFormat, Fault, PatchCounts, PullJob, ReadJob, ReadReport, ReleaseChoice,
-    RowOrder, Spool,
+    DatasetCheck, ExportFormat, Fault, PatchCounts, PullJob, ReadJob, ReleaseChoice, RowOrder,
+    Spool,
 };
 use geoclaim_cli::Given as _;
 use pyo3::prelude::*;
@@ -19,7 +19,7 @@ use crate::{
     error::{exception, with_arguments},
     events::{EventArguments, MetadataArguments},
     feed::{FeedArguments, PythonFeed},
-    job::{JobControl, JobOutcome, PythonJob, outcome},
+    job::{JobControl, JobOutcome, PythonJob, outcome, read_outcome},
     partition::of_partitions,
     publish::{self, PublishArguments},
     release::{self, DiffArguments, PullArguments, ReleaseArguments},
@@ -352,7 +352,7 @@ impl PythonTopic {
             let job = areas.of_read(job, control)?;
             let written = job.write(ExportFormat::GeoParquet, RowOrder::Id, Vec::new());
             let (parquet, table, report) = control.run(written).await?;
-            let (report, gap, _) = of_read(&report)?;
+            let (report, gap, _) = read_outcome("the result", &report)?;
             Ok((report, gap, Some(PythonTable::new(table, parquet))))
         })
     }
@@ -379,7 +379,7 @@ impl PythonTopic {
         let job = self.release_job(release)?;
         PythonJob::start(async move |control| {
             let job = areas.of_read(job, control)?;
-            of_read(&control.run(job.export(path)).await?)
+            read_outcome("the result", &control.run(job.export(path)).await?)
         })
     }
 
@@ -483,17 +483,6 @@ impl PythonTopic {
         });
         Ok((job?, changes))
     }
-}
-
-fn of_read(report: &ReadReport) -> PyResult<JobOutcome> {
-    for notice in geoclaim::Notice::of_losses("the result", report.losses.clone()) {
-        tracing::warn!("{notice}");
-    }
-    let gap = report
-        .check()
-        .err()
-        .map(|fault| with_arguments(&fault.detail));
-    outcome(report, gap)
 }
 
 async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyResult<JobOutcome> {
