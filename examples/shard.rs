@@ -7,9 +7,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio_postgres::{Client, Config, NoTls, error::SqlState};
 
-const UPSERT: &str = "INSERT INTO risks VALUES ($1, $2, ST_GeomFromWKB($3, 4326))
+const UPSERT: &str = "INSERT INTO risks VALUES ($1::text, $2::int, ST_GeomFromWKB($3, 4326))
     ON CONFLICT (id) DO UPDATE SET risk = excluded.risk, geom = excluded.geom";
-const DELETE: &str = "DELETE FROM risks WHERE id = $1";
+const DELETE: &str = "DELETE FROM risks WHERE id = $1::text";
 
 #[derive(serde::Deserialize)]
 struct Zone {
@@ -26,7 +26,7 @@ fn risk_of(event: &RegionEvent) -> Result<Option<i32>, Fault> {
 
 fn kind_of(state: Option<&SqlState>) -> FaultKind {
     match state.and_then(|state| state.code().get(..2)) {
-        Some("22" | "23") => FaultKind::Rejected, // an invalid value, or a constraint
+        Some("22" | "23" | "54" | "XX") => FaultKind::Rejected, // a value, constraint or geometry
         Some("28" | "3D" | "42") => FaultKind::Configuration, // a login, database, table or right
         _ => FaultKind::Unavailable,
     }
@@ -67,7 +67,8 @@ impl Table {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     // Without a subscriber, no retry and no dead letter is printed.
-    tracing_subscriber::fmt().with_env_filter("warn").init();
+    let log = tracing_subscriber::fmt().with_env_filter("warn");
+    log.with_writer(std::io::stderr).init();
     let mut sigterm = signal(SignalKind::terminate())?;
     let arguments = env::args().nth(1).zip(env::args().nth(2));
     let (group, areas) = arguments.ok_or("usage: shard GROUP AREAS_FILE")?;
