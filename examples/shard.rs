@@ -27,7 +27,7 @@ fn risk_of(event: &RegionEvent) -> Result<Option<i32>, Fault> {
 fn kind_of(state: Option<&SqlState>) -> FaultKind {
     match state.and_then(|state| state.code().get(..2)) {
         Some("22" | "23" | "54" | "XX") => FaultKind::Rejected, // a value, constraint or geometry
-        Some("28" | "3D" | "42") => FaultKind::Configuration, // a login, database, table or right
+        Some("28" | "3D" | "42") => FaultKind::Configuration,   // a login, table or right
         _ => FaultKind::Unavailable,
     }
 }

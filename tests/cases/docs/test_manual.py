@@ -54,7 +54,8 @@ def test_each_rust_example_is_a_doctest_as_printed_and_its_page_has_its_dependen
 
 
 def test_the_program_has_each_message_that_is_explained():
-    crates = [".", "cli", "common", "consumer", "datasets", "datasets/copies", "geometry", "producer", "shard", "sources", "table"]
+    crates = [".", "cli", "common", "consumer", "datasets", "geometry", "producer", "shard", "sources", "table"]
+    crates.append("datasets/copies")
     files = [it for crate in crates for it in (ROOT / crate).glob("src/**/*.rs")]
     texts = [it.read_text("utf-8").split("\n#[cfg(test)]\nmod tests {")[0] for it in files if it.name != "tests.rs"]
     code = re.sub(r"\\\n\s*|(?m:^\s*//.*)", "", "".join(texts))
