@@ -17,6 +17,7 @@ from web_service import web_service
 pytestmark = pytest.mark.kafka
 
 FEATURES = range(40)
+LOOK_SECONDS = 5
 
 
 class Deployment(Shard):
@@ -71,6 +72,9 @@ class Deployment(Shard):
 
     def end(self, *members):
         wait_until(lambda: self.is_right() and not any(map(is_incomplete, members)) and not self.is_listed_as_incomplete(), 1)
+        if len(members) > 1:
+            # Until its next look at the topic, a member answers for the list of a partition that it has given to another.
+            time.sleep(2 * LOOK_SECONDS)
         for member in members:
             member.process.terminate()
         for member in members:
@@ -161,7 +165,8 @@ def test_the_list_of_a_late_member_that_is_stopped_waits_for_the_next_takeover(d
     other.end(0)
     late.process.terminate()
     late.process.send_signal(signal.SIGCONT)
-    late.end(1).says("after it had lost their partition", "keep the group running")
+    # If it joins again before it sees the signal, it finds its own list, and gives that as the cause.
+    late.end(1).says("can have overwritten newer changes", "the copy is incomplete")
 
     assert not deployment.is_right()
     assert deployment.is_listed_as_incomplete()
