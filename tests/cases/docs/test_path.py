@@ -121,7 +121,7 @@ def test_the_shard_connects_again_after_an_outage_of_its_database(team):
     psql.execute(server, f"ALTER DATABASE {name} ALLOW_CONNECTIONS false")
     psql.execute(server, f"SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = '{name}'")
     team.edit("UPDATE zones SET risk = 4 WHERE id = 1")
-    wait_while_running(shard, lambda: "not currently accepting connections" in shard.output(0))
+    wait_while_running(shard, lambda: "not currently accepting connections" in shard.output(1))
     psql.execute(server, f"ALTER DATABASE {name} ALLOW_CONNECTIONS true")
 
     wait_while_running(shard, lambda: team.risks() == {"1": 4, "2": 5})
@@ -132,7 +132,7 @@ def test_the_shard_goes_on_after_a_zone_that_violates_its_constraint(team):
     shard = team.start_shard()
 
     team.edit("UPDATE zones SET risk = 9 WHERE id = 1")
-    wait_while_running(shard, lambda: "risks_risk_check" in shard.output(0))
+    wait_while_running(shard, lambda: "risks_risk_check" in shard.output(1))
     team.edit("UPDATE zones SET risk = 4 WHERE id = 2")
 
     wait_while_running(shard, lambda: team.risks() == {"1": 2, "2": 4})
