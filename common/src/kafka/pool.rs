@@ -45,7 +45,7 @@ pub(super) struct ClientPool {
     clients: AssertUnwindSafe<Mutex<KeptClients>>,
     /// Dropping this sender stops the thread that tends the clients.
     tending: AssertUnwindSafe<Mutex<Option<mpsc::Sender<()>>>>,
-    pub(super) logins: Arc<Logins>,
+    pub(super) logins: AssertUnwindSafe<Arc<Logins>>,
     process: u32,
 }
 
@@ -54,7 +54,7 @@ impl ClientPool {
         Arc::new(Self {
             clients: AssertUnwindSafe::default(),
             tending: AssertUnwindSafe::default(),
-            logins: Arc::default(),
+            logins: AssertUnwindSafe::default(),
             process: process::id(),
         })
     }
