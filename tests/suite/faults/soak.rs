@@ -272,7 +272,10 @@ fn every_event_has_one_effect_while_components_fail_in_turn() {
     );
     assert_eq!(
         dashboard["empty"],
-        serde_json::json!(["Published events by outcome"]),
+        serde_json::json!([
+            "Published events by outcome",
+            "Followed tables: age of the last complete round"
+        ]),
         "each panel of a consumer must have data"
     );
     assert!(
