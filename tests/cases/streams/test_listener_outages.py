@@ -97,14 +97,17 @@ def test_at_full_size_64_callers_with_30_mb_get_503_within_512_mib(program, outa
     with StoreLine(program) as store, listening(store.program, seconds=None) as listener, ThreadPoolExecutor(64) as threads:
         waits = []
         with store.away(outage):
-            calls = [threads.submit(call, number) for number in range(64)]
+            # On a busy machine, none of 64 bodies that come at once reaches the store in time.
+            calls = [threads.submit(call, 0)]
+            wait_until(lambda: store.missed_bodies)
+            calls += [threads.submit(call, number) for number in range(1, 64)]
             while not all(it.done() for it in calls):
                 start = time.monotonic()
                 listener.put(point(f"small-{len(waits)}")).is_durable()
                 waits.append(time.monotonic() - start)
                 time.sleep(0.1)
             statuses, uploads, times = zip(*(it.result() for it in calls), strict=True)
-            assert store.missed_bodies and 503 in statuses
+            assert 503 in statuses
         wait_until(lambda: upload(listener, "after", geometry).answer().status == 204)
         peak = listener.peak_mib()
         listener.stop()
