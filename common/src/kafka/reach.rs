@@ -1,8 +1,13 @@
 //! Keeps a client within reach of its brokers, and tells its job about failed logins.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
 };
 
 use rdkafka::{
@@ -10,6 +15,9 @@ use rdkafka::{
 };
 
 use super::{KafkaSettings, fault::code_of, logins::Logins, native, security};
+
+/// Time after which a client that still waits for a response gets the bootstrap addresses again.
+const BOOTSTRAP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Defines the items of the `ClientContext` of a producer that take its errors. A caller learns of a
 /// failure from the result of its record, so they are logged only for debugging.
@@ -95,5 +103,25 @@ impl BrokerReach {
         if self.needs_bootstrap.swap(false, Ordering::Relaxed) {
             native::add_brokers(client, &self.bootstrap);
         }
+    }
+
+    /// Makes a request that librdkafka repeats until a broker responds, such as a commit. Blocks.
+    ///
+    /// The client is not polled meanwhile, so no statistics say whether it needs the bootstrap addresses.
+    pub(super) fn keep_brokers_during<C: ClientContext, T>(
+        &self,
+        client: &Client<C>,
+        request: impl FnOnce() -> T,
+    ) -> T {
+        thread::scope(|scope| {
+            // The thread ends when this sender is dropped.
+            let (_waiting, ended) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while ended.recv_timeout(BOOTSTRAP_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    native::add_brokers(client, &self.bootstrap);
+                }
+            });
+            request()
+        })
     }
 }

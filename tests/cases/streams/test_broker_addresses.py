@@ -4,13 +4,26 @@ import contextlib
 import os
 
 import pytest
+import shapely
 
 from followed_table import Zones, following
 from gates import AREAS, Gate, Pipeline
 from program import wait_until
-from regional import RoutedTopic
+from regional import RoutedTopic, feature
 
 pytestmark = pytest.mark.kafka
+
+OFFSET_COMMIT = 8
+
+
+class MovingGate(Gate):
+    """Goes down for good with the first commit of offsets, which the broker does not get."""
+
+    def passed(self, frame, is_request):
+        if is_request and int.from_bytes(frame[4:6]) == OFFSET_COMMIT:
+            self.is_down = True
+            self.cut()
+        return frame
 
 
 @pytest.fixture
@@ -61,6 +74,26 @@ def test_jobs_find_a_broker_that_has_changed_its_address(program, scene):
 
         pipeline.pass_on("after")
         wait_until(lambda: has_copied(b"after"), 1)
+
+
+def test_a_member_finds_a_broker_that_has_moved_during_its_commit(program):
+    # The only feature lies outside the area, so the member commits its offset without a transaction.
+    world = RoutedTopic(program, {}).create()
+    output = f"{world.name}.out"
+    copy = ["consume", "--aoi=0,0,4,4", f"--sink=kafka:{output}", "--create-topic", f"--group={output}"]
+    # The session outlasts the move, so no rebalance renews a client.
+    copy += ["-X", "session.timeout.ms=45000"]
+    port = int(os.environ["TEST_BROKERS"].rpartition(":")[2])
+    with Gate(port) as bootstrap, MovingGate(port) as first, Gate(port) as second:
+        bootstrap.announces = {port: first.port}
+        with program.start(*copy, bootstrap.option) as sink:
+            wait_until(lambda: first.is_down)
+            bootstrap.announces = {port: second.port}
+            bootstrap.cut()
+
+            world.publish([feature("after", shapely.Point(1, 1))])
+            wait_until(lambda: sink.has_ended() or world.records(output), 1)
+            assert [record.key() for record in world.records(output)] == [b"after"], sink.output(1)
 
 
 @pytest.mark.postgis

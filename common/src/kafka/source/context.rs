@@ -155,9 +155,11 @@ impl GroupContext {
             self.store_offsets(consumer);
         }
 
-        let committed = self
-            .commit_due(consumer)
-            .and_then(|()| consumer.commit_consumer_state(CommitMode::Sync));
+        let committed = self.commit_due(consumer).and_then(|()| {
+            self.reach.keep_brokers_during(consumer.client(), || {
+                consumer.commit_consumer_state(CommitMode::Sync)
+            })
+        });
         match committed {
             // `NoOffset` only says that there is nothing new to commit.
             Ok(()) | Err(KafkaError::ConsumerCommit(Code::NoOffset)) => {
@@ -174,7 +176,7 @@ impl GroupContext {
         let due = self.state().due_commits();
         if !due.is_empty() {
             let list = self.state().labelled(&due)?;
-            consumer.commit(&list, CommitMode::Sync)?;
+            self.commit_list(consumer, &list)?;
             self.state().committed(&due);
             self.state().confirm(due.iter().map(|(id, _)| *id));
         }
@@ -206,10 +208,20 @@ impl GroupContext {
             }
         }
 
-        match consumer.commit(&list, CommitMode::Sync) {
+        match self.commit_list(consumer, &list) {
             Ok(()) => self.state().committed(&idle),
             Err(error) => telemetry::offsets_not_committed(&error),
         }
+    }
+
+    /// Commits these offsets, and waits for the broker's response.
+    fn commit_list(
+        &self,
+        consumer: &BaseConsumer<Self>,
+        list: &TopicPartitionList,
+    ) -> Result<(), KafkaError> {
+        let commit = || consumer.commit(list, CommitMode::Sync);
+        self.reach.keep_brokers_during(consumer.client(), commit)
     }
 
     /// Waits until the source can take more records, for up to [`WAIT_BEFORE_PAUSE`].

@@ -296,9 +296,11 @@ impl TopicSinkInner {
             return Ok(());
         }
 
+        // After an error, only a read replaces the clients of the follower.
         if state
             .follower
-            .wait_for_transactions(OTHER_TRANSACTIONS_TIMEOUT)?
+            .wait_for_transactions(OTHER_TRANSACTIONS_TIMEOUT)
+            .unwrap_or(true)
         {
             return self.catch_up(state);
         }
