@@ -81,7 +81,10 @@ fn commit(
     // fails early in that case.
     fetch_committed(client, topic, group, &list)?;
     let access = TopicAccess::to("Read", topic).in_group(group);
-    retry_request(client, access, || client.commit(&list, CommitMode::Sync))
+    let reach = &client.context().reach;
+    retry_request(client, access, || {
+        reach.keep_brokers_during(client.client(), || client.commit(&list, CommitMode::Sync))
+    })
 }
 
 type Watermarks = BTreeMap<i32, Range<i64>>;
