@@ -67,7 +67,10 @@ class OldTopic(RoutedTopic):
 
     def wait_for_keys(self, topic, names, run):
         """Waits until a topic has each of these keys once, and no other."""
-        wait_until(lambda: run.has_ended() or set(names) <= set(self.keys(topic)), PAUSE)
+        try:
+            wait_until(lambda: run.has_ended() or set(names) <= set(self.keys(topic)), PAUSE)
+        except AssertionError as error:
+            raise AssertionError(f"{topic} has only {self.keys(topic)}; the job has said: {run.output(1)}") from error
         assert not run.has_ended(), run.output(1)
         assert self.keys(topic) == sorted(names)
 
