@@ -170,15 +170,21 @@ fn a_thousand_property_names_lose_nothing() {
         1_500,
         "the limit"
     );
+
+    // Features arrive in any order, and the first ones get the columns.
+    let first = number("SELECT CAST(substr(feature_id, 2) AS INTEGER) FROM features ORDER BY fid");
     assert_eq!(
-        number("SELECT \"key 9_2\" FROM features WHERE feature_id = 'f9'"),
-        9
+        number(&format!(
+            "SELECT \"key {first}_2\" FROM features WHERE feature_id = 'f{first}'"
+        )),
+        first
     );
     assert_eq!(
         number(
-            "SELECT json_extract(properties, '$.key 999') FROM features WHERE feature_id = 'f999'"
+            "SELECT count(*) FROM features
+             WHERE 'f' || json_extract(properties, '$.key ' || substr(feature_id, 2)) = feature_id"
         ),
-        999
+        1_000
     );
 }
 
