@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{consumer::Consumer as _, error::KafkaError, types::RDKafkaErrorCode as Code};
+use rdkafka::{
+    bindings::rd_kafka_consumer_group_state_t as State, consumer::Consumer as _, error::KafkaError,
+    types::RDKafkaErrorCode as Code,
+};
 
 use super::{
     KafkaSettings,
@@ -77,8 +80,21 @@ fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
         return Err(Code::CoordinatorNotAvailable);
     }
 
-    let names = native::group_names(client.client(), REQUEST_TIMEOUT)?;
-    let names: Vec<String> = names.into_iter().collect();
+    let mut groups = Vec::new();
+    let mut names = Vec::new();
+    for (name, state) in native::group_states(client.client(), REQUEST_TIMEOUT)? {
+        // A description only adds the members, and a cluster keeps each abandoned group for a week.
+        if state == State::RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY {
+            groups.push(ListedGroup {
+                name,
+                members: 0,
+                topics: BTreeMap::new(),
+            });
+        } else {
+            names.push(name);
+        }
+    }
+
     let mut descriptions = Vec::new();
     for names in names.chunks(GROUPS_PER_REQUEST) {
         let names = names.iter().map(String::as_str);
@@ -89,7 +105,6 @@ fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
         )?);
     }
 
-    let mut groups = Vec::new();
     for group in descriptions {
         // A group that is gone, or that this client may not describe, does not fail the list.
         if let Some(code) = group.error
@@ -109,6 +124,7 @@ fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
             topics,
         });
     }
+    groups.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(groups)
 }
 

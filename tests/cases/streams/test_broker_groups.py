@@ -204,10 +204,14 @@ def test_status_opens_at_most_20_connections_whatever_its_regions_and_groups(pro
 class SlowDescriptions(CountingProxy):
     """Stands for a busy broker. It needs 18 s to describe 150 groups, which is more than the timeout of a request."""
 
+    descriptions = 0
+    tells_states = True
+
     def passed(self, frame, is_request):
         if is_request and int.from_bytes(frame[4:6]) == DESCRIBE_GROUPS:
+            self.descriptions += 1
             time.sleep(0.12)
-        return frame
+        return frame if self.tells_states else frame.replace(b"\x06Empty", b"\x06Other")
 
 
 @pytest.mark.kafka
@@ -220,8 +224,11 @@ def test_the_groups_of_other_services_do_not_let_status_time_out(program, monkey
         for number in range(150):
             commit(world, f"billing-{number}", "orders", 0)
 
-        with SlowDescriptions(cluster.address) as proxy:
-            assert [(row["group"], row["lag"]) for row in rows(program, proxy.option)] == [("ours", 0)]
+        for tells_states, descriptions in [(True, 0), (False, 151)]:
+            with SlowDescriptions(cluster.address) as proxy:
+                proxy.tells_states = tells_states
+                assert [(row["group"], row["lag"], row["members"]) for row in rows(program, proxy.option)] == [("ours", 0, 0)]
+            assert proxy.descriptions == descriptions
 
 
 @pytest.mark.kafka

@@ -3,12 +3,7 @@
 //!
 //! After a timeout, the caller must close its client: see [`send_to_coordinator`].
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ffi::CString,
-    ptr, slice,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ffi::CString, ptr, slice, time::Duration};
 
 use rdkafka::{
     ClientContext,
@@ -28,11 +23,12 @@ pub(in crate::kafka) struct GroupDescription {
     pub(in crate::kafka) members: BTreeMap<String, BTreeMap<String, Vec<i32>>>,
 }
 
-/// Returns the names of the consumer groups of all brokers, or the error of any of them.
-pub(in crate::kafka) fn group_names<C: ClientContext>(
+/// Returns the states of the consumer groups of all brokers by their names, or the error of any broker.
+/// An old broker tells no states.
+pub(in crate::kafka) fn group_states<C: ClientContext>(
     client: &Client<C>,
     timeout: Duration,
-) -> Result<BTreeSet<String>, Code> {
+) -> Result<BTreeMap<String, State>, Code> {
     // Only the options for any operation take the operation timeout, which this request ignores.
     let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
     // SAFETY: the event is the response to this request, and owns everything that is read from it.
@@ -47,11 +43,14 @@ pub(in crate::kafka) fn group_names<C: ClientContext>(
             check(bindings::rd_kafka_error_code(error))?;
         }
 
-        let names =
+        let states =
             items(|count| bindings::rd_kafka_ListConsumerGroups_result_valid(result, count))
                 .iter()
-                .filter_map(|&group| copy(bindings::rd_kafka_ConsumerGroupListing_group_id(group)));
-        Ok(names.collect())
+                .filter_map(|&group| {
+                    let name = copy(bindings::rd_kafka_ConsumerGroupListing_group_id(group))?;
+                    Some((name, bindings::rd_kafka_ConsumerGroupListing_state(group)))
+                });
+        Ok(states.collect())
     }
 }
 
