@@ -83,7 +83,7 @@ fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
     let mut groups = Vec::new();
     let mut names = Vec::new();
     for (name, state) in native::group_states(client.client(), REQUEST_TIMEOUT)? {
-        // A description only adds the members, and a cluster keeps each abandoned group for a week.
+        // An empty group has no members to describe, and a cluster keeps each one for a week.
         if state == State::RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY {
             groups.push(ListedGroup {
                 name,

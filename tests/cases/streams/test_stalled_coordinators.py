@@ -163,3 +163,9 @@ def test_the_status_fails_if_the_coordinator_of_a_group_is_not_found(world):
     world.program.run(*handler_of(world), "--until-end")
     with StallingProxy(world, FIND_COORDINATOR) as proxy:
         world.program.run("status", proxy.option, code=1).says("Timed out")
+
+
+def test_the_status_fails_if_the_coordinator_of_a_running_group_is_not_found(world):
+    with world.program.start(*handler_of(world)) as run, StallingProxy(world, FIND_COORDINATOR) as proxy:
+        world.wait_for(run)
+        world.program.run("status", proxy.option, code=1).says("cannot list the groups of each broker", "Timed out")

@@ -24,7 +24,7 @@ pub(in crate::kafka) struct GroupDescription {
 }
 
 /// Returns the states of the consumer groups of all brokers by their names, or the error of any broker.
-/// An old broker tells no states.
+/// With an old broker, each state is `UNKNOWN`.
 pub(in crate::kafka) fn group_states<C: ClientContext>(
     client: &Client<C>,
     timeout: Duration,
