@@ -34,13 +34,20 @@ from regional import RARE_FETCHES
 pytestmark = pytest.mark.kafka
 
 DEFAULT_SECONDS = 25
+DISCARD_SECONDS = 10
 
 
 def upload(listener, name, geometry):
     """Sends a whole feature, and does not wait for the answer. The callers share the bytes of the geometry."""
     head = head_of(name)
+    start = time.monotonic()
     call = listener.connect().begin("PUT", path_of(name), {"Content-Length": len(head) + len(geometry) + 1})
-    return call.send(head, geometry, b"}")
+    try:
+        call.send(head, geometry, b"}")
+    except ConnectionError:
+        # On a busy machine, the listener can stop discarding a refused body before its end. The answer is there already.
+        assert time.monotonic() - start > DISCARD_SECONDS
+    return call
 
 
 def test_the_default_timeout_ends_before_that_of_our_sink(program):
