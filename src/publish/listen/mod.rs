@@ -191,8 +191,8 @@ impl FeedListener {
 impl FeedService {
     /// Answers the requests of a connection. After a stop, only the open one.
     ///
-    /// Hyper drops a request when its caller closes the connection. So one that its caller has given up does not
-    /// enter the feed after the next change of its feature.
+    /// Hyper drops a request when it sees that its caller has closed the connection, so that it cannot enter the feed
+    /// afterwards. The caller's next change can arrive before that, which only a version makes safe.
     async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
         let mut stopped = self.stopped.clone();
         let has_request = Notify::new();

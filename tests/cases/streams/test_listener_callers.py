@@ -93,7 +93,10 @@ def test_a_request_that_its_caller_has_given_up_does_not_follow_the_next_change(
     names = [f"f{number}" for number in range(10)]
     with listening(program, LOCAL) as listener:
         for name in names:
-            listener.begin(padded(name, 1_000_000)).close()
+            # The next change could otherwise arrive before the end of the connection does.
+            given_up = listener.begin(padded(name, 1_000_000))
+            given_up.socket.shutdown(socket.SHUT_WR)
+            given_up.wait_for_close()
             listener.put(point(name)).is_durable()
         listener.stop()
     assert table_of(program, LOCAL) == by_id(*map(point, names))
