@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{
-    bindings::rd_kafka_consumer_group_state_t as State, consumer::Consumer as _, error::KafkaError,
-    types::RDKafkaErrorCode as Code,
-};
+use rdkafka::{consumer::Consumer as _, error::KafkaError, types::RDKafkaErrorCode as Code};
 
 use super::{
     KafkaSettings,
@@ -82,9 +79,9 @@ fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
 
     let mut groups = Vec::new();
     let mut names = Vec::new();
-    for (name, state) in native::group_states(client.client(), REQUEST_TIMEOUT)? {
+    for (name, is_empty) in native::listed_groups(client.client(), REQUEST_TIMEOUT)? {
         // An empty group has no members to describe, and a cluster keeps each one for a week.
-        if state == State::RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY {
+        if is_empty {
             groups.push(ListedGroup {
                 name,
                 members: 0,

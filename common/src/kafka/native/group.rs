@@ -23,12 +23,12 @@ pub(in crate::kafka) struct GroupDescription {
     pub(in crate::kafka) members: BTreeMap<String, BTreeMap<String, Vec<i32>>>,
 }
 
-/// Returns the states of the consumer groups of all brokers by their names, or the error of any broker.
-/// With an old broker, each state is `UNKNOWN`.
-pub(in crate::kafka) fn group_states<C: ClientContext>(
+/// Returns the names of the consumer groups of all brokers, each with whether it is known to be empty,
+/// or the error of any broker. An old broker does not say which groups are empty.
+pub(in crate::kafka) fn listed_groups<C: ClientContext>(
     client: &Client<C>,
     timeout: Duration,
-) -> Result<BTreeMap<String, State>, Code> {
+) -> Result<BTreeMap<String, bool>, Code> {
     // Only the options for any operation take the operation timeout, which this request ignores.
     let operation = Operation::RD_KAFKA_ADMIN_OP_ANY;
     // SAFETY: the event is the response to this request, and owns everything that is read from it.
@@ -43,14 +43,15 @@ pub(in crate::kafka) fn group_states<C: ClientContext>(
             check(bindings::rd_kafka_error_code(error))?;
         }
 
-        let states =
+        let groups =
             items(|count| bindings::rd_kafka_ListConsumerGroups_result_valid(result, count))
                 .iter()
                 .filter_map(|&group| {
                     let name = copy(bindings::rd_kafka_ConsumerGroupListing_group_id(group))?;
-                    Some((name, bindings::rd_kafka_ConsumerGroupListing_state(group)))
+                    let state = bindings::rd_kafka_ConsumerGroupListing_state(group);
+                    Some((name, state == State::RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY))
                 });
-        Ok(states.collect())
+        Ok(groups.collect())
     }
 }
 

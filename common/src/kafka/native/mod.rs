@@ -29,7 +29,7 @@ use rdkafka::{
 
 use crate::{Timestamp, clock::Stopwatch, stream::Header};
 pub(super) use admin::{TopicSettings, create_topic, delete_records, topic_id, topic_settings};
-pub(super) use group::{describe_groups, group_members, group_offsets, group_states};
+pub(super) use group::{describe_groups, group_members, group_offsets, listed_groups};
 pub(super) use gzip::allow_unpacked;
 
 /// Converts a timeout for librdkafka.
