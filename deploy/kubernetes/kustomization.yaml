@@ -30,4 +30,4 @@ configMapGenerator:
 images:
   - name: geoclaim
     newName: registry.example.com/geoclaim
-    newTag: "0.1.5"
+    newTag: "0.2.0"

@@ -163,7 +163,7 @@ pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Refuses WKT that is nested too deeply, or that goes on after its last parenthesis. The parser
-/// checks neither.
+/// allows a greater depth, and ignores the rest.
 fn check_parentheses(text: &str) -> Result<(), &'static str> {
     let mut depth = 0_usize;
     for (index, bracket) in text.match_indices(['(', ')']) {

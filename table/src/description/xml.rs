@@ -29,20 +29,16 @@ pub(super) struct XmlElement {
     pub(super) text: String,
 }
 
-fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 impl XmlElement {
     fn from_tag(tag: &BytesStart<'_>, range: Range<usize>, parent: Option<usize>) -> Option<Self> {
         let mut attributes = Vec::new();
         for attribute in tag.attributes() {
             let attribute = attribute.ok()?;
-            let value = unescape(&lossy(&attribute.value)).ok()?.into_owned();
-            attributes.push((lossy(attribute.key.as_ref()), value));
+            let value = unescape(&attribute.value).ok()?.into_owned();
+            attributes.push((attribute.key.as_ref().to_owned(), value));
         }
         Some(Self {
-            name: lossy(tag.local_name().as_ref()),
+            name: tag.local_name().as_ref().to_owned(),
             parent,
             content_start: range.end,
             range,
@@ -146,7 +142,7 @@ pub(super) fn elements(xml: &str) -> Option<Vec<XmlElement>> {
                 continue;
             }
             Event::Text(_) | Event::GeneralRef(_) => unescape(raw).ok()?,
-            Event::CData(data) => lossy(&data).into(),
+            Event::CData(data) => data.into_inner(),
             Event::Comment(_) => raw.into(),
             // The bracket opens an internal subset, where a document defines entities.
             Event::DocType(_) if raw.contains('[') => return None,

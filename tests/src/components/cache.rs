@@ -147,7 +147,7 @@ pub fn fake_gcs_server() -> Result<PathBuf, Unavailable> {
 /// If `tests/setup` has not installed it.
 pub fn azurite() -> Result<PathBuf, Unavailable> {
     installed(
-        dir().join("azurite-3.37.0/node_modules/.bin/azurite-blob"),
+        dir().join("azurite-3.38.0/node_modules/.bin/azurite-blob"),
         "Azurite",
     )
 }
@@ -159,7 +159,7 @@ pub fn azurite() -> Result<PathBuf, Unavailable> {
 /// If `playwright-core` or the browser is not installed. `tests/setup` installs both.
 pub fn playwright() -> Result<PathBuf, Unavailable> {
     installed(PathBuf::from("/usr/bin/chromium"), "Chromium")?;
-    let package = "playwright-core-1.66.0/node_modules/playwright-core";
+    let package = "playwright-core-1.66.1/node_modules/playwright-core";
     installed(dir().join(package), "playwright-core")
 }
 
@@ -170,7 +170,7 @@ pub fn playwright() -> Result<PathBuf, Unavailable> {
 /// If `tests/setup` has not installed it.
 pub fn axe() -> Result<PathBuf, Unavailable> {
     installed(
-        dir().join("axe-core-4.14.1/node_modules/axe-core"),
+        dir().join("axe-core-4.14.2/node_modules/axe-core"),
         "axe-core",
     )
 }

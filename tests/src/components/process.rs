@@ -47,7 +47,8 @@ const STOP_DEADLINE: Duration = Duration::from_secs(10);
 /// Returns whether this program has the profile `release`, as a benchmark has.
 pub(crate) fn is_release() -> bool {
     let own = std::env::current_exe().expect("the path of this program");
-    let profile = own.ancestors().nth(2);
+    // The program is PROFILE/build/PACKAGE/HASH/out/NAME.
+    let profile = own.ancestors().nth(5);
     profile.is_some_and(|folder| folder.ends_with("release"))
 }
 

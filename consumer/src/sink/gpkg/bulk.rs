@@ -4,12 +4,13 @@
 
 use std::sync::mpsc;
 
-use rusqlite::{Result, ToSql, types::ToSqlOutput};
+use rusqlite::{Result, ToSql};
 
 use super::{
     connection::{LayerConnection, placeholders},
     declaration::without_triggers,
     index, ledger,
+    parameter::SqlParameter,
     row::{FIXED, LayerRow, WantedRow, full},
     settings::WriteSettings,
     table::FeatureTable,
@@ -37,7 +38,7 @@ struct NewRow<'a> {
     /// Index of its change.
     index: usize,
     row: LayerRow<'a>,
-    fixed: [ToSqlOutput<'a>; FIXED.len()],
+    fixed: [SqlParameter<'a>; FIXED.len()],
     attributes: FeatureAttributes<'a>,
 }
 

@@ -6,6 +6,7 @@ use rusqlite::{Result, params, params_from_iter};
 use super::{
     connection::LayerConnection,
     journal,
+    parameter::SqlParameter,
     row::FIXED,
     values::{each_feature, type_of, value, values},
     widen::widen,
@@ -208,7 +209,7 @@ fn fill(transaction: LayerConnection<'_>) -> Result<()> {
     );
     each_feature(transaction, |fid, properties| {
         let attributes = attributes(properties);
-        let values = values(&columns, &attributes).chain([fid.into()]);
+        let values = values(&columns, &attributes).chain([SqlParameter::owned(fid)]);
         transaction
             .file
             .prepare_cached(&update)?

@@ -12,9 +12,12 @@ use geoclaim_common::{
     order::{FeatureHistory, event_hash},
     stream::LogPosition,
 };
-use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter, types::ToSqlOutput};
+use rusqlite::{OptionalExtension as _, Result, Row, params, params_from_iter};
 
-use super::connection::{LayerConnection, or_default, placeholders, readable};
+use super::{
+    connection::{LayerConnection, or_default, placeholders, readable},
+    parameter::SqlParameter,
+};
 use crate::{
     areas::{AreaSetDigest, bytes_of, digests_of},
     feature_index::note_sizes::NoteSizes,
@@ -224,22 +227,21 @@ fn last_values<'a>(
     last: &LastChange,
     dataset: Option<i64>,
     loaded_at: Option<i64>,
-) -> [ToSqlOutput<'a>; LAST_VALUES] {
-    let number = |number: Option<i64>| ToSqlOutput::Owned(number.into());
+) -> [SqlParameter<'a>; LAST_VALUES] {
     [
-        change.feature_id.as_str().into(),
-        change.event_id.as_str().into(),
-        number(last.history.versions.highest),
-        last.is_held.into(),
-        last.position.partition.into(),
-        last.position.offset.into(),
-        number(last.position.timestamp.map(Timestamp::as_millis)),
-        ToSqlOutput::Owned(last.near_areas.map(|digest| digest.to_string()).into()),
-        last.history.versions.is_of_last.into(),
-        number(dataset),
-        number(loaded_at),
-        ToSqlOutput::Owned(earlier_of(&last.history).map(<[u8]>::to_vec).into()),
-        consumer.into(),
+        SqlParameter::Text(&change.feature_id),
+        SqlParameter::Text(&change.event_id),
+        SqlParameter::owned(last.history.versions.highest),
+        SqlParameter::owned(last.is_held),
+        SqlParameter::owned(last.position.partition),
+        SqlParameter::owned(last.position.offset),
+        SqlParameter::owned(last.position.timestamp.map(Timestamp::as_millis)),
+        SqlParameter::owned(last.near_areas.map(|digest| digest.to_string())),
+        SqlParameter::owned(last.history.versions.is_of_last),
+        SqlParameter::owned(dataset),
+        SqlParameter::owned(loaded_at),
+        SqlParameter::owned(earlier_of(&last.history).map(<[u8]>::to_vec)),
+        SqlParameter::Text(consumer),
     ]
 }
 

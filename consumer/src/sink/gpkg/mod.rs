@@ -25,6 +25,7 @@ mod ledger;
 mod multi;
 mod owners;
 mod packed_tree;
+mod parameter;
 mod reading;
 mod replica;
 pub(crate) mod row;

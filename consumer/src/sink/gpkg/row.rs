@@ -4,12 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
-use rusqlite::{
-    Result, ffi,
-    types::{Null, ToSqlOutput},
-};
+use rusqlite::{Result, ffi};
 
-use super::{boxes::Edges, geometry::encode};
+use super::{boxes::Edges, geometry::encode, parameter::SqlParameter};
 use crate::sink::{Change, FeatureState, wkb::Wkb};
 
 /// Maximum length of a geometry blob, in bytes. A row of SQLite can have 1,000,000,000 bytes; the
@@ -100,21 +97,22 @@ impl<'a> LayerRow<'a> {
     }
 
     /// Returns the values of [`FIXED`].
-    pub(super) fn fixed(&self) -> [ToSqlOutput<'a>; FIXED.len()] {
+    pub(super) fn fixed(&self) -> [SqlParameter<'a>; FIXED.len()] {
         let Self { change, state, .. } = *self;
         let occurred_at = change
             .occurred_at
             .map(|moment| moment.to_rfc3339_with_millis());
         let digest = state.body.claim().map(|claim| claim.digest.to_string());
         [
-            change.feature_id.as_str().into(),
-            self.properties.map_or(Null.into(), Into::into),
-            areas_of(state).into(),
-            change.event_id.as_str().into(),
-            ToSqlOutput::Owned(self.version.into()),
-            ToSqlOutput::Owned(occurred_at.into()),
-            ToSqlOutput::Owned(digest.into()),
-            ToSqlOutput::Owned(state.clipped_to.map(|digest| digest.to_string()).into()),
+            SqlParameter::Text(&change.feature_id),
+            self.properties
+                .map_or(SqlParameter::NULL, SqlParameter::Text),
+            SqlParameter::owned(areas_of(state)),
+            SqlParameter::Text(&change.event_id),
+            SqlParameter::owned(self.version),
+            SqlParameter::owned(occurred_at),
+            SqlParameter::owned(digest),
+            SqlParameter::owned(state.clipped_to.map(|digest| digest.to_string())),
         ]
     }
 }

@@ -1,12 +1,9 @@
 //! Types and values of the attribute columns, and the stored properties that they come from.
 
 use geoclaim_common::values::PropertyValue;
-use rusqlite::{
-    Result,
-    types::{Null, ToSqlOutput},
-};
+use rusqlite::Result;
 
-use super::connection::LayerConnection;
+use super::{connection::LayerConnection, parameter::SqlParameter};
 use crate::sink::attributes::{Attribute, AttributeColumns, AttributeType, FeatureAttributes};
 
 /// Number of rows that are read at once.
@@ -28,7 +25,7 @@ pub(super) fn type_of(kind: AttributeType) -> &'static str {
 pub(super) fn values<'a>(
     columns: &AttributeColumns,
     attributes: &'a FeatureAttributes<'_>,
-) -> impl Iterator<Item = ToSqlOutput<'a>> {
+) -> impl Iterator<Item = SqlParameter<'a>> {
     columns
         .iter()
         .map(|(property, column)| value(attributes.get(property), column.kind))
@@ -37,18 +34,18 @@ pub(super) fn values<'a>(
 pub(super) fn value<'a>(
     attribute: Option<&'a Attribute<'_>>,
     kind: AttributeType,
-) -> ToSqlOutput<'a> {
+) -> SqlParameter<'a> {
     let Some(attribute) = attribute.filter(|attribute| attribute.fits(kind)) else {
-        return Null.into();
+        return SqlParameter::NULL;
     };
     let text = &*attribute.text;
     match kind {
-        AttributeType::Boolean => (text == "true").into(),
-        AttributeType::Integer => text.parse::<i64>().map_or(Null.into(), Into::into),
-        AttributeType::Real => text.parse::<f64>().map_or(Null.into(), Into::into),
-        AttributeType::Text | AttributeType::Date | AttributeType::Null => text.into(),
+        AttributeType::Boolean => SqlParameter::owned(text == "true"),
+        AttributeType::Integer => SqlParameter::owned(text.parse::<i64>().ok()),
+        AttributeType::Real => SqlParameter::owned(text.parse::<f64>().ok()),
+        AttributeType::Text | AttributeType::Date | AttributeType::Null => SqlParameter::Text(text),
         AttributeType::Instant | AttributeType::LocalTime => {
-            standard_form(text).map_or(Null.into(), Into::into)
+            SqlParameter::owned(standard_form(text))
         }
     }
 }

@@ -9,10 +9,7 @@ use geoclaim_consumer::database::gpkg::{
     connection::LayerConnection,
     index::{self, IndexCells},
 };
-use rusqlite::{
-    Connection, Statement,
-    types::{ToSqlOutput, ValueRef},
-};
+use rusqlite::{Connection, Statement, types::ValueRef};
 
 use super::rows::{RowFailure, after_commas, blob, sql_value, value_names};
 use crate::{TableChange, TableDifferences, TableLayout};
@@ -93,9 +90,7 @@ impl<'c> BlockInserter<'c> {
                     BlockValue::Text(range) => ValueRef::Text(&block.bytes[range.clone()]),
                     BlockValue::Blob(range) => ValueRef::Blob(&block.bytes[range.clone()]),
                 });
-                statement.execute(rusqlite::params_from_iter(
-                    values.map(ToSqlOutput::Borrowed),
-                ))?;
+                statement.execute(rusqlite::params_from_iter(values))?;
             }
         }
         Ok(())

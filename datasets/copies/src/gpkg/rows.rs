@@ -11,8 +11,7 @@ use geoclaim_consumer::{
 use geoclaim_geometry::wkb::{GpkgBlob, GpkgEnvelope, GpkgHeader};
 use geoclaim_table::TableShape;
 use rusqlite::{
-    CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params,
-    types::{ToSqlOutput, ValueRef},
+    CachedStatement, ErrorCode, OptionalExtension as _, Params, ffi, params, types::ValueRef,
 };
 
 use super::upkeep::IndexUpkeep;
@@ -235,7 +234,7 @@ impl<'a> BoundRow<'a> {
         let values = std::iter::once(key)
             .chain(self.geometry.as_ref().map(|blob| blob.as_deref().into()))
             .chain(self.values.iter().map(sql_value));
-        rusqlite::params_from_iter(values.map(ToSqlOutput::Borrowed))
+        rusqlite::params_from_iter(values)
     }
 
     /// Returns what must be written to give the table this row.
