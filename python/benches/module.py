@@ -1,7 +1,5 @@
 """Compares the Python module with the command and with geopandas: module.py [FEATURES [RUNS]]. `tests/bench python` runs it."""
 
-from __future__ import annotations
-
 import itertools
 import statistics
 import subprocess
@@ -40,7 +38,7 @@ def buildings(count: int) -> geopandas.GeoDataFrame:
 def medians(runs: int, *works: Callable[[], object]) -> list[float]:
     """Returns the median seconds of each piece of work, from alternating runs."""
     times: list[list[float]] = [[] for _ in works]
-    for _, (work, seconds) in itertools.product(range(runs), zip(works, times)):
+    for _, (work, seconds) in itertools.product(range(runs), zip(works, times, strict=True)):
         start = time.perf_counter()
         work()
         seconds.append(time.perf_counter() - start)

@@ -1,7 +1,5 @@
 """Compares the partitions of a release with one export: partitions.py [ROWS...]. `tests/bench partitions` runs it."""
 
-from __future__ import annotations
-
 import json
 import pickle
 import subprocess

@@ -7,8 +7,6 @@ A path is an array with a row for each position: turn, longitude, latitude, and 
 degrees for each turn makes the longitudes continuous. The turn is kept apart, so that no longitude loses a digit.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any
 
@@ -54,17 +52,17 @@ class AntimeridianCutter:
             path = self._path(source, transformed)
             return _lines_of(path) if path[:, 0].any() else transformed
         parts = list(transformed.geoms)
-        cut = list(map(self._cut, source.geoms, parts))
-        if all(new is old for new, old in zip(cut, parts)):
+        cut = list(map(self._cut, source.geoms, parts, strict=False))
+        if all(new is old for new, old in zip(cut, parts, strict=False)):
             return transformed
         return type(source)(cut if source.geom_type == "GeometryCollection" else list(shapely.get_parts(cut)))
 
     def _cut_polygon(self, source: Any, transformed: Any) -> Any:
         rings = shapely.get_rings(source)
-        paths = list(map(self._path, rings, shapely.get_rings(transformed)))
+        paths = list(map(self._path, rings, shapely.get_rings(transformed), strict=False))
         if not any(path[:, 0].any() for path in paths):
             return transformed
-        shell, *holes = (_region_of(self._closed(ring, path)) for ring, path in zip(rings, paths))
+        shell, *holes = (_region_of(self._closed(ring, path)) for ring, path in zip(rings, paths, strict=False))
         region = shell.difference(shapely.union_all(holes)) if holes else shell
         if region.is_empty:
             return transformed
@@ -167,7 +165,7 @@ def _lines_of(path: Any) -> Any:
     longitudes = _longitudes(path)
     turns = numpy.floor(((longitudes[:-1] + longitudes[1:]) / 2 + 180) / 360)
     starts = [0, *(numpy.flatnonzero(numpy.diff(turns)) + 1)]
-    lines = [_in_turn(path[start : end + 1], turns[start]) for start, end in zip(starts, [*starts[1:], len(turns)])]
+    lines = [_in_turn(path[start : end + 1], turns[start]) for start, end in zip(starts, [*starts[1:], len(turns)], strict=True)]
     return shapely.MultiLineString(lines) if len(lines) > 1 else shapely.LineString(lines[0])
 
 

@@ -4,8 +4,6 @@ An interval becomes text. An interleaved position `xym` becomes a struct, becaus
 Other streams are passed on untouched, and need no pyarrow.
 """
 
-from __future__ import annotations
-
 import ctypes
 from typing import Any
 
@@ -96,7 +94,9 @@ def stream_of(data: Any) -> object:
         raise InputError(f"cannot publish the table: {problem}; install it, or convert the column to text or WKB") from error
     reader = pyarrow.RecordBatchReader.from_stream(stream)
     schema = pyarrow.schema(map(_new_field, reader.schema), reader.schema.metadata)
-    batches = (pyarrow.record_batch(list(map(_new_array, batch.columns, schema.types)), schema=schema) for batch in reader)
+    batches = (
+        pyarrow.record_batch(list(map(_new_array, batch.columns, schema.types, strict=True)), schema=schema) for batch in reader
+    )
     return pyarrow.RecordBatchReader.from_batches(schema, batches)
 
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generator
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any
 
 from . import _jobs, _native
 from ._errors import IncompleteError
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import asyncio
 
 
-def _steps(job: _native.Job, changes: _native.Changes) -> Generator[Batch | None, int, None]:
+def _steps(job: _native.Job, changes: _native.Changes) -> Generator[Batch | None, int]:
     """Takes the milliseconds that each step may wait, and gives a batch or None. Its end stops the job."""
     with _jobs.Running(job, progress=False) as running:
         patience = yield None
@@ -34,7 +34,7 @@ def _steps(job: _native.Job, changes: _native.Changes) -> Generator[Batch | None
         raise IncompleteError(gap, Consumed._parse(report))
 
 
-class Changes(Generator[Batch, None, None]):
+class Changes(Generator[Batch]):
     """The batches of a group. Made by `Connection.changes`.
 
     It joins the group at its first step, and leaves it when it is closed or dropped. `with` and `async with` close it.
@@ -45,7 +45,7 @@ class Changes(Generator[Batch, None, None]):
         # `begin` must not refer to the iterator, which leaves its group when its last reference is dropped.
         jobs: list[_native.Job] = []
 
-        def begin() -> Generator[Batch | None, int, None]:
+        def begin() -> Generator[Batch | None, int]:
             job, changes = start()
             jobs.append(job)
             steps = _steps(job, changes)
@@ -55,8 +55,8 @@ class Changes(Generator[Batch, None, None]):
         self._group = group
         self._jobs = jobs
         self._begin = begin
-        self._beginning: asyncio.Future[Generator[Batch | None, int, None]] | None = None
-        self._steps: Generator[Batch | None, int, None] | None = None
+        self._beginning: asyncio.Future[Generator[Batch | None, int]] | None = None
+        self._steps: Generator[Batch | None, int] | None = None
         self._is_closed = False
 
     def __repr__(self) -> str:

@@ -1,7 +1,5 @@
 """Converts columns of pandas to Arrow, so that no value takes the type of another."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import numbers
@@ -24,7 +22,7 @@ def column_of(name: object, values: Any) -> tuple[Any, dict[str, str] | None]:
     if not is_mixed(values):
         try:
             return pyarrow.array(_with_texts(values), from_pandas=True), None
-        except (pyarrow.ArrowException, OverflowError, TypeError, ValueError):
+        except pyarrow.ArrowException, OverflowError, TypeError, ValueError:
             pass
     return pyarrow.array(json_texts(name, values), pyarrow.large_string()), JSON_FIELD
 

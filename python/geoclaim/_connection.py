@@ -7,7 +7,7 @@ import numbers
 import os
 import threading
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Literal
 
 from . import _display, _jobs, _native
 from ._changes import Changes
@@ -26,12 +26,11 @@ from ._reports import Consumed, Published, Pulled, Pushed, R, ReadReport, Verifi
 if TYPE_CHECKING:
     import geopandas
 
-T = TypeVar("T")
 
 # The column or the columns with the ids.
-Key = Union[str, list[str], tuple[str, ...]]
+Key = str | list[str] | tuple[str, ...]
 # Names of columns; for several tables, the names for each table.
-Columns = Union[Iterable[str], Mapping[str, Iterable[str]]]
+Columns = Iterable[str] | Mapping[str, Iterable[str]]
 # Source of the ids that is no column.
 IdRule = Literal["member", "index", "content"]
 # Default maximum size of a cache of bodies.
@@ -97,7 +96,7 @@ def connect(
     return Connection(arguments, progress=_jobs.shows_progress() if progress is None else progress)
 
 
-def _complete(result: T, gap: str | None) -> T:
+def _complete[T](result: T, gap: str | None) -> T:
     if gap is not None:
         raise IncompleteError(gap, result)
     return result

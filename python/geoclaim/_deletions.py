@@ -1,18 +1,17 @@
 """Brings the ids to delete, and the other arguments of a push of changes, into the forms of the native library."""
 
-from __future__ import annotations
-
 import json
 import numbers
 import os
-from typing import Any, Iterable, Mapping, Union
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from ._arrow import stream_of
 from ._errors import ConfigurationError, InputError
 from ._inputs import ArrowData, FilePath, path_of, refuse_dask
 from ._json import is_of
 
-Deleted = Union[FilePath, ArrowData, int, Iterable[Union[FilePath, int]]]
+Deleted = FilePath | ArrowData | int | Iterable[FilePath | int]
 
 
 def id_of(row: int, value: object) -> str | float:

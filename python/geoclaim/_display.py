@@ -1,7 +1,5 @@
 """Texts and tables that show objects in a console or a notebook. They need no optional package."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Exceptions. The native library raises them by these names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,21 +1,19 @@
 """The id, the version and the time of an event."""
 
-from __future__ import annotations
-
 import datetime
 import numbers
 import uuid
-from typing import NamedTuple, Optional, Tuple, Union
+from typing import NamedTuple
 
 from ._errors import ConfigurationError
 
-_EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+_EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
-EventId = Union[str, int, uuid.UUID]
+EventId = str | int | uuid.UUID
 # A version or a time: a number, a text, or a time with its zone.
-EventValue = Union[int, float, str, datetime.datetime]
+EventValue = int | float | str | datetime.datetime
 # Feature id, event id, version, and time in milliseconds.
-EventRow = Tuple[str, str, Optional[int], Optional[int]]
+EventRow = tuple[str, str, int | None, int | None]
 
 
 class Event(NamedTuple):

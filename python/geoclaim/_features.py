@@ -104,7 +104,7 @@ class Rows:
         ids = table.column_names[0]
         geometry = table.column_names[-1] if self._table.has_geometry() else None
         columns = {}
-        for field, column in zip(table.schema, table.columns):
+        for field, column in zip(table.schema, table.columns, strict=True):
             if field.name == geometry:
                 wkb = column.cast(pyarrow.binary()).to_numpy(zero_copy_only=False)
                 columns[field.name] = geopandas.GeoSeries.from_wkb(wkb, crs=self._table.crs(), on_invalid="warn")

@@ -7,8 +7,8 @@ import copy
 import os
 import threading
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Mapping, Union
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
 from . import _jobs, _native
 from ._deletions import id_of
@@ -22,7 +22,7 @@ from ._reports import Published
 if TYPE_CHECKING:
     import asyncio
 
-Feature = Union[Mapping[str, Any], GeoObject]
+Feature = Mapping[str, Any] | GeoObject
 
 # Pause of a waiting caller. In it, signals, other threads and other tasks get their turn.
 PAUSE_SECONDS = 0.005

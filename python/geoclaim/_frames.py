@@ -1,7 +1,5 @@
 """Converts the frames of geopandas and pandas to Arrow, and finds their ids."""
 
-from __future__ import annotations
-
 import json
 import numbers
 from typing import Any
@@ -30,7 +28,7 @@ def _default_id(frame: Any) -> str | None:
 
 
 def _has_ids(values: Any, ids: Any) -> bool:
-    pairs = zip(values, ids)
+    pairs = zip(values, ids, strict=False)
     return len(ids) > 0 and all(isinstance(value, (str, numbers.Integral)) and str(value) == text for value, text in pairs)
 
 

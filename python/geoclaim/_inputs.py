@@ -1,9 +1,8 @@
 """Brings data and areas into the forms that the native library takes: paths, GeoJSON text and Arrow streams."""
 
-from __future__ import annotations
-
 import os
-from typing import Any, Iterable, Mapping, Protocol, Union
+from collections.abc import Iterable, Mapping
+from typing import Any, Protocol
 
 from ._arrow import stream_of
 from ._errors import ConfigurationError, InputError
@@ -29,9 +28,9 @@ class GeoObject(Protocol):
     def __geo_interface__(self) -> Any: ...
 
 
-FilePath = Union[str, "os.PathLike[str]"]
-Area = Union[Iterable[float], FilePath, GeoObject, Mapping[str, Any]]
-Data = Union[FilePath, ArrowData, GeoObject, Mapping[str, Any], Iterable[Union[FilePath, GeoObject, Mapping[str, Any]]]]
+FilePath = str | os.PathLike[str]
+Area = Iterable[float] | FilePath | GeoObject | Mapping[str, Any]
+Data = FilePath | ArrowData | GeoObject | Mapping[str, Any] | Iterable[FilePath | GeoObject | Mapping[str, Any]]
 
 
 def path_of(path: FilePath) -> str:

@@ -1,7 +1,5 @@
 """Waits for native jobs in short steps, so that signals, the log and the progress get their turn."""
 
-from __future__ import annotations
-
 import atexit
 import logging
 import os

@@ -1,14 +1,13 @@
 """Writes values of Python, NumPy and pandas as JSON."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import decimal
 import json
 import sys
 import uuid
-from typing import Any, Mapping
+from collections.abc import Mapping
+from typing import Any
 
 from ._jobs import logger
 

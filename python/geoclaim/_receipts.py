@@ -4,19 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Generator
+from typing import TYPE_CHECKING, Any
 
 from ._jobs import logger
 
 if TYPE_CHECKING:
     import asyncio
-
-    _Future = Future[None]
-else:
-    # It takes no type argument before Python 3.9.
-    _Future = Future
 
 
 class Failures:
@@ -36,7 +31,7 @@ class Failures:
             self.unchecked += 1
 
 
-class Receipt(_Future):
+class Receipt(Future[None]):
     """Tells when an event is durable: call `result()`, or await it. Both raise the error of an event that has failed.
 
     It is a `concurrent.futures.Future`. A timeout or a cancelled wait does not cancel the event.
@@ -81,7 +76,7 @@ class Receipt(_Future):
         """Removes a callback of `asyncio.wait`, and returns the number of removed ones. Other callbacks stay."""
         return 0 if self._waits.pop(fn, None) is None else 1
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         import asyncio
 
         return asyncio.wrap_future(self).__await__()

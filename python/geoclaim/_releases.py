@@ -1,19 +1,16 @@
 """Arguments that name releases."""
 
-from __future__ import annotations
-
 import datetime
 import numbers
-from typing import Union
 
 from ._errors import ConfigurationError
 from ._inputs import FilePath, path_of
 
 # A number, "latest", or a date or a time: as an object, or as text.
-Release = Union[int, str, datetime.date]
+Release = int | str | datetime.date
 
 # A date or a time: as an object, or as text.
-Date = Union[str, datetime.date]
+Date = str | datetime.date
 
 
 def text_of(release: Release) -> str:

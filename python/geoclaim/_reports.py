@@ -1,7 +1,5 @@
 """Results of the calls. They have the fields of the command's `--report json`."""
 
-from __future__ import annotations
-
 import json
 from typing import TypeVar
 

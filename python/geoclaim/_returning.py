@@ -3,8 +3,6 @@
 pandas has no structs or maps, so the frame remembers the Arrow schema in its `attrs`.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import decimal
@@ -62,7 +60,7 @@ class FrameOrigin:
                 return pyarrow.array(values, from_pandas=True).cast(field.type), field.metadata
             plain = [None if _is_nan(value) else _fitted(value, field.type) for value in values]
             return pyarrow.array(plain, _storage_of(field.type)).cast(field.type), field.metadata
-        except (pyarrow.ArrowException, OverflowError, TypeError, ValueError):
+        except pyarrow.ArrowException, OverflowError, TypeError, ValueError:
             return column_of(name, values)
 
 

@@ -1,7 +1,5 @@
 """Transforms the geometries of geopandas to WGS 84, with the care that the library takes for files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ._jobs import logger

@@ -1,7 +1,5 @@
 """Fixtures. `tests/run python::` installs the wheel, starts Kafka, S3 and PostGIS, and runs these tests."""
 
-from __future__ import annotations
-
 import os
 import uuid
 from pathlib import Path

@@ -1,7 +1,5 @@
 """With a cache, an edit of a large feature costs only its patch."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

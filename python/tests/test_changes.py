@@ -1,7 +1,5 @@
 """`push` with `changes=True`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import geopandas

@@ -1,7 +1,5 @@
 """Runs the code of docs/datasets/changes-and-clusters.md: the recipe with DuckDB, and the job on a cluster of Dask."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
@@ -101,7 +99,7 @@ def deliver(roads: dict[int, dict[str, Any]], folder: str, *, width: Any = None,
     column = {"encoding": "WKB", "geometry_types": [], "crs": pyproj.CRS(crs).to_json_dict()}
     geo = {"version": "1.1.0", "primary_column": "geometry", "columns": {"geometry": column}}
     types = [pa.int64(), pa.large_string(), width or pa.float64(), pa.timestamp("ns"), pa.list_(pa.float64()), pa.binary()]
-    schema = pa.schema(zip(road(0), types), {"geo": json.dumps(geo)})
+    schema = pa.schema(zip(road(0), types, strict=False), {"geo": json.dumps(geo)})
     Path(folder).mkdir()
     for at in range(4):
         rows = [row for number, row in roads.items() if number % 3 == at]

@@ -1,7 +1,5 @@
 """A dataset with several tables, of which one has no geometry."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

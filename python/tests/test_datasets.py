@@ -48,7 +48,7 @@ def test_a_bad_night_is_seen_and_undone(dataset: geoclaim.Connection, parcels: G
     planned = dataset.preview(bad_night(parcels), id="parcel_id")
     dataset.push(bad_night(parcels), id="parcel_id")
     for changes in [planned, dataset.diff()]:
-        rows = list(zip(changes.index, changes.change, changes.side, changes.owner))
+        rows = list(zip(changes.index, changes.change, changes.side, changes.owner, strict=True))
         assert rows == [("3", "deleted", "old", "owner 3"), ("5", "changed", "old", "owner 5"), ("5", "changed", "new", "nobody")]
         assert changes.attrs["columns"] == {"owner": 1}
         assert changes.attrs["changes"][1]["values"] == [{"column": "owner", "old": "owner 5", "new": "nobody"}]

@@ -1,7 +1,5 @@
 """The examples of the README and of docs/reference/python.md, locally and on Kafka with S3."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

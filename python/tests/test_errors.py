@@ -1,7 +1,5 @@
 """Bad input raises a typed exception, and deletes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import pickle

@@ -1,7 +1,5 @@
 """A feed publishes events one by one, and says what has become of each."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import json

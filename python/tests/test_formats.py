@@ -98,7 +98,7 @@ def test_another_format_changes_nothing_and_the_smallest_step_changes_one_featur
     assert changes(names[0], frame) == (ROWS, 0, 0)
     for name in names[1:]:
         assert changes(name, frame) == (0, 0, 0), name
-    for name, (column, step) in zip(names, STEPS.items()):
+    for name, (column, step) in zip(names, STEPS.items(), strict=False):
         frame.at[0, column] = step(frame.at[0, column])
         assert changes(name, frame) == (0, 1, 0), (name, column)
 

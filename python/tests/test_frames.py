@@ -1,7 +1,5 @@
 """Frames, dicts and Arrow streams arrive as the same data in a file would."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import json
@@ -137,7 +135,7 @@ def test_the_distance_of_an_area_has_any_case(topic: geoclaim.Connection, name: 
 
 MIXED = {
     "date and time": ([DAY, NOON, pandas.NaT], ["2024-01-01", "2024-01-01T12:30:00", None]),
-    "zones": ([NOON, NOON.replace(tzinfo=datetime.timezone.utc)], ["2024-01-01T12:30:00", "2024-01-01T12:30:00+00:00"]),
+    "zones": ([NOON, NOON.replace(tzinfo=datetime.UTC)], ["2024-01-01T12:30:00", "2024-01-01T12:30:00+00:00"]),
     "time and number": ([NOON, 5], ["2024-01-01T12:30:00", 5]),
     "nanoseconds": ([pandas.Timestamp(NOON) + pandas.Timedelta(1, "ns")], ["2024-01-01T12:30:00.000000001"]),
     "text and bytes": (["Bern", b"Chur"], ["Bern", "Q2h1cg=="]),
@@ -162,7 +160,9 @@ def test_each_value_of_a_mixed_column_stays_as_it_is(name: str) -> None:
 def test_mixed_ids_and_categories_arrive_as_in_geojson() -> None:
     frame = frame_of([ZURICH] * 2, id=[1, "a"], kind=pandas.Categorical([1, "a"]))
     expected = [feature["properties"] for feature in json.loads(frame.to_json())["features"]]
-    assert [(feature["id"], feature["properties"]) for feature in published(frame)] == list(zip(["1", "a"], expected))
+    assert [(feature["id"], feature["properties"]) for feature in published(frame)] == list(
+        zip(["1", "a"], expected, strict=False)
+    )
 
 
 @pytest.mark.parametrize("value", [object(), 2**64, "\ud800", 1j], ids=range(4))

@@ -1,7 +1,5 @@
 """`changes` and `consume` with `from_state=True`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

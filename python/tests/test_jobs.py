@@ -1,7 +1,5 @@
 """Changes, copies, signals and threads."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """A source gives its events their ids, versions and times."""
 
-from __future__ import annotations
-
 import datetime
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Other users of the same files in the process, and forked workers."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """Texts, notebook tables and pickles of the objects, and `async for`."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from xml.etree import ElementTree
@@ -31,7 +29,7 @@ def test_features_show_their_first_rows(topic: geoclaim.Connection, parcels: geo
     features = topic.read()
     names, *rows = cells(features)
     assert len(rows) == 10
-    assert dict(zip(names, rows[0])) == {"feature_id": "0", "parcel_id": "0", "owner": "<b>&", "geometry": "Polygon"}
+    assert dict(zip(names, rows[0], strict=True)) == {"feature_id": "0", "parcel_id": "0", "owner": "<b>&", "geometry": "Polygon"}
     assert all(word in repr(features) for word in ("12 features", "owner"))
     assert cells(topic.read((50, 0, 51, 1))) == [["feature_id", "geometry"]]
     with topic.changes((0, 45, 1, 47), group="a") as batches:

@@ -1,7 +1,5 @@
 """The wheel and the archive that `packaging/build` has put into TEST_PACKAGES."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

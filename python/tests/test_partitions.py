@@ -1,7 +1,5 @@
 """The partitions of a release have each of its rows once, with one schema."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

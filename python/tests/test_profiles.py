@@ -1,7 +1,5 @@
 """AWS profiles with services and roles. The store is real; a local server stands in for STS."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

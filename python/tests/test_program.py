@@ -1,7 +1,5 @@
 """The command of the wheel, as people use it on any system. These tests also run on Windows and macOS."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`publish` stores patches if it is asked to."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import geopandas

@@ -1,7 +1,5 @@
 """What `push` knows and says about a frame."""
 
-from __future__ import annotations
-
 import geopandas
 import pyarrow.parquet
 import pyogrio

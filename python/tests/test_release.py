@@ -1,7 +1,5 @@
 """The module keeps the signatures of its releases, and continues what they wrote. See tests/compatibility/README.md."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -60,6 +58,6 @@ def test_arrow_data_gives_the_envelopes_of_the_release() -> None:
     found = envelopes(subprocess.check_output(command, env={**os.environ, "GEOCLAIM_LOCAL": "data"}))
     released = envelopes((PINNED / "readers/arrow.publish.jsonl").read_bytes())
     assert len(found) == len(released) > 0
-    for new, old in zip(found, released):
+    for new, old in zip(found, released, strict=False):
         del old["event_id"], old["occurred_at"]
         assert {name: new.get(name) for name in old} == old

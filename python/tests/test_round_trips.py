@@ -1,7 +1,5 @@
 """What `read` returns can be pushed back unchanged, and `push` takes all that the command takes."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import math

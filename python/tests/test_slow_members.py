@@ -1,7 +1,5 @@
 """Members of one group write into one table, and one of them is slow with a batch."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A frame keeps its reference system, and areas are compared in it."""
 
-from __future__ import annotations
-
 import geopandas
 import pytest
 import shapely

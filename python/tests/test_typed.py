@@ -1,7 +1,5 @@
 """`read` gives the Arrow types and values that `push` has got."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, date, datetime, time
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """What is published comes back equal."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

@@ -1,7 +1,5 @@
 """`push` takes the dates of an archive, and `log` lists the versions of a feature."""
 
-from __future__ import annotations
-
 import datetime
 
 import geopandas

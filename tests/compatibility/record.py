@@ -11,8 +11,6 @@ record.py arrow FILE               publishes a GeoParquet file as an Arrow table
 record.py signatures               prints the public names of the module
 """
 
-from __future__ import annotations
-
 import base64
 import inspect
 import json

@@ -4,8 +4,6 @@ parcels-1.parquet to parcels-4.parquet    four states of a table with typed colu
 types*                                    for each reader, a table with all its types of columns and geometries
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import math

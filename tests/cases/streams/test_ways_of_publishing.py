@@ -64,7 +64,9 @@ def file_of(table):
         pq.write_table(pa.table({"id": list(rows), "geom": shapely.to_wkb(shapes)}, metadata=metadata), "globe.parquet")
         return Path("globe.parquet")
     path = Path(f"{table}.geojson")
-    path.write_text(json.dumps({"type": "FeatureCollection", "features": list(map(feature, rows, shapes))} | crs(srid)))
+    path.write_text(
+        json.dumps({"type": "FeatureCollection", "features": list(map(feature, rows, shapes, strict=False))} | crs(srid))
+    )
     return path
 
 

@@ -7,12 +7,11 @@ import re
 import struct
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 Members = dict[str, Any]
 # West, south, east and north.
 Box = list[float]
-T = TypeVar("T")
 
 WGS_84 = "EPSG:4326"
 FEATURE_ID_BYTES = 512
@@ -139,7 +138,7 @@ def from_cloud_event(attributes: Members) -> Members:
     return members
 
 
-def optional(members: Members, name: str, kind: type[T]) -> T | None:
+def optional[T](members: Members, name: str, kind: type[T]) -> T | None:
     member = members.get(name)
     if member is not None and type(member) is not kind:
         raise ValueError(f"{name} must have the type {kind.__name__}")

@@ -48,6 +48,6 @@ def apply(store: str, claim: Claim, patch: Patch, base: bytes) -> bytes | None:
             return None
         with stored:
             body = bytes(decompressor.stream_reader(stored.read(patch.bytes)).read(claim.bytes + 1))
-    except (OSError, zstandard.ZstdError):
+    except OSError, zstandard.ZstdError:
         return None
     return body if len(body) == claim.bytes and hashlib.sha256(body).hexdigest() == claim.sha256 else None
