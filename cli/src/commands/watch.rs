@@ -338,7 +338,7 @@ fn only_group(place: &TopicPlace, topic: &str) -> Option<String> {
 /// Reloads the areas when their file changes.
 async fn reload_areas(map: &LiveMap, aoi: Option<&str>, first: AreaSet) -> Infallible {
     let Some(file) = aoi.filter(|aoi| areas_file(aoi).is_some()) else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     let areas = Arc::new(LiveAreas::new(first));
     geoclaim::reload_areas(file.as_ref(), areas, |reload| {

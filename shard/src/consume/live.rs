@@ -86,7 +86,7 @@ impl LiveSelection {
     /// Keeps the selection up to date.
     pub(super) async fn follow(&self, notices: &NoticeList) -> Infallible {
         let Some(guard) = &self.guard else {
-            return pending().await;
+            pending().await
         };
         tokio::select! {
             biased;
@@ -97,7 +97,7 @@ impl LiveSelection {
 
     async fn follow_file(&self, notices: &NoticeList) -> Infallible {
         let Some((file, area_filter)) = &self.file else {
-            return pending().await;
+            pending().await
         };
 
         let file_areas = Arc::new(LiveAreas::sharing(self.handle.areas()));

@@ -21,7 +21,7 @@
       <!-- large-message-serde does not load without it. -->
       <groupId>com.google.auth</groupId>
       <artifactId>google-auth-library-oauth2-http</artifactId>
-      <version>1.42.1</version>
+      <version>1.61.0</version>
     </dependency>
     <dependency>
       <groupId>software.amazon.payloadoffloading</groupId>
@@ -35,7 +35,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
-      <version>4.1.0</version>
+      <version>4.4.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -41,7 +41,7 @@ pub(super) async fn print_regularly(
     status: &ConsumeStatus,
 ) -> Infallible {
     if period.is_zero() || output::quiet::is_on() {
-        return std::future::pending().await;
+        std::future::pending().await
     }
 
     let mut before = status.now().report;
