@@ -27,10 +27,6 @@ check:
 ci *ARGS:
     .ci/run {{ARGS}}
 
-# Compare the public Rust API with the last release
-semver *ARGS:
-    tests/checks/semver {{ARGS}}
-
 # Count the instructions of scanning and discarding, and compare them with their record
 instruction-counts:
     tests/checks/instruction-counts

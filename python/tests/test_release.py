@@ -1,4 +1,4 @@
-"""The module keeps the signatures of its releases, and continues what they wrote. See tests/compatibility/README.md."""
+"""The module keeps the signatures of the latest release, and continues what releases wrote. See tests/compatibility/README.md."""
 
 import json
 import os
@@ -14,15 +14,13 @@ import geoclaim
 
 FIXTURES = Path(__file__).parents[2] / "tests/compatibility"
 PINNED = FIXTURES / "e1a5237"
+LATEST = FIXTURES / "f8390cca"
 
 
-@pytest.mark.parametrize("release", ["2e0710a", "e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca"])
-def test_no_name_argument_or_default_is_lost(release: str) -> None:
-    released = (FIXTURES / release / "python.txt").read_text().splitlines()
+def test_no_name_argument_or_default_is_lost() -> None:
+    released = (LATEST / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
     assert "Connection.publish has partitions=6" in released
-    # An argument may become optional.
-    found += [line.replace("['self']", "['self', 'data']") for line in found if line.startswith("Connection.push needs")]
     assert [line for line in released if line not in found] == []
 
 

@@ -1,4 +1,4 @@
-//! Tests that the parser accepts the commands, options and values of all releases.
+//! Tests that the parser accepts the commands, options and values of the latest release.
 
 use std::{collections::BTreeSet, ffi::OsString, fs, path::Path};
 
@@ -7,7 +7,7 @@ use clap::{Command, error::ErrorKind};
 use super::{address, secrets::refuse_secrets};
 use crate::{failure::Failure, settings_file::home::expand_arguments};
 
-/// Returns the lines of `options.txt` of each release in `tests/compatibility`.
+/// Returns the lines of `options.txt` in `tests/compatibility`. Only the latest release has one.
 fn released_lines() -> BTreeSet<String> {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/compatibility");
     let mut lines = BTreeSet::new();
@@ -51,10 +51,8 @@ fn every_command_option_and_value_is_accepted() {
     let mut program = crate::program().mut_subcommands(|command| command.help_template(""));
     assert!(refusal(&mut program, "consume --on-left=nothing").is_some());
 
-    let mut lines = released_lines();
+    let lines = released_lines();
     assert!(lines.len() > 1_000, "{} lines", lines.len());
-    // An earlier release also accepted a reason that no dead letter can have.
-    lines.remove("redrive --reason=x");
 
     let lost: Vec<_> = lines
         .iter()

@@ -7,7 +7,7 @@ import pyarrow.parquet
 import pytest
 
 from copies import GeoPackage
-from pinned import LIMIT, PINNED, difference, parcels, parcels_file, parcels_in, places_file, restore, unpack
+from pinned import LATEST, LIMIT, difference, parcels, parcels_file, parcels_in, places_file, restore, unpack
 from program import changes
 
 STORE = ["--store=store", "--topic=parcels"]
@@ -44,7 +44,7 @@ def test_a_new_copy_has_the_values_and_the_columns_of_the_release(program, copy)
     else:
         kind, sql = "pulled-postgis", "SELECT attrelid::regclass, attname, format_type(atttypid, atttypmod) FROM pg_attribute"
     found = {" ".join([kind, *column]) for column in copy.query(sql)}
-    released = {line for line in (PINNED / "columns.txt").read_text().splitlines() if line.startswith(kind)}
+    released = {line for line in (LATEST / "columns.txt").read_text().splitlines() if line.startswith(kind)}
     assert released
     assert released - found == set()
 

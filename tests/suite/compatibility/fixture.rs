@@ -14,20 +14,8 @@ use crate::support::files_below;
 /// Commit of the latest release.
 pub const LATEST_RELEASE: &str = "f8390cca";
 
-/// Commit of the first release with the HTTP sink.
-pub const HTTP_SINK_RELEASE: &str = "12df0999";
-
-/// Commit of the first release whose handlers label their offsets.
-pub const LABELLING_RELEASE: &str = "0bf15354";
-
-/// Commit of the first release with handlers. The tests in `tests/cases/streams` continue its groups.
-pub const HANDLER_RELEASE: &str = "5358a95";
-
 /// Commit of the first release with format 2. The tests in `tests/cases/datasets` continue its datasets.
 pub const FORMAT_2_RELEASE: &str = "623e24a";
-
-/// Commit of the first release with datasets. The tests in `tests/cases/datasets` continue its data.
-pub const FORMAT_1_RELEASE: &str = "e1a5237";
 
 /// Commit of the first release whose topics have a state.
 pub const RELEASE: &str = "2e0710a";

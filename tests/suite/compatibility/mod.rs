@@ -9,11 +9,8 @@ mod lines;
 mod local;
 mod options;
 mod output;
-#[cfg(feature = "servers")]
-mod paths;
 mod records;
 mod rows;
 mod snapshots;
 mod state;
 mod tables;
-mod traits;

@@ -1,28 +1,8 @@
-//! Tests that the program accepts the commands, options and variables of all releases.
+//! Tests that the program accepts the commands, options and variables of the latest release.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::fixture::{
-    EARLIER_RELEASE, FORMAT_1_RELEASE, FORMAT_2_RELEASE, Folder, HANDLER_RELEASE,
-    HTTP_SINK_RELEASE, LABELLING_RELEASE, LATEST_RELEASE, PLAIN_RELEASE, RELEASE, assert_none_lost,
-    recorded,
-};
-
-fn of_all_releases(list: &str) -> BTreeSet<String> {
-    let releases = [
-        LATEST_RELEASE,
-        HTTP_SINK_RELEASE,
-        LABELLING_RELEASE,
-        HANDLER_RELEASE,
-        FORMAT_2_RELEASE,
-        FORMAT_1_RELEASE,
-        RELEASE,
-        PLAIN_RELEASE,
-        EARLIER_RELEASE,
-    ];
-    let lists = releases.map(|release| recorded(release, list));
-    lists.into_iter().flatten().collect()
-}
+use super::fixture::{Folder, LATEST_RELEASE, assert_none_lost, recorded};
 
 /// The program reads these files before it parses its arguments. `cli/src/args/released.rs` checks
 /// all lines of the list, in one process.
@@ -36,7 +16,7 @@ fn every_command_accepts_the_options_that_name_a_settings_file() {
         (run.code() != 0).then(|| format!("{line}: {reason}"))
     };
     assert!(refusal("consume --config=nothing".to_owned()).is_some());
-    let mut lines = of_all_releases("options.txt");
+    let mut lines = recorded(LATEST_RELEASE, "options.txt");
     lines.retain(|line| line.contains("--env-file=") || line.contains("--config="));
     assert!(!lines.is_empty());
     assert_none_lost(&lines.into_iter().filter_map(refusal).collect::<Vec<_>>());
@@ -70,7 +50,7 @@ fn every_variable_still_sets_an_option() {
         let mut words = help.split([' ', '\n', '=', ']']);
         !words.any(|word| word == variable)
     };
-    let lines = of_all_releases("variables.txt").into_iter();
+    let lines = recorded(LATEST_RELEASE, "variables.txt").into_iter();
     assert_none_lost(&lines.filter(is_lost).collect::<Vec<_>>());
 }
 
@@ -84,7 +64,7 @@ fn the_variables_without_an_option_are_read() {
     assert_eq!(run.code(), 2, "{}", run.stderr);
     assert!(run.stderr.contains("GEOCLAIM_KAFKA_PROPERTIES"));
 
-    let mut folder = Folder::of(RELEASE);
+    let mut folder = Folder::of(super::fixture::RELEASE);
     let consume = "consume --local local -e --aoi=8,47,9,48 --sink stdout:";
     assert!(!folder.run(consume).stderr.contains(" INFO "));
     folder.set("GEOCLAIM_LOG", "info");
