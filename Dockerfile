@@ -1,4 +1,4 @@
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # librdkafka, SQLite and zstd are built from source. OpenSSL is that of Debian.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends cmake g++ libssl-dev make pkg-config python3 \

@@ -41,7 +41,7 @@ jobs:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.12" }
+        with: { python-version: "3.15" }
       - run: .ci/prepare
       - run: python3 packaging/build
       - run: python3 packaging/try

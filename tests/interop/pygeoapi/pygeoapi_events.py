@@ -4,7 +4,7 @@
 
 FILE has a GeoJSON feature with an id. TOPIC starts with "collections-"; the rest is the name of the
 collection, whose features pygeoapi keeps in the file DATA. Each METHOD is POST, PUT or DELETE. Needs
-Python 3.12, pygeoapi 0.24.0 and kafka-python 3.0.12.
+pygeoapi and kafka-python.
 """
 
 import json, os, sys

@@ -64,10 +64,14 @@ pub fn interop_jars(name: &str) -> Result<PathBuf, Unavailable> {
     installed(dir().join(name), name)
 }
 
-/// Returns the Python with pygeoapi, or `None` if this machine has no Python that is new enough.
-pub fn pygeoapi() -> Option<PathBuf> {
-    let python = dir().join("pygeoapi/bin/python");
-    Some(python).filter(|python| dir().join("pygeoapi/.complete").exists() && python.exists())
+/// Returns the Python with pygeoapi.
+///
+/// # Errors
+///
+/// If `tests/setup` has not installed it.
+pub fn pygeoapi() -> Result<PathBuf, Unavailable> {
+    let marker = installed(dir().join("pygeoapi/.complete"), "pygeoapi")?;
+    Ok(marker.with_file_name("bin").join("python"))
 }
 
 /// Returns the `java` program in `$JAVA_HOME`, else the one on the search path.
@@ -84,9 +88,7 @@ pub fn java() -> Result<PathBuf, Unavailable> {
     env::split_paths(&search)
         .map(|folder| folder.join("java"))
         .find(|java| java.is_file())
-        .ok_or_else(|| {
-            Unavailable("java not found; apt-get install openjdk-17-jre-headless".into())
-        })
+        .ok_or_else(|| Unavailable("java not found; install Java 25 or newer".into()))
 }
 
 /// As [`java`], for programs that run from their sources.
@@ -100,7 +102,7 @@ pub fn java_with_compiler() -> Result<PathBuf, Unavailable> {
         return Ok(java);
     }
     Err(Unavailable(
-        "javac not found; apt-get install openjdk-17-jdk-headless".into(),
+        "javac not found; install a JDK of Java 25 or newer".into(),
     ))
 }
 

@@ -10,14 +10,12 @@ use geoclaim_tests::{
 
 use crate::publish::republish::Republish;
 
-/// Events of a run with pygeoapi 0.24.0: a feature is created, replaced, and deleted.
-const RECORDED: &str = "tests/interop/pygeoapi/events.txt";
-
 #[tokio::test]
 async fn features_of_pygeoapi_arrive_in_postgis() {
-    let (Some(mut topic), Some(postgres)) = (
+    let (Some(mut topic), Some(postgres), Some(python)) = (
         Republish::new("pygeoapi", 1),
         require("postgres", Postgres::shared()),
+        require("pygeoapi", cache::pygeoapi()),
     ) else {
         return;
     };
@@ -27,34 +25,17 @@ async fn features_of_pygeoapi_arrive_in_postgis() {
     let database = postgres.create_database().unwrap();
     let feature = folder.path().join("feature.geojson");
     fs::write(&feature, point("lake-7", 1.0, 1.0)).unwrap();
-    let recorded = fs::read_to_string(workspace().join(RECORDED)).unwrap();
-    let recorded: Vec<&str> = recorded.lines().collect();
     let url = postgres.url(&database);
-    for (methods, events, expected) in [
-        (&["POST", "PUT"][..], &recorded[..2], "lake-7"),
-        (&["DELETE"], &recorded[2..], ""),
-    ] {
-        match cache::pygeoapi() {
-            Some(python) => {
-                let output = Command::new(python)
-                    .arg(workspace().join("tests/interop/pygeoapi/pygeoapi_events.py"))
-                    .args([topic.real.kafka.bootstrap(), &topic.input])
-                    .args([&feature, &folder.path().join("data.json")])
-                    .args(methods)
-                    .output()
-                    .unwrap();
-                let errors = String::from_utf8_lossy(&output.stderr);
-                assert!(output.status.success(), "{errors}");
-            }
-            // pygeoapi needs a newer Python than some machines have.
-            None => {
-                println!("pygeoapi is not installed; using recorded events");
-                let events = events
-                    .iter()
-                    .map(|event| (String::new(), Some((*event).to_owned())));
-                topic.write(events).await;
-            }
-        }
+    for (methods, expected) in [(&["POST", "PUT"][..], "lake-7"), (&["DELETE"], "")] {
+        let output = Command::new(&python)
+            .arg(workspace().join("tests/interop/pygeoapi/pygeoapi_events.py"))
+            .args([topic.real.kafka.bootstrap(), &topic.input])
+            .args([&feature, &folder.path().join("data.json")])
+            .args(methods)
+            .output()
+            .unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
         let run = topic.run(&[]);
         assert_eq!(run.code(), 0, "{}", run.stderr);
         assert_eq!(run.report()["published"], methods.len());
