@@ -4,6 +4,7 @@
 /// default `aws-lc-rs`.
 ///
 /// Does nothing if the program has already installed a provider of its own, which is then used.
+#[expect(deprecated, reason = "ring has no post-quantum algorithms")]
 pub fn install_provider() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use rustls::{
     CertificateError, Error, OtherError, RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
-    crypto::WebPkiSupportedAlgorithms,
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime},
 };
 
@@ -52,7 +52,7 @@ impl TrustedAuthorities {
     pub(super) fn new(
         der_certificates: Vec<CertificateDer<'static>>,
         revoked: Vec<CertificateRevocationListDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
+        provider: &Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         let parsed: Vec<Option<X509Certificate>> = der_certificates
             .iter()
@@ -84,11 +84,12 @@ impl TrustedAuthorities {
         let web_verifier = if roots.is_empty() {
             None
         } else {
-            let verifier = WebPkiServerVerifier::builder(Arc::new(roots))
-                .with_crls(revoked)
-                .enforce_revocation_expiration()
-                .build()
-                .map_err(|error| error.to_string())?;
+            let verifier =
+                WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
+                    .with_crls(revoked)
+                    .enforce_revocation_expiration()
+                    .build()
+                    .map_err(|error| error.to_string())?;
             Some(verifier)
         };
 
@@ -97,7 +98,7 @@ impl TrustedAuthorities {
             certificates,
             intermediates,
             checks_revocation,
-            algorithms,
+            algorithms: provider.signature_verification_algorithms,
         })
     }
 

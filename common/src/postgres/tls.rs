@@ -215,7 +215,7 @@ fn authorities(
     parameters: &ConnectionParameters,
     root: Option<&str>,
     verification: Verification,
-    provider: &CryptoProvider,
+    provider: &Arc<CryptoProvider>,
 ) -> Result<Option<TrustedAuthorities>, Fault> {
     let list_parameter = ["sslcrl", "sslcrldir"]
         .into_iter()
@@ -230,9 +230,8 @@ fn authorities(
 
     let certificates = tls_files::roots(parameters, root)?;
     let revoked = tls_files::revocation_lists(parameters)?;
-    let algorithms = provider.signature_verification_algorithms;
     let authorities =
-        TrustedAuthorities::new(certificates, revoked, algorithms).map_err(|cause| {
+        TrustedAuthorities::new(certificates, revoked, provider).map_err(|cause| {
             let problem = format!("{cause}; hint: use a list of version 2, which has a crlnumber");
             parameters.cannot_use(list_parameter.unwrap_or("sslcrl"), problem)
         })?;

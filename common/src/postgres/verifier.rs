@@ -139,13 +139,13 @@ y++qVD1cuHLQloYJja0IZ6MldyfWAx6nHdoigg==
         host: &str,
         seconds: u64,
     ) -> bool {
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
-        let authorities =
-            TrustedAuthorities::new(trusted.to_vec(), Vec::new(), algorithms).unwrap();
+        crate::tls::install_provider();
+        let provider = rustls::crypto::CryptoProvider::get_default().unwrap();
+        let authorities = TrustedAuthorities::new(trusted.to_vec(), Vec::new(), provider).unwrap();
         let verifier = CertificateVerifier {
             authorities: Some(authorities),
             checks_name: verification == Verification::Full,
-            algorithms,
+            algorithms: provider.signature_verification_algorithms,
         };
 
         let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));

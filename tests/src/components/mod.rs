@@ -82,6 +82,7 @@ pub const LOG_VARIABLE: &str = "GEOCLAIM_UNAVAILABLE_LOG";
 /// Selects the cryptography of HTTP clients that tests create themselves.
 ///
 /// `geoclaim-common` does the same for its own clients. Repeated calls have no effect.
+#[expect(deprecated, reason = "ring has no post-quantum algorithms")]
 pub fn install_crypto() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -50,7 +50,7 @@ impl RowFailure {
     /// Returns whether two rows have the same value in a unique column.
     pub(super) fn is_duplicate(&self) -> bool {
         self.code()
-            .is_some_and(|error| error.extended_code == ffi::SQLITE_CONSTRAINT_UNIQUE)
+            .is_some_and(|error| error.extended_code.get() == ffi::SQLITE_CONSTRAINT_UNIQUE)
     }
 
     /// Returns whether a constraint or a trigger refuses a row.

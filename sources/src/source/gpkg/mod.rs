@@ -37,12 +37,10 @@ pub(super) fn connect(file: &Path) -> Result<Connection, String> {
     connection
         .set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)
         .and_then(|_| connection.execute_batch(begin))
-        .map_err(
-            |error| match error.sqlite_error().map(|cause| cause.extended_code) {
-                Some(rusqlite::ffi::SQLITE_READONLY_ROLLBACK) => UNFINISHED.to_owned(),
-                _ => damaged(error),
-            },
-        )?;
+        .map_err(|error| match error.sqlite_extended_error_code() {
+            Some(rusqlite::ffi::SQLITE_READONLY_ROLLBACK) => UNFINISHED.to_owned(),
+            _ => damaged(error),
+        })?;
     Ok(connection)
 }
 
