@@ -228,8 +228,6 @@ impl ObjectStore for LocalStore {
 mod tests {
     use std::time::Duration;
 
-    use object_store::ObjectStoreExt as _;
-
     use super::*;
 
     #[tokio::test]

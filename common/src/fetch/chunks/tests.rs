@@ -4,7 +4,7 @@ use geoclaim_geometry::{
     extent::{MeasureOptions, measure_in_chunks},
     geojson::ScanOptions,
 };
-use object_store::{ObjectStoreExt as _, memory::InMemory};
+use object_store::memory::InMemory;
 
 use super::*;
 use crate::{Body, Encoding, Spool, body::StoredForm, encoding::LEVEL, key};
