@@ -19,8 +19,8 @@ use crate::{
     ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
     FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
     ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
-    base::areas_file::ALL_FORMATS, handler::ShardHandler, sink::SinkUrl, status::status_of,
-    topics::TopicPlace,
+    WriterEntry, base::areas_file::ALL_FORMATS, handler::ShardHandler, publish::writer,
+    sink::SinkUrl, status::status_of, topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
@@ -36,6 +36,7 @@ use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
 /// | Method | Command |
 /// | --- | --- |
 /// | `delete(ids)`, `publish_topic(…)` | `publish --delete`, `publish --from` |
+/// | `hand_over(name)`, `confirm_deletions()` | `writer --hand-over`, `writer --confirm-deletions` |
 /// | `consume(URL).verify()`, `pull(URL).verify()`, `verify_dataset()` | `verify` |
 /// | `filter`, `read_areas_where`, `everything` | `--where`, `--aoi-where`, `pull --all` |
 /// | `PullJob::of_copy(URL)` | `pull`, `diff` and `status` of a copy |
@@ -383,6 +384,23 @@ impl Connection {
         status_of(&self.0.for_job()).await
     }
 
+    /// Returns the name of the topic's one [writer](PublishJob::writer), and the deletions that it holds back.
+    pub fn writer(&self) -> JobFuture<WriterEntry> {
+        Box::pin(writer::writer_of(self.0.for_job()))
+    }
+
+    /// Makes another [writer](PublishJob::writer) that of the topic. Stop the old one first. If it still runs, it
+    /// ends with an error within 30 seconds.
+    pub fn hand_over(&self, name: impl Into<String>) -> JobFuture<WriterEntry> {
+        Box::pin(writer::hand_over(self.0.for_job(), name.into()))
+    }
+
+    /// Lets the follower of the topic send the deletions that it holds back now, and no later ones. Returns
+    /// without waiting for that, and fails if none are waiting.
+    pub fn confirm_deletions(&self) -> JobFuture<WriterEntry> {
+        Box::pin(writer::confirm_deletions(self.0.for_job()))
+    }
+
     /// Says why a copy has or lacks a feature.
     #[doc(hidden)]
     pub fn verdict(&self, question: FeatureQuestion) -> JobFuture<FeatureVerdict> {
@@ -420,8 +438,8 @@ impl Connection {
 impl Connection {
     /// Makes these sources the next release of the dataset: as one table, or as [several](PushJob::all_tables).
     ///
-    /// With a topic, the job then sends an envelope for each change. The first push turns a topic into a
-    /// dataset, which [`Connection::publish`] refuses from then on.
+    /// With a topic, the job then sends an envelope for each change. The first push turns a topic without another
+    /// [writer](PublishJob::writer) into a dataset, which [`Connection::publish`] refuses from then on.
     pub fn push(&self, sources: impl IntoIterator<Item = Source>) -> PushJob {
         datasets::push_job(&self.0, sources)
     }

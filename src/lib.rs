@@ -188,7 +188,7 @@ pub use {
         ConsumedLayer, FeatureChange, FeatureQuestion, FeatureVerdict, LayerOwners, OpenConsume,
         RegionFeature, SelectionHandle, SnapshotJob, SnapshotReport, StateProgress, Verified,
         VerifyJob,
-        plumbing::{DeleteLimit, GroupLag, GroupStatus, RouterStatus},
+        plumbing::{DeleteLimit, GroupLag, GroupStatus, HeldDeletions, RouterStatus, WriterEntry},
         topics,
     },
     handler::{RegionEvent, SendHandler},

@@ -170,6 +170,16 @@ impl Body {
         verifier.finish(bytes)
     }
 
+    /// Puts together a body that this process has kept in a file of its own, from its [claim check](Self::claim), its
+    /// [bytes](Self::bytes), and its compressed form if it has one. Checks nothing.
+    pub fn restored(claim: ClaimCheck, bytes: Bytes, encoded: Bytes) -> Self {
+        Self {
+            bytes,
+            claim,
+            encoded: claim.encoded.map(|_| encoded),
+        }
+    }
+
     /// Returns the uncompressed bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes

@@ -66,6 +66,8 @@ settings! {
     DeleteMissing = "delete_missing",
     /// Maximum number or share of missing features that are deleted.
     MaxDelete = "max_delete",
+    /// Name under which a job writes its topic.
+    Writer = "writer",
     /// Consumer group that reads the source topic.
     SourceGroup = "SourceTopic::group",
     /// Transactional id of the publisher of a source topic.

@@ -435,6 +435,7 @@ class Connection:
         arguments = {
             "id": None,
             "delete_missing": True,
+            "writer": None,
             "max_delete": str(max_delete),
             "partitions": partitions if create_topic else None,
             "resend": resend,
@@ -602,6 +603,7 @@ class Connection:
         arguments = {
             "id": None,
             "delete_missing": True,
+            "writer": None,
             "max_delete": None,
             "partitions": None,
             "resend": False,
@@ -702,6 +704,7 @@ class Connection:
         time_property: str | None = None,
         patches: bool = False,
         long_edges: Literal["suspect", "cross"] = "suspect",
+        writer: str | None = None,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -713,8 +716,9 @@ class Connection:
             id: Column or property with the ids, or a list of several.
                 Default: the column or field `id`, or else the named index of a frame.
                 A frame that was read keeps its ids.
-            delete_missing: Also delete the features that `data` does not have.
-            max_delete: Refuse to delete more missing features than this: a number, or a percentage such as `"10%"`.
+            delete_missing: Declare that `data` is the whole topic, and delete the features that it does not have.
+            max_delete: Send nothing if more features than this are missing or have lost their geometry: a number, or a
+                percentage such as `"10%"`. Default: 10 % or ten features, whichever is more, but at most half.
             create_topic: Create a Kafka topic that does not exist.
             partitions: Number of partitions of such a topic.
             resend: Also send unchanged features.
@@ -738,15 +742,19 @@ class Connection:
             patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
                 only the patch.
             long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
+            writer: Name of this source as the one writer of the topic. Default: with `delete_missing`, `SCHEMA.TABLE` for
+                a table of a database, and else `"files"`. Without a name, `data` cannot add to the features of such a writer.
 
         Raises:
-            InputError: If a row cannot be published, or missing features may not be deleted.
+            InputError: If a row cannot be published, or a whole input is refused.
+            ConfigurationError: If the topic has another writer.
         """
         _check_partitions(partitions)
         source, id_names = _keyed(data, id, is_whole=delete_missing)
         arguments = {
             "id": id_names or None,
             "delete_missing": delete_missing,
+            "writer": writer,
             "max_delete": None if max_delete is None else str(max_delete),
             "partitions": partitions if create_topic else None,
             "resend": resend,
@@ -782,6 +790,7 @@ class Connection:
         long_edges: Literal["suspect", "cross"] = "suspect",
         independent: bool = False,
         timeout: float | None = None,
+        writer: str | None = None,
     ) -> Feed:
         """Starts a feed, which publishes events one by one. Use it in `with` or `async with`, and keep it open.
 
@@ -792,6 +801,7 @@ class Connection:
             independent: For a service with many callers. Each receipt resolves when its own event is durable, and only
                 the events of one feature keep their order. An outage fails the events that it touches, and the feed goes on.
             timeout: Seconds after which an event of an independent feed fails, from the call of `send`. Default: 25.
+            writer: Name of the feed as the one writer of the topic. Default: `"changes"`, which all feeds share.
         """
         _check_partitions(partitions)
         if timeout is not None and not (isinstance(timeout, (int, float)) and timeout > 0):
@@ -802,9 +812,18 @@ class Connection:
             "order": order,
             "independent": bool(independent),
             "timeout": timeout,
+            "writer": writer,
             "events": _event_options(event_id_property, version_property, time_property, long_edges, patches=patches),
         }
         return Feed(*self._topic.feed(arguments))
+
+    def hand_over(self, writer: str) -> None:
+        """Makes another source the one writer of the topic. Stop the old writer first.
+
+        Args:
+            writer: The name that the refusal of the new writer shows, such as `"files"` or `"push"`.
+        """
+        _jobs.run(self._topic.hand_over(writer), progress=False)
 
     def delete(
         self,

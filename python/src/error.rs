@@ -34,6 +34,7 @@ pub(crate) fn argument(setting: Setting) -> Option<String> {
         Setting::CreateTopic => "create_topic=",
         Setting::DeleteMissing => "delete_missing=",
         Setting::MaxDelete => "max_delete=",
+        Setting::Writer => "writer=",
         Setting::MaxChange => "max_change=",
         Setting::SchemaChange => "allow_schema_change=",
         Setting::AllColumns => "all_columns=",

@@ -37,6 +37,7 @@ pub(crate) struct FeedArguments {
     partitions: Option<usize>,
     order: String,
     independent: bool,
+    writer: Option<String>,
     /// In seconds.
     timeout: Option<f64>,
     events: EventArguments,
@@ -75,6 +76,7 @@ impl PythonFeed {
         let job = job
             .order(order_of(&arguments.order).map_err(exception)?)
             .given(arguments.id, PublishJob::id_columns)
+            .given(arguments.writer, PublishJob::writer)
             .when(arguments.independent, PublishJob::independent)
             .given(arguments.timeout, |job, seconds| {
                 job.event_timeout(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))

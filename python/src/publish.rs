@@ -35,6 +35,7 @@ use crate::{
 pub(crate) struct PublishArguments {
     pub(crate) id: Option<Vec<String>>,
     delete_missing: bool,
+    writer: Option<String>,
     pub(crate) max_delete: Option<String>,
     pub(crate) partitions: Option<usize>,
     pub(crate) resend: bool,
@@ -222,6 +223,7 @@ pub(crate) fn start(
             .apply_to(job, settings(spool))
             .map_err(exception)?
             .given(limit, PublishJob::max_delete)
+            .given(arguments.writer, PublishJob::writer)
             .given(arguments.partitions, PublishJob::create_topic)
             .when(arguments.delete_missing, PublishJob::delete_missing)
             .when(
@@ -256,7 +258,9 @@ pub(crate) async fn run(
     });
     let ended = job.run_until(control.stopped()).await;
     let report = status.now().report;
-    if let Some(id) = &report.repeated_id {
+    if ended.is_ok()
+        && let Some(id) = &report.repeated_id
+    {
         let count = report.repeated_ids;
         tracing::warn!(
             "{count} of the features had the id of an earlier one, such as {id:?}; the last one counts, unless versions or event ids decide"

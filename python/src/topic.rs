@@ -209,6 +209,11 @@ impl PythonTopic {
         PythonFeed::start(&self.connection()?, self.spool.clone(), arguments)
     }
 
+    fn hand_over(&self, name: String) -> PyResult<PythonJob> {
+        let job = self.connection()?.hand_over(name);
+        PythonJob::start(async move |control| outcome(&control.run(job).await?, None))
+    }
+
     fn push(
         &self,
         data: Vec<(Option<String>, Bound<'_, PyAny>)>,

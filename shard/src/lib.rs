@@ -139,6 +139,8 @@ mod route;
 mod stored_json;
 #[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod takeover_plan;
+#[cfg(any(feature = "kafka", feature = "gpkg"))]
+mod writers;
 
 #[cfg(all(test, feature = "kafka"))]
 mod tests;

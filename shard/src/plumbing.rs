@@ -68,4 +68,5 @@ pub use crate::{
         topic::{CurrentState, SnapshotRule, span},
     },
     topics::log::LogSpan,
+    writers::{HeldDeletions, WriterEntry, WriterFile},
 };

@@ -10,7 +10,7 @@ use geoclaim_common::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{RouteRecord, Snapshots, is_dataset},
+    plumbing::{RouteRecord, Snapshots, WriterFile, is_dataset},
 };
 
 use super::kept::delete_folder;
@@ -98,7 +98,7 @@ impl Referrers {
         })
     }
 
-    /// Removes the registration, the route and the snapshots of each of the forgotten topics from the store.
+    /// Removes the registration, the route, the writer and the snapshots of each of the forgotten topics from the store.
     /// Fails if such a topic still exists in this cluster.
     pub(super) async fn forget(
         &self,
@@ -137,6 +137,7 @@ impl Referrers {
             let snapshots = Snapshots::of(store, name, None);
             if !exists && is_kafka {
                 RouteRecord::remove(store, name).await?;
+                WriterFile::new(store, name).remove().await?;
             }
             if !exists && states.contains(name) {
                 delete_folder(connection, &snapshots, &snapshots.folder).await?;

@@ -17,6 +17,8 @@ mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
 mod upkeep;
+mod whole;
+pub(crate) mod writer;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -102,7 +104,10 @@ pub struct PublishJob {
     deleted: Vec<(String, EventMetadata)>,
     deletes_missing: bool,
     accepts_row_security: bool,
-    delete_limit: Option<DeleteLimit>,
+    delete_limit: DeleteLimit,
+    writer: Option<String>,
+    /// `SCHEMA.TABLE`, if the only source is a whole table.
+    table_name: Option<String>,
     makes_patches: bool,
     resends: bool,
     is_dry_run: bool,
@@ -114,10 +119,19 @@ impl PublishJob {
     where
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
-        Self::new(
-            connection,
-            JobInput::Sources(SourceList::new(sources.into_iter())),
-        )
+        let mut sources = sources.into_iter().peekable();
+        // An iterator of unknown length may wait for its first source.
+        let mut table_name = None;
+        if sources.size_hint().1 == Some(1) {
+            table_name = sources
+                .peek()
+                .and_then(Source::database_table)
+                .map(str::to_owned);
+        }
+        Self {
+            table_name,
+            ..Self::new(connection, JobInput::Sources(SourceList::new(sources)))
+        }
     }
 
     pub(crate) fn without_input(connection: &Connection) -> Self {
@@ -142,7 +156,9 @@ impl PublishJob {
             deleted: Vec::new(),
             deletes_missing: false,
             accepts_row_security: false,
-            delete_limit: None,
+            delete_limit: DeleteLimit::default(),
+            writer: None,
+            table_name: None,
             makes_patches: false,
             resends: false,
             is_dry_run: false,
@@ -225,9 +241,12 @@ impl PublishJob {
         self
     }
 
-    /// Deletes all features of the topic that the sources do not have. If a feature is not published,
-    /// the job deletes none of them and ends with an error. So it does if the sources are empty, unless
-    /// it has a [limit](Self::max_delete). Such jobs of one topic wait for each other.
+    /// Declares that the sources are the whole topic, and deletes all features that they do not have.
+    ///
+    /// The job reads all sources before it sends anything, and keeps the changes in the spool. It refuses them if
+    /// they exceed the [limit](Self::max_delete), or if one id has two contents and neither versions nor event
+    /// ids decide. If a feature is not published, the job deletes none and ends with an error. Such jobs of one
+    /// topic wait for each other.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
         self
@@ -240,11 +259,22 @@ impl PublishJob {
         self
     }
 
-    /// Refuses to delete more [missing](Self::delete_missing) features than this. The job then
-    /// publishes its sources, deletes none of them, and ends with an error. Default: no limit, and a
-    /// notice if more than half of the features are deleted.
+    /// Sets how many features may be [missing](Self::delete_missing), or lose their geometry. Beyond that, the
+    /// job sends nothing and ends with an error, and a follower holds its deletions back. Default:
+    /// [`DeleteLimit::Standard`].
     pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
-        self.delete_limit = Some(limit);
+        self.delete_limit = limit;
+        self
+    }
+
+    /// Names the job as the writer of its topic, which says that jobs with that name are one source. A topic has
+    /// one writer, and refuses any other.
+    ///
+    /// Default: with [`delete_missing`](Self::delete_missing), `SCHEMA.TABLE` for a table, and else `files`;
+    /// `changes` for a feed and a source topic. Other sources have no name. They cannot add features if the
+    /// writer is another than `changes`.
+    pub fn writer(mut self, name: impl Into<String>) -> Self {
+        self.writer = Some(name.into());
         self
     }
 

@@ -1,6 +1,6 @@
 //! Checks a publish job, and opens its topic and its store.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Fault, FaultKind, Setting,
@@ -15,7 +15,7 @@ use geoclaim_producer::{
     EventOrder, PublishSettings, Publisher, RunHistory,
     identity::{is_named, new_run},
 };
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, is_dataset, span};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, WriterEntry, is_dataset, span};
 
 use super::{
     Compression, JobInput, OpenPublish, PublishJob, SourceList,
@@ -24,8 +24,13 @@ use super::{
     deletions::Deletions,
     plain::{self, SentFeatures},
     run::{PublishParts, PublishWork},
+    whole::WholeInput,
+    writer::{TopicWriter, check_name, not_the_writer},
 };
 use crate::{CopyGap, JobFuture, Notice, StateProgress, topics::TopicPlace};
+
+/// Pause between two attempts of an independent feed to open the store.
+const START_PAUSE: Duration = Duration::from_secs(5);
 
 /// Where a job writes.
 pub(super) struct PublishTarget {
@@ -35,6 +40,9 @@ pub(super) struct PublishTarget {
     pub(super) state: Option<CurrentState>,
     /// Whether the job goes by the state. Otherwise it treats the topic as plain.
     pub(super) uses_state: bool,
+    pub(super) topic_writer: TopicWriter,
+    /// What the file of the writer had when the job was opened.
+    pub(super) entry: WriterEntry,
 }
 
 impl PublishJob {
@@ -70,6 +78,8 @@ impl PublishJob {
                 store,
                 state,
                 uses_state,
+                topic_writer,
+                entry,
             } = if self.is_dry_run {
                 self.dry_target().await?
             } else {
@@ -83,9 +93,28 @@ impl PublishJob {
                 run = Some(format!("local-{}", state.span.id));
             }
 
+            let mut owner = None;
+            if has_sources {
+                owner = topic_writer.owner(&entry);
+            }
+            if let Some(owner) = &owner
+                && !(uses_state && state.as_ref().is_some_and(CurrentState::is_complete))
+            {
+                let why = not_the_writer(
+                    owner,
+                    "the topic has no complete state that shows which are new",
+                );
+                return Err(Fault::configuration(format!(
+                    "cannot publish the input: {why}"
+                )));
+            }
+
             let mode = GateMode {
-                compares: republishes || self.is_dry_run,
+                compares: uses_state && (republishes || self.is_dry_run || owner.is_some()),
                 is_whole: self.deletes_missing,
+                is_judged: self.deletes_missing,
+                is_plain: self.deletes_missing && !uses_state,
+                owner,
                 keeps_ids: self.event_properties.id.is_some(),
                 resends: self.resends,
                 is_dry_run: self.is_dry_run,
@@ -98,8 +127,18 @@ impl PublishJob {
             }
             geoclaim_common::plumbing::warn_of_unusable_spool(&settings.spool);
             let progress = StateProgress::default().in_spool(&settings.spool);
-            let gate = (uses_state && has_sources)
-                .then(|| Arc::new(ChangeGate::new(mode, progress.clone(), notices.clone())));
+            let mut compared_state = None;
+            if mode.reads_state() {
+                compared_state = state.clone();
+            }
+            let mut gate = None;
+            if has_sources && (uses_state || mode.is_plain) {
+                gate = Some(Arc::new(ChangeGate::new(
+                    mode,
+                    progress.clone(),
+                    notices.clone(),
+                )?));
+            }
 
             let makes_patches =
                 self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
@@ -129,7 +168,9 @@ impl PublishJob {
                 #[cfg(feature = "kafka")]
                 JobInput::Topic(source) => {
                     let opened = source.open(connection, writer.topic().max_record_bytes);
-                    PublishWork::Topic(Box::new(opened.await?))
+                    let opened = opened.await?;
+                    topic_writer.enter().await?;
+                    PublishWork::Topic(Box::new(opened))
                 }
             };
             let history = match &run {
@@ -143,7 +184,7 @@ impl PublishJob {
             let mut named_ids = self.deleted;
             named_ids.sort_by(|a, b| a.0.cmp(&b.0));
             named_ids.dedup();
-            let deletions = Deletions {
+            let deletions = Arc::new(Deletions {
                 connection: connection.clone(),
                 store: Arc::clone(&store),
                 writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
@@ -153,8 +194,9 @@ impl PublishJob {
                 progress: progress.clone(),
                 is_dry_run: self.is_dry_run,
                 limit: self.delete_limit,
+                topic_writer,
                 notices,
-            };
+            });
 
             let order = if self.is_independent {
                 EventOrder::Feature
@@ -172,6 +214,14 @@ impl PublishJob {
             if let Some(gate) = &gate {
                 publisher = publisher.gate(Arc::clone(gate) as _);
             }
+            let mut whole_input = None;
+            if self.deletes_missing
+                && let Some(gate) = &gate
+            {
+                let judge = Arc::new(WholeInput::new(Arc::clone(gate), Arc::clone(&deletions)));
+                publisher = publisher.judge(Arc::clone(&judge) as _);
+                whole_input = Some(judge);
+            }
             if let Some(bases) = bases {
                 publisher = publisher.patches_from(Arc::new(bases));
             }
@@ -179,6 +229,8 @@ impl PublishJob {
                 finder,
                 deletions,
                 gate,
+                whole_input,
+                compared_state,
                 state,
                 takes_turn: self.deletes_missing && !self.is_dry_run,
                 progress,
@@ -214,9 +266,33 @@ impl PublishJob {
             .place_of_writer()
             .writer_of_new(topic, self.new_partitions, may_keep_state)
             .await?;
-        let properties = writer.topic();
-        settings.validate(properties.max_record_bytes)?;
+        settings.validate(writer.topic().max_record_bytes)?;
 
+        loop {
+            let opening =
+                self.target_in_store(Arc::clone(&writer), may_keep_state, republishes, notices);
+            match opening.await {
+                // A service outlasts an outage at its start, as it does a later one.
+                Err(fault) if self.is_independent && fault.kind == FaultKind::Unavailable => {
+                    tracing::warn!(cause = fault.one_line(), "cannot start yet; trying again");
+                    tokio::time::sleep(START_PAUSE).await;
+                }
+                target => return target,
+            }
+        }
+    }
+
+    /// Opens the store, checks the writer of the topic, and finds its state.
+    async fn target_in_store(
+        &self,
+        writer: Arc<dyn EnvelopeWriter>,
+        may_keep_state: bool,
+        republishes: bool,
+        notices: &NoticeList,
+    ) -> Result<PublishTarget, Fault> {
+        let connection = &self.connection;
+        let topic = connection.topic_name();
+        let properties = writer.topic();
         let store = connection.writable_store().await?;
         if is_dataset(&store, topic).await? {
             let detail = format!(
@@ -224,6 +300,7 @@ impl PublishJob {
             );
             return Err(Fault::configuration(detail).about(Setting::Topic));
         }
+        let (topic_writer, entry) = TopicWriter::open(self, &store).await?;
         // Before the history, which marks the run as started.
         if let Some(name) = &properties.name {
             add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
@@ -239,6 +316,9 @@ impl PublishJob {
             let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
             return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
+        if matches!(self.input, JobInput::Feed(_)) {
+            topic_writer.enter().await?;
+        }
         let uses_state = may_keep_state && state.is_kept();
         if !uses_state && !state.span.is_compacted {
             if matches!(self.input, JobInput::Feed(_)) {
@@ -253,6 +333,8 @@ impl PublishJob {
             state: Some(state),
             writer,
             store,
+            topic_writer,
+            entry,
         })
     }
 
@@ -291,7 +373,10 @@ impl PublishJob {
             (store, Some(state))
         };
 
+        let (topic_writer, entry) = TopicWriter::open(self, &store).await?;
         Ok(PublishTarget {
+            topic_writer,
+            entry,
             writer: Arc::new(MemoryTopic::new()),
             store,
             state,
@@ -302,6 +387,9 @@ impl PublishJob {
     /// Checks that the settings fit together, before any request.
     pub(super) fn check(&self) -> Result<(), Fault> {
         self.connection.place().validate()?;
+        if let Some(name) = &self.writer {
+            check_name(name).map_err(|fault| fault.about(Setting::Writer))?;
+        }
         for (id, metadata) in &self.deleted {
             metadata
                 .validate()

@@ -1,27 +1,18 @@
 //! All that a publisher does only for a plain topic, which has no state to compare with.
 //!
-//! The history of a named run gives unchanged features their earlier event ids. Missing features are
-//! found in the records of the topic, and in the list of the last publisher.
+//! The history of a named run gives unchanged features their earlier event ids. A whole input leaves
+//! the list of its features in the store, because their records can expire.
 
-use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    ops::ControlFlow,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{
     Clock as _, Envelope, Fault,
     clock::SystemClock,
-    envelope::Content,
     store::Store,
     stream::{EnvelopeWriter, OutgoingRecord, PendingWrite, TopicProperties},
 };
-use geoclaim_producer::{
-    RunHistory,
-    history::{forget_deleted, read_feature_list, write_feature_list},
-};
+use geoclaim_producer::{RunHistory, history::forget_deleted};
 use geoclaim_shard::Connection;
 use parking_lot::Mutex;
 
@@ -64,74 +55,6 @@ pub(super) async fn forget(store: &Store, ids: &[String]) -> Result<(), Fault> {
         return Ok(());
     }
     forget_deleted(store, ids).await
-}
-
-/// Calls `delete` with the features that were neither sent nor named. Before that, `check` gets their
-/// number and that of all features, and can refuse.
-pub(super) async fn delete_missing<F: Future<Output = Result<(), Fault>>>(
-    connection: &Connection,
-    store: &Store,
-    sent_ids: &HashSet<String>,
-    named_ids: &BTreeSet<String>,
-    check: impl FnOnce(u64, u64) -> Result<(), Fault>,
-    delete: impl FnOnce(Vec<String>) -> F,
-) -> Result<(), Fault> {
-    let (mut missing, existing) = missing(connection, store, sent_ids).await?;
-    missing.retain(|id| !named_ids.contains(id));
-    // A dry run then names the same features as the real one.
-    missing.sort_unstable();
-    check(missing.len() as u64, existing)?;
-    forget(store, &missing).await?;
-    delete(missing).await?;
-    // For the next publisher that looks for missing features.
-    write_feature_list(store, connection.topic_name(), sent_ids).await
-}
-
-/// Returns the features of the topic that exist but were not sent, and the number of features
-/// before this job. Reads the whole topic, and the list of the previous publisher for features
-/// whose envelopes have expired.
-async fn missing(
-    connection: &Connection,
-    store: &Store,
-    sent_ids: &HashSet<String>,
-) -> Result<(Vec<String>, u64), Fault> {
-    let topic = connection.topic_name();
-    let listed_ids = read_feature_list(store, topic).await?.into_iter();
-    // Whether each feature existed before its last record, and whether it exists after it.
-    let mut features: HashMap<String, [bool; 2]> = listed_ids.map(|id| (id, [true; 2])).collect();
-    let mut records = connection
-        .place()
-        .read(topic, |_| ControlFlow::Continue(true));
-    while let Some(record) = records.recv().await {
-        let record = record?;
-        let (id, exists) = match record.value.as_deref().map(Envelope::decode) {
-            Some(Ok(envelope)) => {
-                let exists = !matches!(envelope.content, Content::Deleted);
-                (envelope.feature_id, exists)
-            }
-            Some(Err(_)) => continue,
-            // A record without a value is a tombstone.
-            None => {
-                let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-                (id.into_owned(), false)
-            }
-        };
-        let states = features.entry(id).or_default();
-        *states = [states[1], exists];
-    }
-
-    let mut missing = Vec::new();
-    let mut resent_count = 0;
-    for (id, [existed, exists]) in features {
-        if sent_ids.contains(&id) {
-            // The last record of a sent feature is this job's own, so the state before it counts.
-            resent_count += u64::from(existed);
-        } else if exists {
-            missing.push(id);
-        }
-    }
-    let existing = resent_count + missing.len() as u64;
-    Ok((missing, existing))
 }
 
 /// Envelope writer that can remember the ids of the features that it has sent.

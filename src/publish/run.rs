@@ -31,6 +31,7 @@ use super::{
     changes::ChangeGate,
     deletions::{DeletionTally, Deletions},
     upkeep::{confirm, keep_regularly},
+    whole::WholeInput,
 };
 use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler};
 
@@ -48,8 +49,12 @@ pub(super) enum PublishWork {
 
 /// What a job needs besides its publisher and its input.
 pub(super) struct PublishParts {
-    pub(super) deletions: Deletions,
+    pub(super) deletions: Arc<Deletions>,
     pub(super) gate: Option<Arc<ChangeGate>>,
+    /// `None` unless the job deletes missing features.
+    pub(super) whole_input: Option<Arc<WholeInput>>,
+    /// What the gate reads. For a plain topic, its records stand in for a state.
+    pub(super) compared_state: Option<CurrentState>,
     /// `None` if the job makes no patches.
     pub(super) finder: Option<BaseFinder>,
     /// `None` if the job treats the topic as plain.
@@ -266,8 +271,9 @@ impl OpenPublish {
     /// - The errors of [`Publisher::run_until`].
     /// - An error with the first [`Problem`], unless the job has
     ///   [`on_problem`](super::PublishJob::on_problem) or is [independent](super::PublishJob::independent).
-    /// - [`FaultKind::Malformed`] if missing features are not deleted, because the input is empty,
-    ///   not all of it was published, or they exceed the limit.
+    /// - [`FaultKind::Malformed`] if a whole input is refused, or if missing features are not deleted because
+    ///   not all of it was published.
+    /// - [`FaultKind::Configuration`] if the topic has another writer by now.
     /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
         let connection = self.parts.deletions.connection.clone();
@@ -361,6 +367,7 @@ impl OpenPublish {
             report = publishing => report,
             never = snapshots => match never {},
             never = status.give_new_notes(), if is_live => match never {},
+            refusal = parts.deletions.topic_writer.replaced() => Err(refusal),
         };
         drop(finder_task);
 
@@ -371,10 +378,20 @@ impl OpenPublish {
             gate.report_hidden().await;
         }
 
-        let deletion_result = parts
-            .deletions
-            .publish(report, missing_pages, gate, &status.deleted)
-            .await;
+        let deletion_result = if let Some(input) = &parts.whole_input {
+            input
+                .publish_deletions(report, missing_pages, &status.deleted)
+                .await
+        } else {
+            if let Some(cause) = missing_pages {
+                status.notices.give(Notice::MissingPages { cause });
+            }
+            parts
+                .deletions
+                .delete_named(&status.deleted)
+                .await
+                .map(drop)
+        };
         let deletions = status.deleted.count.load(Ordering::Relaxed);
         if deletions > 0 {
             tracing::info!(target: "geoclaim::stream::publish::run", events = deletions, "published the deletions");
@@ -433,14 +450,17 @@ impl PublishParts {
         let Some(gate) = &self.gate else {
             return Ok(true);
         };
-        let state = if gate.mode.compares
-            && let Some(state) = &self.state
-        {
+        let mut state = None;
+        if let Some(earlier) = &self.compared_state {
             // The job may have waited since it was opened.
-            Some(state.again().await?)
-        } else {
-            None
-        };
+            let now = earlier.again().await?;
+            // A lifecycle rule of the bucket may have deleted the snapshots of a plain topic.
+            state = Some(if gate.mode.is_plain {
+                now.without_snapshot()
+            } else {
+                now
+            });
+        }
         gate.open(state).await
     }
 

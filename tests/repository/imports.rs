@@ -246,6 +246,7 @@ const SHARD_LAYERS: &[&[&str]] = &[
         "stored_json",
         "stream",
         "topics",
+        "writers",
     ],
     &["parts"],
     &["state"],

@@ -30,7 +30,7 @@ const SHARED: [&str; 19] = [
 ];
 
 #[rustfmt::skip]
-const COMMANDS: [Brief; 26] = [
+const COMMANDS: [Brief; 27] = [
     ("demo", "Publish and consume sample data or your files, and draw a map", &[
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
@@ -62,7 +62,7 @@ const COMMANDS: [Brief; 26] = [
     ]),
     ("publish", "Send the features of files, or only what has changed", &[
         "files", "local", "brokers", "topic", "store", "id_property", "crs",
-        "delete_missing: Delete features that the files lack", "max_delete: Delete none if more are missing",
+        "delete_missing: Delete features that the files lack", "max_delete: Send nothing if more are missing",
         "create_topic: Create the Kafka topic", "dry_run: Only count the changes", "listen: Take features over HTTP instead",
     ]),
     ("consume", "Keep a copy of the features in your areas up to date", &[
@@ -95,6 +95,9 @@ const COMMANDS: [Brief; 26] = [
     ("schema", "Print the columns and types of an input", &["files", "input_layer", "sql: Query for a database", "report"]),
     ("owners", "List who has rows in a layer, or remove one owner", &[
         "sink: FILE.gpkg or postgres://…", "layer", "remove: Remove this owner with its rows", "json: Print JSON",
+    ]),
+    ("writer", "Show or replace the writer of a topic, or confirm deletions", &[
+        "hand_over: Make this the writer", "confirm_deletions: Let the follower send those that wait", "local", "brokers", "topic", "store",
     ]),
     ("snapshot", "Write the state of a topic to the store", &[
         "if_due: Only if enough has changed", "local", "brokers", "topic", "store",

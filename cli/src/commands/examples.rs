@@ -73,6 +73,10 @@ pub(super) const OWNERS: &str = "Examples:
   geoclaim owners --sink alps.gpkg
   geoclaim owners --sink postgres://me@db/gis --layer roads --remove test";
 
+pub(super) const WRITER: &str = "Examples:
+  geoclaim writer --topic zones --confirm-deletions
+  geoclaim writer --topic zones --hand-over public.flood_zones";
+
 pub(super) const SNAPSHOT: &str = "Examples:
   geoclaim snapshot
   geoclaim snapshot --local data";

@@ -28,6 +28,7 @@ mod status;
 mod sweep;
 mod url;
 mod watch;
+mod writer;
 
 use std::process::ExitCode;
 
@@ -102,6 +103,10 @@ pub(crate) enum Command {
     /// List the consumers and topics that have rows in a layer, and with --remove, remove one
     #[command(after_help = examples::OWNERS)]
     Owners(owners::OwnersArgs),
+    /// Show the one writer of a topic, hand the topic to another, or confirm the deletions that a
+    /// follower holds back
+    #[command(after_help = examples::WRITER)]
+    Writer(writer::WriterArgs),
     /// Save the state of a topic as a snapshot in the store. A topic that kept no state keeps one
     /// from then on
     #[command(after_help = examples::SNAPSHOT)]
@@ -214,6 +219,7 @@ impl Command {
             #[cfg(not(feature = "parquet"))]
             Self::Export(_) => Err(Failure::without_feature("export features", "parquet")),
             Self::Owners(args) => owners::run(args).await,
+            Self::Writer(args) => writer::run(args).await,
             Self::Snapshot(args) => snapshot::run(args).await,
             Self::Extent(args) => extent::run(args).await,
             Self::Schema(args) => schema::run(args).await,

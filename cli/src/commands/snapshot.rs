@@ -47,7 +47,7 @@ pub(crate) async fn run(args: SnapshotArgs) -> Result<ExitCode, Failure> {
     }
     if !report.complete && report.manifest.is_some() {
         output::warning(
-            "the snapshot may lack features, because the topic was recreated or has deleted events; no new copy is right until you publish the whole source with --delete-missing, which deletes the features of other writers too, or its router refills a regional topic; if it has all features, repeat this command with --declare-complete",
+            "the snapshot may lack features, because the topic was recreated or has deleted events; no new copy is right until you publish the whole source with --delete-missing, or its router refills a regional topic; if it has all features, repeat this command with --declare-complete",
         );
     }
     Ok(ExitCode::SUCCESS)

@@ -32,6 +32,14 @@ pub fn output_status(consumer: crate::Digest) -> Path {
     STATE_ENTRIES.into_iter().chain([name.as_str()]).collect()
 }
 
+/// Returns the key of the file that names the writer of a topic. Sweeps of earlier versions pass over its folder.
+pub fn writer_key(topic: &str) -> Path {
+    STATE_ENTRIES
+        .into_iter()
+        .chain(["writers", topic])
+        .collect()
+}
+
 /// Returns the key with a colon if the store has it, or else its spelling for all operating systems.
 ///
 /// # Errors
@@ -193,6 +201,7 @@ mod tests {
         assert_eq!(topic_of(&path("file=a")).as_deref(), Some("file:a"));
         assert_eq!(topic_of(&RELEASE_BAR.into_iter().collect()), None);
         assert_eq!(topic_of(&output_status(crate::Digest::of(b""))), None);
+        assert_eq!(topic_of(&writer_key("a")), None);
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@
 //! | `releases/` | releases of datasets | `geoclaim push`, sweeps |
 //! | `runs/` | events of named runs | publishers |
 //! | `features/` | ids of the features that were last published to a topic | publishers |
-//! | `topics/` | names of all topics with envelopes of the store | publishers, consumers |
+//! | `topics/` | names of all topics with envelopes of the store, and of their writers | publishers, consumers |
 //! | `damaged/` | marks on damaged bodies | consumers, audits |
 //! | `sweep/` | retention boundary, planned deletions, and marks of ignored records | sweeps |
 //! | `leases/` | leases of sweeps and of clipped copies | sweeps, consumers |

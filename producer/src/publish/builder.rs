@@ -8,7 +8,7 @@ use geoclaim_common::{
 use geoclaim_sources::{EventProperties, read::CrsRule};
 
 use super::{
-    EventGate, EventOrder, PatchBases, Patcher, Problem, PublishSettings, Publisher,
+    EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishSettings, Publisher,
     report::begin_metrics,
 };
 use crate::history::RunHistory;
@@ -34,6 +34,7 @@ impl PublisherBuilder {
             crs_rule: None,
             history: None,
             gate: None,
+            judge: None,
             patcher: None,
             topic: None,
             listed_as: None,
@@ -93,6 +94,13 @@ impl PublisherBuilder {
     /// and all events are sent.
     pub fn gate(mut self, gate: Arc<dyn EventGate>) -> Self {
         self.publisher.gate = Some(gate);
+        self
+    }
+
+    /// Reads all sources before it sends anything, and then asks `judge`. Until then, the events that pass the
+    /// [gate](Self::gate) wait in the spool. Default: each event is sent when it is read.
+    pub fn judge(mut self, judge: Arc<dyn InputJudge>) -> Self {
+        self.publisher.judge = Some(judge);
         self
     }
 

@@ -11,23 +11,26 @@ use std::{
 };
 
 use ::metrics::counter;
-use futures_util::{Stream, StreamExt, future::BoxFuture};
+use futures_util::{FutureExt as _, Stream, StreamExt, future::BoxFuture};
 use geoclaim_common::{
-    Envelope, Fault,
+    Envelope, Fault, FaultKind,
     clock::Stopwatch,
     stream::{OutgoingRecord, PendingWrite},
     task::in_task,
     telemetry::metrics,
 };
+use geoclaim_sources::read::ReadProblem;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    DRAIN, EventOrder, GateDecision, Publisher,
+    DRAIN, EventOrder, GateDecision, InputJudge, Publisher,
     event::{PreparedEvent, UnpublishedEvent},
     feed::FeedInput,
+    held::HeldEvents,
     independent::IndependentFeed,
     input::{BATCH, InputItem},
     lanes::{FeatureLanes, ReleasedEvent, in_input_order},
+    measure::off_thread,
     patch::stage::with_patches,
     receipts::{FeedReply, HeldReceipts},
     record::{AwaitedDelivery, DeliveryFailure, DeliveryOutcome, deliver},
@@ -134,6 +137,60 @@ impl<'a> PublishRun<'a> {
         // After a shutdown, take no more input, but finish the events that have been taken.
         let ready = prepared(self.publisher, &putter, input, shutdown);
         self.send_all(ready).await;
+    }
+
+    /// Reads the whole input, and holds the events that pass the gate. Publishes them if the judge accepts the
+    /// input, until `shutdown` completes or a fault stops the run.
+    pub(super) async fn publish_judged(
+        &mut self,
+        input: mpsc::Receiver<InputItem>,
+        judge: &dyn InputJudge,
+        shutdown: impl Future<Output = ()> + Clone,
+    ) {
+        let publisher = self.publisher;
+        let putter = Arc::clone(&self.putter);
+        let mut held = HeldEvents::new(&publisher.settings.spool);
+        let mut events = Box::pin(prepared(publisher, &putter, input, shutdown.clone()));
+        while self.stop_fault.is_none()
+            && let Some((event, _)) = events.next().await
+        {
+            match event {
+                Ok(event) => {
+                    let Some((event, _)) = self.pass_gate(event, None).await else {
+                        continue;
+                    };
+                    let result;
+                    if event.text.is_some() {
+                        (result, held) = off_thread(move || (held.push(*event), held)).await;
+                    } else {
+                        result = held.push(*event);
+                    }
+                    self.stop_fault = result.err();
+                }
+                Err(failure) => self.fail(*failure, None),
+            }
+        }
+        drop(events);
+        if self.stop_fault.is_some() {
+            return;
+        }
+
+        let mut unsent = held.count();
+        if shutdown.clone().now_or_never().is_none() {
+            let report = publisher.counters.report(&publisher.settings.run, 0.0);
+            match judge.accepts(report, &publisher.notes).await {
+                Ok(true) => {
+                    let released = held.release(publisher, putter, shutdown);
+                    self.send_all(released.inspect(|_| unsent -= 1)).await;
+                }
+                Ok(false) => {}
+                Err(fault) => self.stop_fault = Some(fault),
+            }
+        }
+        // Only a fault lets the other events count as failed.
+        if self.stop_fault.is_none() {
+            self.skipped += unsent;
+        }
     }
 
     /// Publishes the events of a feed. After `shutdown`, the queue takes no more, and those in it
@@ -260,9 +317,12 @@ impl<'a> PublishRun<'a> {
         Some((self.in_flight.pop_front()?, outcome))
     }
 
-    /// Adds the record of an event to the batch, or sends it at once if its body is stored. First
-    /// checks that body again if the last check expires before the delivery can end.
-    async fn send(&mut self, mut event: Box<PreparedEvent>, mut reply: Option<FeedReply>) {
+    /// Gives an event its id, and returns it if it must be sent. Its body is then stored, or ready for that.
+    async fn pass_gate(
+        &mut self,
+        mut event: Box<PreparedEvent>,
+        mut reply: Option<FeedReply>,
+    ) -> Option<(Box<PreparedEvent>, Option<FeedReply>)> {
         let publisher = self.publisher;
         let has_own_id = event.has_own_id;
         let envelope = &mut event.envelope;
@@ -271,28 +331,48 @@ impl<'a> PublishRun<'a> {
             let problem =
                 "cannot publish the event: an earlier event of the feature failed; hint: repeat the run"
                     .to_owned();
-            return self.fail(event.failure(problem), reply);
+            self.fail(event.failure(problem), reply);
+            return None;
+        }
+        if event.is_decided {
+            return Some((event, reply));
         }
 
         if !has_own_id && let Some(reply) = &mut reply {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
-        let decision = match (&publisher.gate, event.digest) {
-            (Some(gate), Some(digest)) => gate.decide_with_digest(envelope, digest).await,
-            (Some(gate), None) => gate.decide_with_body(envelope, event.text.as_ref()).await,
-            (None, _) => Ok(GateDecision {
+        let decision = match &publisher.gate {
+            Some(gate) => {
+                gate.decide(envelope, event.text.as_ref(), event.digest)
+                    .await
+            }
+            None => Ok(GateDecision {
                 is_sent: true,
-                // An event of a feed has its id, and a history would grow without end.
-                is_repeated: reply.is_none() && self.assign_event_id(envelope, has_own_id),
+                is_repeated: false,
             }),
         };
-        let decision = match decision {
+        let mut decision = match decision {
             Ok(decision) => decision,
+            Err(fault) if fault.kind == FaultKind::Rejected => {
+                let problem = ReadProblem::new(event.location, fault.detail);
+                let failure = UnpublishedEvent::of_body(&event.source, &event.span, problem, false);
+                self.fail(*failure, reply);
+                return None;
+            }
             Err(fault) => {
                 self.stop_fault.get_or_insert(fault);
-                return;
+                return None;
             }
         };
+        // An event of a feed has its id, and a history would grow without end.
+        if reply.is_none()
+            && publisher
+                .gate
+                .as_ref()
+                .is_none_or(|gate| !gate.names_events())
+        {
+            decision.is_repeated = self.assign_event_id(envelope, has_own_id);
+        }
 
         if decision.is_repeated {
             let counters = &publisher.counters;
@@ -306,14 +386,31 @@ impl<'a> PublishRun<'a> {
                 patcher.skipped(envelope);
             }
             self.skipped += 1;
-            return;
+            return None;
         }
 
-        // The body was not put, because the event looked unchanged. Now the event is sent, so the
-        // store must have its body.
+        // The body was not compressed, because the event looked unchanged.
         if let Some(hashed) = event.unchanged.take() {
-            let stored = Box::pin(publisher.encode_and_put(event, *hashed, &self.putter)).await;
-            event = match stored {
+            event = match Box::pin(publisher.encode_and_put(event, *hashed, &self.putter)).await {
+                Ok(event) => event,
+                Err(failure) => {
+                    self.fail(*failure, reply);
+                    return None;
+                }
+            };
+        }
+        Some((event, reply))
+    }
+
+    /// Adds the record of an event to the batch, or sends it at once if its body is stored. First
+    /// checks that body again if the last check expires before the delivery can end.
+    async fn send(&mut self, event: Box<PreparedEvent>, reply: Option<FeedReply>) {
+        let publisher = self.publisher;
+        let Some((mut event, reply)) = self.pass_gate(event, reply).await else {
+            return;
+        };
+        if let Some(body) = event.unstored.take() {
+            event = match Box::pin(publisher.put_body(event, *body, &self.putter)).await {
                 Ok(event) => event,
                 Err(failure) => return self.fail(*failure, reply),
             };

@@ -25,6 +25,10 @@ pub(super) struct PreparedEvent {
     pub(super) stored: Option<Box<(Body, PutReceipt)>>,
     /// Body that the state and the store have already. It needs a put only if the event is sent.
     pub(super) unchanged: Option<Box<HashedBody>>,
+    /// Body that is ready for the store, but was not put. It needs a put if the event is sent.
+    pub(super) unstored: Option<Box<Body>>,
+    /// Whether it has passed the gate, and has its event id.
+    pub(super) is_decided: bool,
     /// Patch that was begun with the upload.
     pub(super) draft: Option<Box<PatchDraft>>,
     pub(super) share: Reservation,
@@ -32,6 +36,38 @@ pub(super) struct PreparedEvent {
 }
 
 impl PreparedEvent {
+    /// Creates an event of which nothing is known but its envelope.
+    pub(super) fn new(
+        source: Arc<str>,
+        location: SourceLocation,
+        envelope: Envelope,
+        share: Reservation,
+        span: Span,
+    ) -> Self {
+        Self {
+            source,
+            location,
+            envelope,
+            digest: None,
+            has_own_id: false,
+            text: None,
+            stored: None,
+            unchanged: None,
+            unstored: None,
+            is_decided: false,
+            draft: None,
+            share,
+            span,
+        }
+    }
+
+    /// Describes this event as the one at which a fault stops the run.
+    pub(super) fn stopped_by(&self, fault: Fault) -> UnpublishedEvent {
+        let mut failure = self.failure(fault.detail.clone());
+        failure.stop = Some(fault);
+        failure
+    }
+
     /// Describes the failure of this event.
     pub(super) fn failure(&self, problem: String) -> UnpublishedEvent {
         UnpublishedEvent::failed(

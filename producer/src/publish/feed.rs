@@ -305,21 +305,14 @@ impl Publisher {
         has_histories: bool,
     ) -> IdentifiedEvent {
         let span = publish_in_trace(SOURCE, plumbing::trace_headers(&mut metadata));
+        let has_own_id = metadata.id.is_some();
+        let envelope = metadata.apply_to(Envelope {
+            occurred_at: Some(self.clock.now()),
+            ..Envelope::deleted(&id, "")
+        });
         let event = Box::new(PreparedEvent {
-            source: SOURCE.into(),
-            location,
-            has_own_id: metadata.id.is_some(),
-            envelope: metadata.apply_to(Envelope {
-                occurred_at: Some(self.clock.now()),
-                ..Envelope::deleted(&id, "")
-            }),
-            digest: None,
-            text: None,
-            stored: None,
-            unchanged: None,
-            draft: None,
-            share,
-            span,
+            has_own_id,
+            ..PreparedEvent::new(SOURCE.into(), location, envelope, share, span)
         });
         if !has_histories {
             return IdentifiedEvent::Ready(Ok(event));

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use geoclaim_common::{ClaimCheck, Envelope, Fault};
+use geoclaim_sources::read::InputNotes;
+
+use super::PublishReport;
 
 /// Decision about an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,55 +17,46 @@ pub struct GateDecision {
 }
 
 /// Replaces the history of a run, for a publisher that knows the state of its topic.
+///
+/// An error of a method stops the run.
 pub trait EventGate: Send + Sync {
-    /// Sets the event id of the next event of the input, and decides whether it is sent. Its body is
-    /// in the store already, so a missing or damaged one is repaired in any case.
+    /// Does a part of the decision about an inline body in advance, on the thread that measures it.
+    fn digest(&self, envelope: &Envelope) -> Option<i64>;
+
+    /// Returns a claim check that the state has of the feature of an event, if the body may be the
+    /// same. The flag says whether the gate holds unchanged events back.
+    fn known_claim(
+        &self,
+        event: Envelope,
+    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>>;
+
+    /// Returns whether the body of an event is stored before the decision. That repairs a missing or damaged
+    /// one also if the event is not sent. Any other body is stored only for an event that is sent.
+    fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>>;
+
+    /// Sets the event id of the next event of the input, and decides whether it is sent. `body` is its text
+    /// unless that is inline, and `digest` the result of [`Self::digest`].
     ///
     /// # Errors
-    /// An error stops the run.
+    /// [`FaultKind::Rejected`](geoclaim_common::FaultKind::Rejected) rejects only this event.
     fn decide<'a>(
         &'a self,
         envelope: &'a mut Envelope,
+        body: Option<&'a Bytes>,
+        digest: Option<i64>,
     ) -> BoxFuture<'a, Result<GateDecision, Fault>>;
 
-    /// Does the same for a gate that also looks at a body that is not inline. Default: [`Self::decide`].
-    #[doc(hidden)]
-    fn decide_with_body<'a>(
+    /// Returns whether it sets the event ids. Otherwise the history of the run does.
+    fn names_events(&self) -> bool;
+}
+
+/// Judges a whole input before anything of it is sent.
+pub trait InputJudge: Send + Sync {
+    /// Returns whether the events that have passed the gate are sent. The report and the notes are those of
+    /// the input, which is read to its end.
+    fn accepts<'a>(
         &'a self,
-        envelope: &'a mut Envelope,
-        _body: Option<&'a Bytes>,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        self.decide(envelope)
-    }
-
-    /// Does a part of the decision about an inline body in advance, on the thread that measures it.
-    #[doc(hidden)]
-    fn digest(&self, _envelope: &Envelope) -> Option<i64> {
-        None
-    }
-
-    /// Does the rest, for an event with the result of [`Self::digest`].
-    #[doc(hidden)]
-    fn decide_with_digest<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-        _digest: i64,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        self.decide(envelope)
-    }
-
-    /// Returns a claim check that the state has of the feature of an event, if the body may be the
-    /// same. The flag says whether the gate holds unchanged events back. An error stops the run.
-    #[doc(hidden)]
-    fn known_claim(
-        &self,
-        _event: Envelope,
-    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
-        Box::pin(async { Ok(None) })
-    }
-
-    /// Returns whether the gate sends nothing, so that no body needs to be stored. Default: `false`.
-    fn is_closed(&self) -> bool {
-        false
-    }
+        report: PublishReport,
+        notes: &'a InputNotes,
+    ) -> BoxFuture<'a, Result<bool, Fault>>;
 }

@@ -55,7 +55,7 @@ pub(super) fn read_all(
 }
 
 /// Waits until there is room for a body. `spool` says which bodies the reader has put into a file. Blocks.
-async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> BodyShare {
+pub(super) async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> BodyShare {
     let length = body.len() as u64;
     let (budget, length) = if spool.takes(length) {
         // The body is in a file, so it does not count as memory.

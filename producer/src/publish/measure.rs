@@ -211,20 +211,13 @@ impl Publisher {
         self.note_unclear_edges(&body, &record.envelope);
 
         let event = Box::new(PreparedEvent {
-            source,
-            location: body.raw.place,
             digest: self
                 .gate
                 .as_ref()
                 .and_then(|gate| gate.digest(&record.envelope)),
-            envelope: record.envelope,
             has_own_id: origin.has_own_id(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
-            stored: None,
-            unchanged: None,
-            draft: None,
-            share,
-            span,
+            ..PreparedEvent::new(source, body.raw.place, record.envelope, share, span)
         });
         let body = record
             .body

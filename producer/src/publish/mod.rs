@@ -12,7 +12,7 @@
 //! An event enters through `input.rs` or `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
 //! For a feed, and with [`EventOrder::Feature`], `identify.rs` starts the measuring of a large body,
 //! and the storing. `independent.rs` takes the place of `delivery.rs` for a feed whose events have their own
-//! timeouts. Both end with the steps of `record.rs`.
+//! timeouts. Both end with the steps of `record.rs`. The events of an input that is judged first wait in `held.rs`.
 
 mod builder;
 mod delivery;
@@ -22,6 +22,7 @@ pub mod feed;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
 mod gate;
+mod held;
 mod identify;
 mod independent;
 mod input;
@@ -70,7 +71,7 @@ use patch::Patcher;
 use room::BodyRoom;
 
 pub use builder::PublisherBuilder;
-pub use gate::{EventGate, GateDecision};
+pub use gate::{EventGate, GateDecision, InputJudge};
 pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
@@ -115,6 +116,7 @@ pub struct Publisher {
     writer: Arc<dyn EnvelopeWriter>,
     history: Option<RunHistory>,
     gate: Option<Arc<dyn EventGate>>,
+    judge: Option<Arc<dyn InputJudge>>,
     /// `None` if the publisher makes no patches.
     patcher: Option<Arc<Patcher>>,
     clock: Arc<dyn Clock>,
@@ -256,7 +258,10 @@ impl Publisher {
                 RunInput::Sources(sources) => {
                     let room = BodyRoom::new(&self.settings, self.order);
                     let items = read_all(sources, self.settings.read_options(), self.notes(), room);
-                    run.publish(items, shutdown.clone()).await;
+                    match &self.judge {
+                        Some(judge) => run.publish_judged(items, &**judge, shutdown.clone()).await,
+                        None => run.publish(items, shutdown.clone()).await,
+                    }
                 }
                 RunInput::Feed(feed) => run.publish_feed(feed, shutdown.clone()).await,
             }

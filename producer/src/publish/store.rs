@@ -82,11 +82,7 @@ impl Publisher {
             // In a task, because the run does not poll this future while it waits for the gate.
             let known_claim = in_task(async move { gate.known_claim(envelope).await })
                 .await
-                .map_err(|fault| {
-                    let mut failure = event.failure(fault.detail.clone());
-                    failure.stop = Some(fault);
-                    failure
-                })?;
+                .map_err(|fault| event.stopped_by(fault))?;
 
             if let Some((claim, may_skip)) = known_claim
                 && let Some(form) = claim.encoded
@@ -107,7 +103,7 @@ impl Publisher {
         self.encode_and_put(event, hashed, putter).await
     }
 
-    /// Compresses and stores a body, so that a new envelope can rely on it.
+    /// Compresses a body, and stores it unless the gate says that this can wait.
     pub(super) async fn encode_and_put(
         &self,
         mut event: Box<PreparedEvent>,
@@ -123,11 +119,24 @@ impl Publisher {
         let body = body.map_err(|problem| {
             UnpublishedEvent::of_body(&event.source, &event.span, problem, false)
         })?;
-        // A closed gate sends nothing, so the body need not be stored.
-        if self.gate.as_ref().is_some_and(|gate| gate.is_closed()) {
-            return Ok(event);
+        if let Some(gate) = self.gate.clone() {
+            let envelope = event.envelope.clone();
+            let needs_body = in_task(async move { gate.needs_body(envelope).await }).await;
+            if !needs_body.map_err(|fault| event.stopped_by(fault))? {
+                event.unstored = Some(Box::new(body));
+                return Ok(event);
+            }
         }
+        self.put_body(event, body, putter).await
+    }
 
+    /// Stores the body of an event, so that a new envelope can rely on it.
+    pub(super) async fn put_body(
+        &self,
+        mut event: Box<PreparedEvent>,
+        body: Body,
+        putter: &Putter,
+    ) -> Prepared {
         if let Some(patcher) = &self.patcher {
             event.draft = patcher.draft(&event.envelope, &body).map(Box::new);
         }

@@ -133,6 +133,15 @@ impl ConsumeJob {
             input.ledger_check.clone()?;
         }
 
+        // Before the sink is opened, which would fence a running job with its transactional id.
+        #[cfg(feature = "kafka")]
+        let output = match &self.url {
+            Some(SinkUrl::Topic(topic)) => Some(
+                crate::copy::Output::open(&self.connection, &store, topic, &name, &group).await?,
+            ),
+            _ => None,
+        };
+
         let mut context = self
             .open_sink(store, &name, Some((&input, &group)), notices.clone())
             .await?;
@@ -190,14 +199,7 @@ impl ConsumeJob {
             tracker: needs_tracker
                 .then(|| GroupTracker::new(self.connection.clone(), &status.group).into()),
             #[cfg(feature = "kafka")]
-            output: match &self.url {
-                Some(SinkUrl::Topic(topic)) => Some(crate::copy::Output::new(
-                    &self.connection,
-                    topic,
-                    &status.name,
-                )),
-                _ => None,
-            },
+            output,
             #[cfg(feature = "kafka")]
             route: Arc::new(
                 super::route_watch::RouteWatch::open(&status, &state, &self.areas, self.until_end)

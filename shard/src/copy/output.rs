@@ -9,7 +9,7 @@ use geoclaim_common::{
     Digest, Fault,
     kafka::layout_of,
     retention::{output_status, portable_key},
-    store,
+    store::{self, Store},
 };
 use object_store::{ObjectStoreExt as _, path::Path};
 use parking_lot::Mutex;
@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use super::{context::CopyContext, resync::SinkResync};
 use crate::{
     Connection, Notice,
-    state::{CurrentState, StateReader},
+    state::{CurrentState, StateReader, positions, span},
     topics::blocking,
+    writers::WriterFile,
 };
 
 /// Status of an output that has missed records which the state lacks, too.
@@ -29,23 +30,56 @@ const INCOMPLETE: &str = "incomplete";
 pub(crate) struct Output {
     connection: Connection,
     key: Path,
+    writer_file: WriterFile,
+    /// Name of the consumer as the writer of the topic.
+    writer: String,
     /// Id of the topic when the run began. `None` if the broker has no ids for topics.
     topic_id: Mutex<Option<u128>>,
 }
 
 impl Output {
-    /// Names the output of a consumer.
-    pub(crate) fn new(input: &Connection, topic: &str, consumer: &str) -> Self {
-        let names = format!("{}\n{topic}\n{consumer}", input.topic_name());
-        Self {
-            connection: input.clone().topic(topic),
-            key: output_status(Digest::of(names.as_bytes())),
-            topic_id: Mutex::default(),
+    /// Names the output of a consumer. Fails if the topic has another writer.
+    pub(crate) async fn open(
+        input: &Connection,
+        store: &Store,
+        topic: &str,
+        consumer: &str,
+        group: &str,
+    ) -> Result<Self, Fault> {
+        let connection = input.clone().topic(topic);
+        let writer_file = WriterFile::new(store, topic);
+        let writer = format!("{}/{consumer}", input.topic_name());
+
+        // Before the file is read, because another member of the group enters the name before its first record.
+        let has_records = connection.place().has_topic(topic).await?
+            && span(&connection).await?.ends().values().any(|end| *end > 0);
+        let entry = writer_file.read().await?;
+        writer_file.check(&entry, &writer)?;
+        if has_records && entry.name.is_none() {
+            // Earlier versions have entered no name. Only a group with offsets can have written the records.
+            let positions = positions(input, group).await?;
+            if positions
+                .values()
+                .all(|position| position.next == position.missed)
+            {
+                let cause = format!("it has records, and the group {group:?} has written none");
+                return Err(writer_file.refusal(&writer, &cause));
+            }
         }
+
+        let names = format!("{}\n{topic}\n{consumer}", input.topic_name());
+        Ok(Self {
+            connection,
+            key: output_status(Digest::of(names.as_bytes())),
+            writer_file,
+            writer,
+            topic_id: Mutex::default(),
+        })
     }
 
-    /// Notes the topic that a run begins with.
+    /// Enters the name of the writer, and notes the topic that a run begins with.
     pub(crate) async fn begin_run(&self) -> Result<(), Fault> {
+        self.writer_file.enter(&self.writer).await?;
         let id = self.current_id().await?;
         let earlier = std::mem::replace(&mut *self.topic_id.lock(), id);
         if earlier.is_some() && earlier != id {
@@ -75,7 +109,7 @@ impl Output {
 
     /// Returns the status of an output that agrees with a state.
     async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
-        let id = crate::state::span(&self.connection).await?.id;
+        let id = span(&self.connection).await?.id;
         let status = format!("{id} {} {}", state.basis(), context.selection.text());
         Ok(format!(
             "{}{}",
@@ -128,6 +162,8 @@ impl Output {
     /// Reads what the output has. Read it before the input, so that the state of the input knows all
     /// that other members have written.
     pub(crate) async fn written(&self, context: &CopyContext) -> Result<StateReader, Fault> {
+        // The caller deletes the features that the input lacks.
+        self.writer_file.enter(&self.writer).await?;
         let state = CurrentState::find(&self.connection, &context.store).await?;
         state.read(&context.progress, StateReader::of_entries).await
     }

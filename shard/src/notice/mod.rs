@@ -157,13 +157,6 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
-    /// The job deletes more than half of the features, and has no limit for that.
-    LargeDeletion {
-        /// Number of features that the input lacks.
-        deleted: u64,
-        /// Number of features before the job.
-        existing: u64,
-    },
     /// A push deletes features that a pipe lacks. A pipe cannot prove that it is complete.
     PipedDeletion {
         /// Number of these features.

@@ -57,7 +57,6 @@ impl fmt::Display for Notice {
             Self::CreatingTopic { topic, partitions: 1 } => format!("creating the topic {topic} with 1 partition"),
             Self::CreatingTopic { topic, partitions } => format!("creating the topic {topic} with {partitions} partitions"),
             Self::UnregisteredTopic { topic, cause } => Setting::AlsoTopics.after(format!("cannot register the topic {topic} in the store: {cause}; name it to each sweep")),
-            Self::LargeDeletion { deleted, existing } => Setting::MaxDelete.after(format!("deleting {deleted} of {existing} features, because the input lacks them; if it was not whole, publish the whole input, and set a limit")),
             Self::PipedDeletion { deleted } => {
                 let features = counted(deleted, "feature", "features");
                 format!("the input lacks {features} of the dataset, and a pipe cannot prove that it is complete; write it into a file, and push that only if its writer succeeds")

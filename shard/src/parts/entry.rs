@@ -14,7 +14,10 @@ use geoclaim_common::{
 use geoclaim_consumer::{dead_letter::redriven_from, tombstone_event_id};
 use memchr::memmem::Finder;
 
-use super::{digests::values_of, spatial_order::sort_key};
+use super::{
+    digests::values_of,
+    spatial_order::{NO_GEOMETRY, class_of, sort_key},
+};
 use crate::base::number::shortened;
 
 /// Position of a change that has no record.
@@ -228,6 +231,14 @@ impl StateEntry {
             event_id,
             ..Self::known_by(feature_id, None)
         }
+    }
+
+    /// Returns whether the feature exists with a geometry, and this event leaves it without one.
+    pub fn loses_geometry_by(&self, envelope: &Envelope) -> bool {
+        let lacks_geometry = |key| class_of(key) == NO_GEOMETRY;
+        self.content.is_some()
+            && !lacks_geometry(self.sort_key)
+            && lacks_geometry(sort_key(envelope))
     }
 
     /// Returns whether both come from the same record.

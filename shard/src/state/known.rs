@@ -74,7 +74,8 @@ impl Encounter {
         value.map(Self::of_value).unwrap_or_default()
     }
 
-    fn is_missing(&self) -> bool {
+    /// Returns whether the state has the feature, and the input has not had it.
+    pub fn is_missing(&self) -> bool {
         self.content.is_some() && !self.is_repeated
     }
 }
@@ -275,6 +276,11 @@ impl KnownFeatures {
             worker,
             |row| self.list.add(&row.entry, true),
         )
+    }
+
+    /// Returns what is known about a feature.
+    pub fn peek(&mut self, id: &str) -> Result<Encounter, Fault> {
+        self.list.get(id)
     }
 
     /// Notes that the input leaves a feature with this content. Returns what was known about it.

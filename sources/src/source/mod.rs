@@ -577,6 +577,16 @@ impl Source {
         &self.name
     }
 
+    /// Returns `SCHEMA.TABLE` if the source is a whole table of a database.
+    #[doc(hidden)]
+    pub fn database_table(&self) -> Option<&str> {
+        #[cfg(feature = "postgis")]
+        if let Some(address) = &self.table_address {
+            return Some(&address.name);
+        }
+        None
+    }
+
     /// Opens the source as GeoJSON text. [`Source::bodies`] also finds its features and their
     /// reference system, and leaves out the properties that are not chosen.
     ///

@@ -1,5 +1,6 @@
 //! Compares the input with the state of the topic, so that only changes are sent.
 
+mod doubts;
 mod named;
 
 use std::{collections::HashSet, time::Duration};
@@ -19,7 +20,10 @@ use geoclaim_shard::plumbing::{
 use serde::Serialize;
 use tokio::sync::Mutex;
 
+use super::writer::not_the_writer;
 use crate::{Notice, StateProgress};
+pub(super) use doubts::GeometryLosses;
+use doubts::InputDoubts;
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
 /// can read a pipe for years.
@@ -41,19 +45,31 @@ pub struct ChangeCounts {
 }
 
 /// What a job does with the state.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GateMode {
     /// Whether the input is compared with the state. If not, no event counts as unchanged.
     pub(super) compares: bool,
     /// Whether the input is the whole dataset.
     pub(super) is_whole: bool,
+    /// Whether the input is judged before anything is sent.
+    pub(super) is_judged: bool,
+    /// Whether the topic is plain. Its records then only serve to judge the input, and each event is sent.
+    pub(super) is_plain: bool,
+    /// The writer of the topic, if the job may only correct the features of that.
+    pub(super) owner: Option<String>,
     /// Whether the source names its events.
     pub(super) keeps_ids: bool,
     pub(super) resends: bool,
     pub(super) is_dry_run: bool,
 }
 
-/// Gate of a publisher whose topic keeps a state.
+impl GateMode {
+    pub(super) fn reads_state(&self) -> bool {
+        self.compares || self.is_plain
+    }
+}
+
+/// Gate of a publisher that goes by the state of its topic.
 pub(super) struct ChangeGate {
     pub(super) mode: GateMode,
     progress: StateProgress,
@@ -78,11 +94,19 @@ struct GateState {
     /// Features that occur several times in a whole dataset. Their versions or event ids decide which
     /// occurrence wins, so the final comparison leaves them out.
     repeated_features: HashSet<String>,
+    doubts: InputDoubts,
+    /// `None` unless the job is a follower.
+    losses: Option<GeometryLosses>,
 }
 
 impl ChangeGate {
-    pub(super) fn new(mode: GateMode, progress: StateProgress, notices: NoticeList) -> Self {
-        Self {
+    pub(super) fn new(
+        mode: GateMode,
+        progress: StateProgress,
+        notices: NoticeList,
+    ) -> Result<Self, Fault> {
+        let doubts = InputDoubts::new(progress.spool())?;
+        Ok(Self {
             mode,
             progress,
             notices,
@@ -96,11 +120,13 @@ impl ChangeGate {
                 event_ids: EventIds::default(),
                 reused_ids: None,
                 repeated_features: HashSet::new(),
+                doubts,
+                losses: None,
             }),
-        }
+        })
     }
 
-    /// Reads the state, which is `None` unless the job compares with one. Returns whether it is complete.
+    /// Reads the state, which is `None` unless the job needs one. Returns whether it is complete.
     pub(super) async fn open(&self, state: Option<CurrentState>) -> Result<bool, Fault> {
         let GateMode { is_whole, .. } = self.mode;
         let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
@@ -129,6 +155,22 @@ impl ChangeGate {
     /// Returns the counts so far; `None` for a job that does not compare.
     pub(super) fn counts(&self) -> Option<ChangeCounts> {
         self.mode.compares.then(|| *self.counts.lock())
+    }
+
+    /// Returns how many features of a whole input have lost their geometry, and an id that has two contents.
+    pub(super) async fn doubts(&self) -> (u64, Option<String>) {
+        let doubts = &self.inner.lock().await.doubts;
+        (doubts.lost_geometries, doubts.ambiguous_id.clone())
+    }
+
+    /// Holds lost geometries back from now on, unless `losses` releases them. Returns those so far.
+    pub(super) async fn replace_losses(&self, losses: GeometryLosses) -> GeometryLosses {
+        self.inner
+            .lock()
+            .await
+            .losses
+            .replace(losses)
+            .unwrap_or_default()
     }
 
     /// Says which changes their versions or their event ids have hidden.
@@ -202,12 +244,7 @@ impl ChangeGate {
         id: &str,
         content: Option<i64>,
     ) -> Result<Encounter, Fault> {
-        if inner.features()?.lacks(id) {
-            let id = id.to_owned();
-            inner
-                .look_up(move |features, worker| features.load(&id, worker))
-                .await?;
-        }
+        inner.load(id).await?;
 
         // A long job looks for the records of other publishers, which outdate what it knows.
         let is_old =
@@ -228,7 +265,7 @@ impl ChangeGate {
     /// Compares an event with the state, counts it, and decides whether it is sent. Unless its
     /// source has named it, an event that is sent gets its event id here. `stored_text` is its
     /// body, unless that is inline, and `digest` is that of its content, if known.
-    async fn decide(
+    async fn compare(
         &self,
         envelope: &mut Envelope,
         stored_text: Option<&Bytes>,
@@ -239,6 +276,41 @@ impl ChangeGate {
         let content = digest.or_else(|| content_of(envelope));
         let encounter = self.meet(inner, id, content).await?;
         let is_repeated = encounter.is_repeated;
+        if let Some(owner) = &self.mode.owner
+            && encounter.content.is_none()
+        {
+            inner.features()?.meet(id, None)?;
+            let problem = not_the_writer(owner, &format!("{id:?} is new"));
+            return Err(Fault::new(FaultKind::Rejected, problem));
+        }
+
+        let loses_geometry = inner.loses_geometry(envelope, &encounter)?;
+        if loses_geometry
+            && let Some(losses) = &mut inner.losses
+            && !losses.released.contains(id)
+        {
+            losses.held.push(id.clone());
+            // The feature stays as the state has it.
+            inner.features()?.meet(id, encounter.content)?;
+            return Ok(GateDecision {
+                is_sent: false,
+                is_repeated,
+            });
+        }
+        if self.mode.is_judged {
+            inner.doubts.lost_geometries += u64::from(loses_geometry);
+            let event_id = self.mode.keeps_ids.then_some(&*envelope.event_id);
+            inner
+                .look_for_ambiguity(envelope, stored_text, event_id, encounter, content)
+                .await?;
+        }
+        if self.mode.is_plain {
+            return Ok(GateDecision {
+                is_sent: true,
+                is_repeated,
+            });
+        }
+
         if self.mode.keeps_ids {
             let is_needed = self
                 .needs_named(inner, envelope, stored_text, encounter, content)
@@ -330,6 +402,16 @@ impl GateState {
         self.features.as_deref_mut().ok_or_else(stopped)
     }
 
+    /// Reads the part of the index that would have a feature, unless that is done.
+    async fn load(&mut self, id: &str) -> Result<(), Fault> {
+        if !self.features()?.lacks(id) {
+            return Ok(());
+        }
+        let id = id.to_owned();
+        self.look_up(move |features, worker| features.load(&id, worker))
+            .await
+    }
+
     /// Returns whether an event has the values of an entry. `stored_text` is its body, unless that is inline.
     async fn is_equal(
         &mut self,
@@ -385,24 +467,9 @@ fn stopped() -> Fault {
 }
 
 impl EventGate for ChangeGate {
-    fn decide<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        self.decide_with_body(envelope, None)
-    }
-
-    fn decide_with_body<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-        body: Option<&'a Bytes>,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        Box::pin(self.decide(envelope, body, None))
-    }
-
     fn digest(&self, envelope: &Envelope) -> Option<i64> {
         match envelope.content {
-            Content::Inline(_) if self.mode.compares => content_of(envelope),
+            Content::Inline(_) if self.mode.reads_state() => content_of(envelope),
             // Without a comparison, the gate only notes that the input has had the feature.
             Content::Inline(_) => Some(0),
             // A claim check can still change.
@@ -410,19 +477,14 @@ impl EventGate for ChangeGate {
         }
     }
 
-    fn decide_with_digest<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-        digest: i64,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        Box::pin(self.decide(envelope, None, Some(digest)))
-    }
-
     fn known_claim(
         &self,
         event: Envelope,
     ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
         Box::pin(async move {
+            if !self.mode.compares {
+                return Ok(None);
+            }
             let mut inner = self.inner.lock().await;
             let claim = inner
                 .look_up(move |features, worker| features.stored_body(&event, true, worker))
@@ -431,7 +493,33 @@ impl EventGate for ChangeGate {
         })
     }
 
-    fn is_closed(&self) -> bool {
-        self.mode.is_dry_run
+    fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>> {
+        Box::pin(async move {
+            let mode = &self.mode;
+            if mode.is_dry_run || mode.is_plain {
+                return Ok(false);
+            }
+            let mut inner = self.inner.lock().await;
+            inner.load(&event.feature_id).await?;
+            let known = inner.features()?.peek(&event.feature_id)?;
+            if mode.is_judged {
+                // Before the judgement, only a body that is published already may be written.
+                return Ok(!known.is_repeated && known.content == content_of(&event));
+            }
+            Ok(mode.owner.is_none() || known.content.is_some())
+        })
+    }
+
+    fn decide<'a>(
+        &'a self,
+        envelope: &'a mut Envelope,
+        body: Option<&'a Bytes>,
+        digest: Option<i64>,
+    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
+        Box::pin(self.compare(envelope, body, digest))
+    }
+
+    fn names_events(&self) -> bool {
+        !self.mode.is_plain
     }
 }

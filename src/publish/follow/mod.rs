@@ -4,22 +4,25 @@
 //! last list. Without a last list, it compares the whole table with the state of the topic. So forgetting the
 //! list repairs whatever has happened.
 //!
-//! `open` has the refusals, this file the turn and the failures, and `round` the rounds.
+//! `open` has the refusals, this file the turn and the failures, `round` the rounds, and `hold` the
+//! deletions that wait.
 
+mod hold;
 mod open;
 mod rejected;
 mod round;
 mod status;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::Shared};
-use geoclaim_common::{Fault, FaultKind, telemetry::metrics};
+use geoclaim_common::{Fault, FaultKind, Setting, telemetry::metrics};
 use geoclaim_producer::{PublishSettings, plumbing::FollowedTable};
 use geoclaim_shard::plumbing::{CurrentState, Shutdown, Turn, run_until_refused};
 
 use super::{PublishJob, deletions::Deletions};
 use crate::{JobFuture, Notice};
+use hold::DeletionHold;
 use rejected::RejectedRows;
 pub use status::Followed;
 use status::FollowerStatus;
@@ -52,10 +55,16 @@ pub struct TableFollower {
     /// Number of records that the topic has ever had, if no other publisher has added one.
     expected_records: u64,
     rejected: RejectedRows,
+    /// `None` while no deletions wait.
+    hold: Option<DeletionHold>,
+    /// Ids of the rows that have lost their geometry, which counts as a deletion.
+    lost_geometries: HashSet<String>,
+    /// Those that the next round reads again, and sends.
+    released_geometries: HashSet<String>,
     status: FollowerStatus,
     /// Number of failures since the last round.
     failures: usize,
-    /// Whether it has had a round, or has waited for another follower. No failure then ends it.
+    /// Whether it has had a round, or has waited for another follower. No failure of a round then ends it.
     has_started: bool,
     /// Each round holds this lock.
     round_lock: Arc<tokio::sync::Mutex<()>>,
@@ -67,6 +76,7 @@ impl TableFollower {
     ///
     /// # Errors
     /// - An error before the end of the first round, unless it is an outage or the job has had to wait.
+    /// - The refusal of a topic that was handed to another writer.
     /// - The refusal of brokers that have accepted no login for five minutes.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Followed, Fault> {
         let connection = self.job.connection.clone();
@@ -76,8 +86,10 @@ impl TableFollower {
     #[inline(never)]
     fn boxed_run(mut self, shutdown: Shutdown) -> JobFuture<Followed> {
         Box::pin(async move {
+            let topic_writer = self.deletions.topic_writer.clone();
             tokio::select! {
                 never = self.status.show_age() => match never {},
+                refusal = topic_writer.replaced() => return Err(refusal),
                 ended = self.take_turns(shutdown.shared()) => ended?,
             }
             Ok(self.status.followed.clone())
@@ -155,7 +167,8 @@ impl TableFollower {
     /// Reports a failure, and waits. Returns the failure if it ends the job.
     async fn pause_after(&mut self, fault: Fault) -> Result<(), Fault> {
         self.status.followed.complete = false;
-        if !self.has_started && fault.kind != FaultKind::Unavailable {
+        let is_replaced = fault.settings().contains(&Setting::Writer);
+        if is_replaced || (!self.has_started && fault.kind != FaultKind::Unavailable) {
             return Err(fault);
         }
 

@@ -1,6 +1,6 @@
 //! Checks that a job can follow its table, and opens its topic and its store.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, Setting, plumbing::warn_of_unusable_spool};
 use geoclaim_producer::{
@@ -26,6 +26,8 @@ impl PublishJob {
     ///
     /// Its rounds are `interval` apart, and further if they would take over a tenth of a core of the database.
     /// A row that cannot be published keeps its last form, and goes to [`on_problem`](Self::on_problem) once.
+    /// Beyond the [limit](Self::max_delete), it holds its deletions back until they are within it again, or
+    /// are [confirmed](crate::Connection::confirm_deletions).
     ///
     /// # Errors
     /// The errors of [`open`](Self::open). [`FaultKind::Configuration`](crate::FaultKind::Configuration) also
@@ -58,6 +60,9 @@ impl PublishJob {
             Ok(TableFollower {
                 status: FollowerStatus::new(self.connection.topic_name()),
                 rejected: RejectedRows::default(),
+                hold: None,
+                lost_geometries: HashSet::new(),
+                released_geometries: HashSet::new(),
                 job: self,
                 settings,
                 table,
@@ -122,6 +127,8 @@ impl PublishJob {
             return Err(plain_topic());
         };
 
+        target.topic_writer.enter().await?;
+
         let remembers_ids = false;
         let deletions = Deletions {
             connection: self.connection.clone(),
@@ -133,6 +140,7 @@ impl PublishJob {
             progress: StateProgress::default().in_spool(&settings.spool),
             is_dry_run: false,
             limit: self.delete_limit,
+            topic_writer: target.topic_writer,
             notices,
         };
         Ok((deletions, state))

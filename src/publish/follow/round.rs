@@ -1,15 +1,15 @@
 //! The rounds of a follower.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, Setting, clock::Stopwatch, envelope::check_id, limits};
+use geoclaim_common::{Fault, clock::Stopwatch, envelope::check_id, limits};
 use geoclaim_producer::{
     Problem, ProblemKind, Publisher, Source,
     history::{read_feature_list, write_feature_list},
     plumbing::{Listing, RowList, TableReading},
 };
 use geoclaim_shard::{
-    plumbing::{CurrentState, InputSameness, LogSpan, SnapshotRule, Upkeep, span},
+    plumbing::{CurrentState, InputSameness, LogSpan, SnapshotRule, Upkeep, is_within_limit, span},
     topics::blocking,
 };
 use parking_lot::Mutex;
@@ -17,11 +17,12 @@ use tokio::task::JoinSet;
 
 use super::{
     TableFollower,
+    hold::DeletionHold,
     open::{open_list, plain_topic},
 };
 use crate::publish::{
     bases::StateBases,
-    changes::{ChangeGate, GateMode},
+    changes::{ChangeGate, GateMode, GeometryLosses},
     deletions::{BATCH, DeletionTally},
     upkeep::{confirm, keep_regularly},
 };
@@ -67,6 +68,12 @@ impl TableFollower {
     /// Compares all rows with the state. Returns their list, unless that is outdated already.
     async fn whole_round(&mut self, upkeep: &Upkeep) -> Result<Option<RowList>, Fault> {
         let _round = Arc::clone(&self.round_lock).lock_owned().await;
+        // The deletions that another follower has held back, or this one before a restart, keep waiting.
+        if let Some(held) = self.deletions.topic_writer.enter().await?.held {
+            self.hold
+                .get_or_insert_with(|| DeletionHold::new(held.existing));
+        }
+        self.lost_geometries.clear();
         let list = open_list(&self.table).await?;
         self.state = CurrentState::find(&upkeep.connection, &upkeep.store).await?;
         let records = records_of(&self.state.span);
@@ -117,7 +124,9 @@ impl TableFollower {
     async fn later_rounds(&mut self, mut list: RowList) -> Result<(), Fault> {
         let age = Stopwatch::start();
         while age.elapsed() < LIST_LIFETIME {
-            tokio::time::sleep(self.interval.max(list.cost() * PAUSE_PER_LISTING)).await;
+            if self.released_geometries.is_empty() {
+                tokio::time::sleep(self.interval.max(list.cost() * PAUSE_PER_LISTING)).await;
+            }
             let _round = Arc::clone(&self.round_lock).lock_owned().await;
             let now = span(&self.job.connection).await?;
             if !now.has_id(&self.state.span.id) || records_of(&now) != self.expected_records {
@@ -154,15 +163,18 @@ impl TableFollower {
         let mode = GateMode {
             compares: true,
             is_whole,
-            keeps_ids: false,
-            resends: false,
-            is_dry_run: false,
+            ..GateMode::default()
         };
         let gate = ChangeGate::new(
             mode,
             self.deletions.progress.clone(),
             self.deletions.notices.clone(),
-        );
+        )?;
+        let losses = GeometryLosses {
+            released: self.released_geometries.clone(),
+            held: Vec::new(),
+        };
+        gate.replace_losses(losses).await;
         let is_complete = gate.open(Some(self.state.clone())).await?;
         Ok((Arc::new(gate), is_complete))
     }
@@ -187,6 +199,8 @@ impl TableFollower {
             }
         }
         self.rejected.0.retain(|id, _| list.has(id));
+        self.lost_geometries.retain(|id| list.has(id));
+        self.released_geometries.clear();
         Ok(Some(list))
     }
 
@@ -214,7 +228,7 @@ impl TableFollower {
             .order(self.job.order)
             .event_properties(self.job.event_properties.clone())
             .without_registration()
-            .gate(gate)
+            .gate(Arc::clone(&gate) as _)
             .on_problem(move |problem| found.lock().push(problem.clone()));
         // Dropping the set aborts the task.
         let mut finder_task = JoinSet::new();
@@ -248,6 +262,13 @@ impl TableFollower {
         else {
             return Err(self.failure_among(&problems));
         };
+        if !self.lost_geometries.is_empty() {
+            for id in ids.split_terminator('\0') {
+                self.lost_geometries.remove(id);
+            }
+        }
+        let losses = gate.replace_losses(GeometryLosses::default()).await;
+        self.lost_geometries.extend(losses.held);
         self.rejected.update(
             ids.split_terminator('\0'),
             problems,
@@ -279,35 +300,77 @@ impl TableFollower {
         }
     }
 
-    /// Deletes the features whose rows are gone, of `existing` ones. Returns why they must wait, if so.
+    /// Deletes the features whose rows or geometries are gone, of `existing` ones. Returns why some must wait, if so.
     async fn delete_gone(
         &mut self,
         list: &mut RowList,
         existing: u64,
     ) -> Result<Option<Fault>, Fault> {
-        let remaining = list.count() - list.gone().count() as u64;
         // A row with an invalid id was never published.
-        let is_valid = |id: &&str| check_id("", id, limits::FEATURE_ID_BYTES).is_ok();
-        let ids: Vec<_> = list.gone().filter(is_valid).map(str::to_owned).collect();
-        let count = ids.len() as u64;
-        if count > 0 {
-            if remaining == 0 && self.deletions.limit.is_none() {
-                let detail = "cannot delete missing features: the table is empty; hint: if that can be right, set a limit such as 100%";
-                return Ok(Some(Fault::malformed(detail).about(Setting::MaxDelete)));
-            }
-            if let Err(refusal) = self.deletions.check_limit(count, existing) {
-                return Ok(Some(refusal));
-            }
-            for batch in ids.chunks(BATCH) {
-                self.deletions
-                    .delete(batch.to_vec(), &DeletionTally::default())
-                    .await?;
-            }
+        list.forget_gone(|id| check_id("", id, limits::FEATURE_ID_BYTES).is_err());
+        let mut gone: Vec<_> = list.gone().map(str::to_owned).collect();
+        gone.extend(self.lost_geometries.iter().cloned());
+        if gone.is_empty() && self.hold.is_none() {
+            return Ok(None);
+        }
+
+        // The topic may have been handed over, or the deletions confirmed.
+        let entry = self.deletions.topic_writer.enter().await?;
+        let limit = self.deletions.limit;
+        if self.hold.is_none() && is_within_limit(limit, gone.len() as u64, existing) {
+            self.delete(list, &gone).await?;
+            return Ok(None);
+        }
+
+        let hold = self.hold.get_or_insert_with(|| DeletionHold::new(existing));
+        hold.update(gone);
+        let due = hold.due(limit, entry.confirmed.as_deref());
+        self.delete(list, &due).await?;
+        let mut held = None;
+        if let Some(hold) = &mut self.hold {
+            hold.forget(&due);
+            held = hold.summary().cloned();
+        }
+
+        if held != entry.held || entry.confirmed.is_some() {
+            let storing = self.deletions.topic_writer.file.update(|stored| {
+                stored.held.clone_from(&held);
+                // A confirmation that has come during this round is for the next one.
+                if stored.confirmed == entry.confirmed || held.is_none() {
+                    stored.confirmed = None;
+                }
+            });
+            storing.await?;
+        }
+        if held.is_none() {
+            self.hold = None;
+        }
+        let topic = self.job.connection.topic_name();
+        Ok(self.hold.as_ref().map(|hold| hold.refusal(limit, topic)))
+    }
+
+    /// Sends the deletions of rows that are gone, and lets the next round send those that have lost their geometry.
+    async fn delete(&mut self, list: &mut RowList, ids: &[String]) -> Result<(), Fault> {
+        let (lost, gone): (Vec<_>, Vec<_>) = ids.iter().cloned().partition(|id| list.has(id));
+        for batch in gone.chunks(BATCH) {
+            self.deletions
+                .delete(batch.to_vec(), &DeletionTally::default())
+                .await?;
+        }
+        if !gone.is_empty() {
+            let count = gone.len() as u64;
             self.expected_records += count;
             self.status.followed.deleted += count;
             tracing::info!(events = count, "published the deletions");
+            let gone: HashSet<_> = gone.into_iter().collect();
+            list.forget_gone(|id| gone.contains(id));
         }
-        list.forget_gone();
-        Ok(None)
+
+        for id in lost {
+            list.forget_mark(&id);
+            self.lost_geometries.remove(&id);
+            self.released_geometries.insert(id);
+        }
+        Ok(())
     }
 }

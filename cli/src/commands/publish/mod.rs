@@ -66,6 +66,10 @@ pub(crate) struct PublishArgs {
         help_heading = "Topic and store"
     )]
     partitions: usize,
+    /// Name of this source as the one writer of the topic. Commands with the same name are one source
+    /// [default: with --delete-missing, SCHEMA.TABLE or files; with --listen and --from, changes]
+    #[arg(long, value_name = "NAME", help_heading = "Topic and store")]
+    writer: Option<String>,
     #[command(flatten)]
     follow: FollowArgs,
     #[command(flatten)]
@@ -163,13 +167,13 @@ struct DeletionArgs {
     /// publishing]
     #[arg(long, value_name = "TIME", requires = "delete", conflicts_with = "from", value_parser = read_time)]
     delete_time: Option<Timestamp>,
-    /// Delete all features of the topic that are missing from the input. Use it only if this input
-    /// is all that you publish to the topic
+    /// The input is the whole topic: delete the features that it lacks. Nothing is sent until all of
+    /// it is read and checked
     #[arg(long)]
     delete_missing: bool,
-    /// With --delete-missing, delete nothing if more features than this are missing: a number, or a
-    /// percentage such as 10% or 10percent. An input without features needs this option
-    /// [default: no limit, and a warning above 50%]
+    /// With --delete-missing, send nothing if more features than this are missing or have lost their
+    /// geometry: a number, or a percentage such as 10% or 10percent. A follower holds back only its
+    /// deletions [default: 10% or ten features, whichever is more, but at most half]
     #[arg(long, value_name = "N|N%", requires = "delete_missing")]
     max_delete: Option<DeleteLimit>,
     /// With --delete-missing, also delete the rows that PostgreSQL's row-level security hides from
@@ -254,10 +258,12 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     };
 
     let settings = settings(&args)?;
-    let job = with_event_options(job.settings(settings.clone()), &args.events).given(
-        args.create_topic.then_some(args.partitions),
-        PublishJob::create_topic,
-    );
+    let job = with_event_options(job.settings(settings.clone()), &args.events)
+        .given(args.writer.as_ref(), PublishJob::writer)
+        .given(
+            args.create_topic.then_some(args.partitions),
+            PublishJob::create_topic,
+        );
     if args.follow.follow {
         #[cfg(feature = "postgis")]
         return follow::run(job, &args, &health).await;
@@ -288,9 +294,14 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     if args.report.is_json() {
         output::failures::json_with(&published, failure.as_ref())?;
     } else {
-        if args.events.event_id_property.is_some() && !args.deletions.delete_missing {
-            // A list of events usually has several of one feature, which needs no warning.
+        if args.events.event_id_property.is_some() || args.deletions.delete_missing {
+            // A list of events usually has several of one feature. A whole input is refused for
+            // repeats that lose something.
             published.report.repeated_id = None;
+        }
+        if failure.is_some() && published.report.published == 0 && !args.events.dry_run {
+            // The counts would read as changes that were made.
+            published.changes = None;
         }
         report::print(&published, args.events.dry_run, !is_listener);
     }

@@ -260,7 +260,7 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     print_deleted_ids(published, "deleted");
 }
 
-/// Names the first features that the input lacks. They can be those of another writer.
+/// Names the first features that the input lacks.
 fn print_deleted_ids(published: &Published, action: &str) {
     let ids = &published.deleted_ids;
     if ids.is_empty() {

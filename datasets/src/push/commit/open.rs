@@ -1,9 +1,12 @@
 //! First requests of a push: checks the store, reserves the folder, and takes the turn.
 
 use geoclaim_common::{Fault, FaultKind, Setting, retention::states, store};
-use geoclaim_shard::plumbing::{NoticeList, Turn, is_dataset};
+use geoclaim_shard::plumbing::{NoticeList, Turn, WriterFile, is_dataset};
 
 use crate::{push::PushJob, release::ReleaseFiles};
+
+/// Name of `push` as the writer of a topic.
+pub(super) const WRITER: &str = "push";
 
 /// What a store has of a dataset.
 #[derive(Clone, Copy, PartialEq)]
@@ -67,7 +70,7 @@ impl PushJob {
         ended.and(turn)
     }
 
-    /// Finds what the store has of the dataset, and refuses to take over a stream without its topic.
+    /// Finds what the store has of the dataset, and refuses to take over a stream from its writer, or without its topic.
     async fn find_folder(&self, files: &ReleaseFiles) -> Result<DatasetFolder, Fault> {
         if is_dataset(&files.0.store, self.connection.topic_name()).await? {
             return Ok(DatasetFolder::Released);
@@ -80,6 +83,10 @@ impl PushJob {
                 .any(|state| is_state_of(state, topic))
         {
             return Err(refusal_without_topic(topic));
+        }
+        if !self.connection.place().is_nowhere() {
+            let file = WriterFile::new(&files.0.store, topic);
+            file.check(&file.read().await?, WRITER)?;
         }
         if files.is_reserved().await? {
             return Ok(DatasetFolder::Reserved);

@@ -9,10 +9,10 @@ use geoclaim_common::{
     store,
 };
 use geoclaim_producer::IdRule;
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Upkeep, Worker};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Upkeep, Worker, WriterFile};
 use geoclaim_table::TableKey;
 
-use super::open::refusal_without_topic;
+use super::open::{WRITER, refusal_without_topic};
 use crate::{
     Notice,
     base::address::check_name,
@@ -343,6 +343,12 @@ impl PushJob {
         if !pushed.is_new {
             tracing::info!(target: LOG_TARGET, release = pushed.release, "found no changes");
             return Ok(pushed);
+        }
+
+        // From its first release on, the topic is a dataset, which each other writer refuses.
+        if announcer.is_some() && before.is_none() {
+            let topic = self.connection.topic_name();
+            WriterFile::new(&files.0.store, topic).enter(WRITER).await?;
         }
 
         // These notices are made now, because writing consumes the draft. They wait for the commit.

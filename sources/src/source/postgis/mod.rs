@@ -84,6 +84,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
             let relation = relations::choose(client, layer, options.is_for_push).await?;
             table_address = Some(Arc::new(TableAddress {
                 database,
+                name: relation.name(),
                 quoted_name: relation.quoted_name.clone(),
                 geometry_columns: geometry_columns.to_vec(),
             }));

@@ -66,7 +66,7 @@ impl Relation {
         })
     }
 
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}.{}", self.schema, self.table)
     }
 

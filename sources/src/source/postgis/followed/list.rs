@@ -233,8 +233,15 @@ impl RowList {
         self.rows.entry(id.into()).or_default();
     }
 
-    /// Forgets the rows that are gone, once their deletions are sent.
-    pub fn forget_gone(&mut self) {
-        self.rows.retain(|_, row| row.is_present);
+    /// Forgets those of the rows that are gone whose features no longer need a deletion.
+    pub fn forget_gone(&mut self, is_done: impl Fn(&str) -> bool) {
+        self.rows.retain(|id, row| row.is_present || !is_done(id));
+    }
+
+    /// Lets the next listing count a row as changed.
+    pub fn forget_mark(&mut self, id: &str) {
+        if let Some(row) = self.rows.get_mut(id) {
+            row.mark = Default::default();
+        }
     }
 }

@@ -20,6 +20,8 @@ pub use reading::TableReading;
 /// Where the rows of a source are.
 pub(in crate::source) struct TableAddress {
     pub(super) database: Arc<Database>,
+    /// `SCHEMA.TABLE`, without quotes.
+    pub(in crate::source) name: String,
     pub(super) quoted_name: String,
     pub(super) geometry_columns: Vec<String>,
 }

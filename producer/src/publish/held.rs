@@ -1,0 +1,225 @@
+//! Events that wait in the spool until their input is judged.
+//!
+//! They wait with their envelopes and their compressed bodies, so nothing is measured or compressed twice. No body
+//! is stored before its event is released.
+
+use std::{collections::VecDeque, future::ready, io, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use geoclaim_common::{
+    Body, ClaimCheck, Envelope, Fault, Setting, Spool, sort::ScratchFile, spool::SpoolBuffer,
+    task::in_task, telemetry::trace,
+};
+use geoclaim_sources::read::SourceLocation;
+use tokio::{runtime::Handle, sync::mpsc};
+
+use super::{
+    EventOrder, Publisher,
+    event::{Prepared, PreparedEvent, UnpublishedEvent},
+    identify::IdentifiedEvent,
+    input::{BATCH, admit},
+    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
+    room::BodyRoom,
+};
+use crate::put::Putter;
+
+/// Size of the pieces in which a body is read, in bytes.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Queue of events in a temporary file.
+///
+/// An event is eight numbers: the index of its source, its location, and the lengths of the three parts that follow.
+/// These are its envelope, its body unless that is inline, and the compressed form of that body.
+pub(super) struct HeldEvents {
+    file: ScratchFile,
+    spool: Spool,
+    count: u64,
+    /// Offset of the next byte to read.
+    position: u64,
+    sources: Vec<Arc<str>>,
+    /// Claim checks of the bodies. That of an envelope can name another compression.
+    claims: VecDeque<ClaimCheck>,
+}
+
+impl HeldEvents {
+    pub(super) fn new(spool: &Spool) -> Self {
+        Self {
+            file: ScratchFile::new(spool),
+            spool: spool.clone(),
+            count: 0,
+            position: 0,
+            sources: Vec::new(),
+            claims: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Adds an event that has passed the gate, and frees its memory.
+    pub(super) fn push(&mut self, event: PreparedEvent) -> Result<(), Fault> {
+        if self.sources.last() != Some(&event.source) {
+            self.sources.push(event.source);
+        }
+        let stored = event.stored.as_deref().map(|(body, _)| body);
+        let envelope = event.envelope.encode();
+        let mut parts: [&[u8]; 3] = [&envelope, &[], &[]];
+        if let Some(body) = event.unstored.as_deref().or(stored) {
+            self.claims.push_back(body.claim());
+            parts[1] = body.bytes();
+            if body.claim().encoded.is_some() {
+                parts[2] = body.stored();
+            }
+        }
+
+        let place = event.location;
+        let source = self.sources.len() as u64 - 1;
+        let numbers = [source, place.index, place.offset, place.line, place.column];
+        let lengths = parts.map(|part| part.len() as u64);
+        for number in numbers.into_iter().chain(lengths) {
+            self.file.append(&number.to_le_bytes()).map_err(unusable)?;
+        }
+        for part in parts {
+            self.file.append(part).map_err(unusable)?;
+        }
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Stores the bodies, and returns the events in the order of sending. After `shutdown`, takes no further event.
+    pub(super) fn release(
+        self,
+        publisher: &Publisher,
+        putter: Arc<Putter>,
+        shutdown: impl Future<Output = ()>,
+    ) -> impl Stream<Item = ReleasedEvent> {
+        let mut events = self.read_all(BodyRoom::new(&publisher.settings, EventOrder::Input));
+        let shared = Arc::new(publisher.clone());
+        let events = stream::poll_fn(move |context| events.poll_recv(context))
+            .take_until(shutdown)
+            .map(move |event| begin_to_store(event, &shared, &putter));
+
+        let concurrency = publisher.settings.concurrency;
+        match publisher.order {
+            EventOrder::Input => {
+                // In tasks, so that the uploads continue while the run waits for the writer.
+                let storing = events.map(|event| match event {
+                    IdentifiedEvent::Ready(event) => ready(event).left_future(),
+                    IdentifiedEvent::Pending(_, work) => in_task(work).right_future(),
+                });
+                in_input_order(storing, concurrency)
+                    .map(|event| (event, None))
+                    .left_stream()
+            }
+            EventOrder::Feature => {
+                FeatureLanes::new(events.map(|event| (event, None)), concurrency).right_stream()
+            }
+        }
+    }
+
+    /// Reads the events on a separate thread, each when the memory budget has room for it.
+    fn read_all(mut self, room: Arc<BodyRoom>) -> mpsc::Receiver<Prepared> {
+        let (sender, receiver) = mpsc::channel(4 * BATCH);
+        let runtime = Handle::current();
+        let dispatch = tracing::dispatcher::get_default(Clone::clone);
+        tokio::task::spawn_blocking(move || {
+            let _dispatch = tracing::dispatcher::set_default(&dispatch);
+            for _ in 0..self.count {
+                let event = self.read_event(&room, &runtime).map_err(|fault| {
+                    let problem = fault.detail.clone();
+                    let mut failure = UnpublishedEvent::failed(
+                        "",
+                        SourceLocation::default(),
+                        String::new(),
+                        problem,
+                    );
+                    failure.stop = Some(fault);
+                    Box::new(failure)
+                });
+                let has_failed = event.is_err();
+                if sender.blocking_send(event).is_err() || has_failed {
+                    return;
+                }
+            }
+        });
+        receiver
+    }
+
+    fn read_event(
+        &mut self,
+        room: &BodyRoom,
+        runtime: &Handle,
+    ) -> Result<Box<PreparedEvent>, Fault> {
+        let mut numbers = [[0; 8]; 8];
+        self.read(numbers.as_flattened_mut())?;
+        let [source, index, offset, line, column, lengths @ ..] = numbers.map(u64::from_le_bytes);
+        let mut value = self.read_part(lengths[0])?;
+        let mut text = self.read_part(lengths[1])?;
+        let encoded = self.read_part(lengths[2])?;
+
+        let is_inline = text.is_empty();
+        let counted = if is_inline { &mut value } else { &mut text };
+        let share =
+            runtime.block_on(async { admit(counted, room, &self.spool).await.granted().await });
+        let source = Arc::clone(&self.sources[source as usize]);
+        let location = SourceLocation {
+            index,
+            offset,
+            line,
+            column,
+        };
+        let span = trace::publish(&source);
+        let envelope = Envelope::decode_shared(&value)?;
+
+        let mut event = PreparedEvent::new(source, location, envelope, share, span);
+        event.is_decided = true;
+        if !is_inline && let Some(claim) = self.claims.pop_front() {
+            event.text = Some(text.clone());
+            event.unstored = Some(Box::new(Body::restored(claim, text, encoded)));
+        }
+        Ok(Box::new(event))
+    }
+
+    /// Reads the next bytes. As many as the spool takes stay in a file.
+    fn read_part(&mut self, length: u64) -> Result<Bytes, Fault> {
+        let end = self.position + length;
+        let mut part = SpoolBuffer::new(self.spool.clone(), length as usize);
+        while self.position < end {
+            let mut piece = vec![0; PIECE_BYTES.min(end - self.position) as usize];
+            self.read(&mut piece)?;
+            part.push(&piece);
+        }
+        part.finish().map_err(unusable)
+    }
+
+    fn read(&mut self, buffer: &mut [u8]) -> Result<(), Fault> {
+        self.file.read(self.position, buffer).map_err(unusable)?;
+        self.position += buffer.len() as u64;
+        Ok(())
+    }
+}
+
+/// Returns an event with the work that stores its body, unless that is inline.
+fn begin_to_store(
+    event: Prepared,
+    publisher: &Arc<Publisher>,
+    putter: &Arc<Putter>,
+) -> IdentifiedEvent {
+    let Ok(mut event) = event else {
+        return IdentifiedEvent::Ready(event);
+    };
+    let Some(body) = event.unstored.take() else {
+        return IdentifiedEvent::Ready(Ok(event));
+    };
+    let id = event.envelope.feature_id.clone();
+    let publisher = Arc::clone(publisher);
+    let putter = Arc::clone(putter);
+    let work = async move { publisher.put_body(event, *body, &putter).await };
+    IdentifiedEvent::Pending(id, Box::pin(work))
+}
+
+fn unusable(error: io::Error) -> Fault {
+    Fault::configuration(error.to_string()).about(Setting::SpoolDirectory)
+}

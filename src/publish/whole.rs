@@ -1,0 +1,243 @@
+//! A whole input: is judged before anything of it is sent, and then deletes the features that it lacks.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use futures_util::future::BoxFuture;
+use geoclaim_common::{Fault, Setting, message::NOTHING_SENT};
+use geoclaim_producer::{
+    PublishReport,
+    history::{read_feature_list, write_feature_list},
+    publish::InputJudge,
+    read::InputNotes,
+};
+use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
+
+use super::{
+    changes::ChangeGate,
+    deletions::{BATCH, DeletionTally, Deletions},
+    plain,
+};
+
+/// Number of missing features that a refusal names.
+const NAMED: usize = 3;
+
+/// Input of a job that deletes missing features.
+pub(super) struct WholeInput {
+    gate: Arc<ChangeGate>,
+    deletions: Arc<Deletions>,
+    /// Whether the store has a list of the features of the topic.
+    has_list: AtomicBool,
+    /// Is set if the input is refused.
+    refusal: OnceLock<Fault>,
+}
+
+impl WholeInput {
+    pub(super) fn new(gate: Arc<ChangeGate>, deletions: Arc<Deletions>) -> Self {
+        Self {
+            gate,
+            deletions,
+            has_list: AtomicBool::new(false),
+            refusal: OnceLock::new(),
+        }
+    }
+
+    /// Returns why the input may not be sent, if so.
+    async fn find_refusal(
+        &self,
+        report: &PublishReport,
+        notes: &InputNotes,
+    ) -> Result<Option<Fault>, Fault> {
+        let refused = |cause: &str, hint: &str| {
+            Fault::malformed(format!(
+                "cannot publish the input: {cause}; {NOTHING_SENT}; hint: {hint}"
+            ))
+        };
+        let (lost_geometries, ambiguous_id) = self.gate.doubts().await;
+        let missing_pages = notes.missing_pages(report.repeated_ids);
+        if let Some(id) = ambiguous_id {
+            let cause = format!("it has different features with the id {id:?}");
+            let hint = "choose ids that are unique, or give versions that decide between them";
+            return Ok(Some(refused(&cause, hint).about(Setting::IdRule)));
+        }
+
+        let (missing, existing, examples) = self.count_missing().await?;
+        let limit = self.deletions.limit;
+        if is_within_limit(limit, missing + lost_geometries, existing) {
+            return Ok(None);
+        }
+
+        let mut losses = Vec::new();
+        if missing > 0 {
+            losses.push(format!(
+                "{missing} of {existing} features, such as {examples:?}"
+            ));
+        }
+        if lost_geometries > 0 {
+            losses.push(format!(
+                "the geometries of {lost_geometries} of {existing} features"
+            ));
+        }
+        let cause = format!(
+            "it lacks {}, and the limit is {limit}",
+            losses.join(", and ")
+        );
+        Ok(Some(
+            if report.read == 0 && limit == DeleteLimit::default() {
+                without_features()
+            } else if let Some(pages) = missing_pages {
+                refused(&pages, "name all pages in one command")
+            } else if report.is_incomplete() {
+                refused(
+                    &format!("without the features that have errors, {cause}"),
+                    "correct the errors, then publish again",
+                )
+            } else {
+                refused(&cause, "check that it is whole, or raise the limit")
+                    .about(Setting::MaxDelete)
+            },
+        ))
+    }
+
+    /// Returns how many features the input lacks, how many the topic has, and the ids of some missing ones.
+    async fn count_missing(&self) -> Result<(u64, u64, Vec<String>), Fault> {
+        let deletions = &self.deletions;
+        // A topic that is plain, or was so once, can have features that only this list knows.
+        let listed_ids =
+            read_feature_list(&deletions.store, deletions.connection.topic_name()).await?;
+        self.has_list
+            .store(!listed_ids.is_empty(), Ordering::Relaxed);
+        let named_ids: BTreeSet<_> = deletions
+            .named_ids
+            .iter()
+            .map(|(id, _)| id.clone())
+            .collect();
+
+        let counting = self.gate.with_features(move |features, _| {
+            listed_ids.iter().try_for_each(|id| features.assume(id))?;
+            let (mut missing, existing) = features.count_missing();
+            // The caller wants these to go.
+            for id in &named_ids {
+                missing -= u64::from(features.peek(id)?.is_missing());
+            }
+            let mut examples = Vec::new();
+            if missing > 0 {
+                examples = features.missing(0, NAMED)?.0;
+                examples.truncate(NAMED);
+            }
+            Ok((missing, existing, examples))
+        });
+        counting.await
+    }
+
+    /// Publishes the deletions after the run with this report: the named ones, and then those of the features
+    /// that the input has not had. Returns the refusal of the input instead, if there is one.
+    pub(super) async fn publish_deletions(
+        &self,
+        report: &PublishReport,
+        missing_pages: Option<String>,
+        tally: &DeletionTally,
+    ) -> Result<(), Fault> {
+        if let Some(refusal) = self.refusal.get() {
+            return Err(refusal.clone());
+        }
+        let deletions = &self.deletions;
+        let sent_ids = deletions.writer.take_ids();
+        // First, so that the features are not also missing.
+        let named_ids = deletions.delete_named(tally).await?;
+        check_whole(report, missing_pages, deletions.limit)?;
+
+        let counting = self.gate.with_features(move |features, _| {
+            named_ids
+                .iter()
+                .try_for_each(|id| features.meet(id, None).map(drop))?;
+            Ok(features.count_missing().0)
+        });
+        // The missing ids come in batches, beginning at the cursor 0.
+        let mut next = (counting.await? > 0).then_some(0);
+        if next.is_some() && !deletions.is_dry_run {
+            // The topic may have been handed over while the input was sent.
+            deletions.topic_writer.enter().await?;
+        }
+        while let Some(cursor) = next {
+            let (ids, next_cursor) = self
+                .gate
+                .with_features(move |features, _| features.missing(cursor, BATCH))
+                .await?;
+            next = next_cursor;
+            if sent_ids.is_some() {
+                plain::forget(&deletions.store, &ids).await?;
+            }
+            deletions.delete(ids, tally).await?;
+        }
+
+        // In a plain topic, the next whole input needs the list. A state takes its place.
+        let topic = deletions.connection.topic_name();
+        if sent_ids.is_some() || (self.has_list.load(Ordering::Relaxed) && !deletions.is_dry_run) {
+            write_feature_list(&deletions.store, topic, &sent_ids.unwrap_or_default()).await?;
+        }
+        Ok(())
+    }
+}
+
+impl InputJudge for WholeInput {
+    fn accepts<'a>(
+        &'a self,
+        report: PublishReport,
+        notes: &'a InputNotes,
+    ) -> BoxFuture<'a, Result<bool, Fault>> {
+        Box::pin(async move {
+            if let Some(refusal) = self.find_refusal(&report, notes).await? {
+                self.refusal.get_or_init(|| refusal);
+                return Ok(false);
+            }
+            // Only now, because a wrong command must not take the topic from a writer that has no name there yet.
+            if report.read > report.rejected + report.failed && !self.deletions.is_dry_run {
+                self.deletions.topic_writer.enter().await?;
+            }
+            Ok(true)
+        })
+    }
+}
+
+/// Checks that a run has published a whole dataset, so that all other features are missing.
+fn check_whole(
+    report: &PublishReport,
+    missing_pages: Option<String>,
+    limit: DeleteLimit,
+) -> Result<(), Fault> {
+    if report.interrupted {
+        return Err(cannot_delete("the run was stopped; hint: publish again"));
+    }
+    if report.is_incomplete() {
+        return Err(cannot_delete(
+            "not all features were published; hint: correct the errors, then publish again",
+        ));
+    }
+    if let Some(cause) = missing_pages {
+        return Err(cannot_delete(&format!(
+            "{cause}; hint: name all pages in one command"
+        )));
+    }
+    // An empty input would delete everything. A limit shows that the caller has considered that.
+    if report.read == 0 && limit == DeleteLimit::default() {
+        return Err(without_features());
+    }
+    Ok(())
+}
+
+fn without_features() -> Fault {
+    let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
+    cannot_delete(why)
+        .about(Setting::MaxDelete)
+        .about(Setting::Delete)
+}
+
+fn cannot_delete(why: &str) -> Fault {
+    Fault::malformed(format!("cannot delete missing features: {why}"))
+}
