@@ -16,7 +16,7 @@ fn transformed(definition: &str, numbers: &[f64]) -> Option<Vec<String>> {
         .ok()
         .filter(|it| it.has_inverse() && !it.is_geocent())?;
     let target = Proj::from_proj_string("+proj=longlat +datum=WGS84 +no_defs").ok()?;
-    let pairs = numbers.chunks_exact(2).map(|pair| {
+    let pairs = numbers.as_chunks::<2>().0.iter().map(|pair| {
         let mut at = match source.is_latlong() {
             true => (pair[0].to_radians(), pair[1].to_radians(), 0.0),
             false => (pair[0], pair[1], 0.0),

@@ -37,7 +37,7 @@ pub fn peek_identity(value: &[u8]) -> Option<Identity<'_>> {
     };
     let bbox = location[cell_digits..].strip_prefix(b"\",\"bbox\":[")?;
     // A bbox has only numbers, so the first `]` ends it.
-    let after_bbox = &bbox[find([b']'], bbox)?..];
+    let after_bbox = &bbox[find(*b"]", bbox)?..];
     // `location` is only a part of the value, so go on in the whole.
     let rest = &value[PREFIX.len() + BOX_DIGITS + location.len() - after_bbox.len()..];
 
@@ -110,7 +110,7 @@ fn zero_bytes(word: u64) -> u64 {
 /// Splits off a string without escapes. `rest` starts after the opening quote.
 #[inline]
 fn plain_string(rest: &[u8]) -> Option<(&[u8], &[u8])> {
-    let end = find([b'"', b'\\'], rest)?;
+    let end = find(*b"\"\\", rest)?;
     let (text, rest) = rest.split_at(end);
     Some((text, rest.strip_prefix(b"\"")?))
 }

@@ -91,11 +91,11 @@ impl BrokerPlace {
     /// Returns places with free ports for a cluster of `count` brokers.
     pub(super) fn for_cluster(count: usize) -> io::Result<Vec<Self>> {
         let ports = ports::free(2 * count)?;
-        let pairs = || ports.chunks_exact(2).zip(1..);
+        let pairs = || ports.as_chunks::<2>().0.iter().zip(1..);
         let voters: Vec<String> = pairs()
             .map(|(pair, id)| format!("{id}@127.0.0.1:{}", pair[1]))
             .collect();
-        let place = |(pair, id): (&[u16], usize)| Self {
+        let place = |(pair, id): (&[u16; 2], usize)| Self {
             id,
             client_port: pair[0],
             controller_port: pair[1],

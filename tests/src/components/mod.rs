@@ -137,10 +137,6 @@ fn append(file: &Path, line: &str) -> io::Result<()> {
     log.write_all(line.as_bytes())
 }
 
-#[expect(
-    clippy::panic,
-    reason = "a required component that is missing fails the test"
-)]
 fn refuse_if(required: bool, name: &str, reason: &Unavailable) {
     if required {
         panic!("cannot use {name}, which {REQUIRE_VARIABLE}=1 requires: {reason}");

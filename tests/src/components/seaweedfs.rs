@@ -208,7 +208,7 @@ impl SeaweedFs {
         let path = folder.path();
         let mut command = weed_command(&weed, path);
         let mut scratch = vec![path.to_owned()];
-        for (part, pair) in PARTS.iter().zip(ports.chunks_exact(2)) {
+        for (part, pair) in PARTS.iter().zip(ports.as_chunks::<2>().0) {
             command.arg(format!("-{part}.port={}", pair[0]));
             command.arg(format!("-{part}.port.grpc={}", pair[1]));
             scratch.push(format!("/tmp/seaweedfs-{part}-grpc-{}.sock", pair[1]).into());

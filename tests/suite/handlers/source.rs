@@ -51,7 +51,8 @@ impl EventSource {
     fn change_of(&mut self, number: usize) -> Value {
         let id = id(number);
         let edit = self.log.len() as u64 + 1;
-        let line = Some(self.line(edit)).filter(|_| !self.random.one_in(5));
+        let line = self.line(edit);
+        let line = (!self.random.one_in(5)).then_some(line);
         match line {
             Some(line) => self.table.0.insert(id.clone(), line),
             None => self.table.0.remove(&id),

@@ -122,7 +122,7 @@ fn a_file_keeps_its_own_log_also_in_the_middle_of_a_checkpoint() {
     let (site, release) = killed();
     let log = fs::read(site.path("killed-wal")).unwrap();
     // A checkpoint writes the last version of each page, in the order of their numbers.
-    let frames = log[32..].chunks_exact(24 + 8_192);
+    let frames = log[32..].as_chunks::<{ 24 + 8_192 }>().0.iter();
     let number = |frame: &[u8]| u32::from_be_bytes(frame[..4].try_into().unwrap());
     let pages = std::collections::BTreeMap::from_iter(frames.map(|it| (number(it), &it[24..])));
     for written in [0, 1, pages.len() / 2, pages.len()] {

@@ -162,7 +162,7 @@ fn excel_separator(start: &[u8]) -> Option<u8> {
 impl CsvSample {
     /// Returns the rows for each separator that the file can have.
     fn for_each_separator(start: &[u8]) -> Vec<Self> {
-        let usual = [b'|', b'\t', b';', b','];
+        let usual = *b"|\t;,";
         let Some(named) = excel_separator(start) else {
             return usual.map(|separator| Self::parse(start, separator)).into();
         };

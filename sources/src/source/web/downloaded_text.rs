@@ -104,7 +104,7 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
 /// taken as the delimiter.
 fn csv_rows(text: impl Read, start: &[u8]) -> Option<u64> {
     let header = start.split(|byte| *byte == b'\n').next()?;
-    let separator = [b'|', b'\t', b';', b',']
+    let separator = (*b"|\t;,")
         .into_iter()
         .max_by_key(|byte| memchr::memchr_iter(*byte, header).count())?;
     let mut reader = csv::ReaderBuilder::new()

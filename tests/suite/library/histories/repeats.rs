@@ -80,7 +80,7 @@ impl History {
             let id = pick(&mut self.random, &IDS);
             let mut line = self.any_line(id);
             line.is_padded = false;
-            let line = Some(line).filter(|_| !self.random.one_in(5));
+            let line = (!self.random.one_in(5)).then_some(line);
             let mut event = envelope(id, line);
             let is_versioned = self.editor.top_version.is_some();
             if let Some(line) = line.filter(|_| is_versioned) {
