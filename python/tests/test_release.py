@@ -14,7 +14,7 @@ import geoclaim
 
 FIXTURES = Path(__file__).parents[2] / "tests/compatibility"
 PINNED = FIXTURES / "e1a5237"
-LATEST = FIXTURES / "f8390cca"
+LATEST = FIXTURES / "46055e08"
 
 
 def test_no_name_argument_or_default_is_lost() -> None:
@@ -24,7 +24,7 @@ def test_no_name_argument_or_default_is_lost() -> None:
     assert [line for line in released if line not in found] == []
 
 
-@pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca"])
+@pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08"])
 def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes(release: str) -> None:
     shutil.copytree(FIXTURES / release / "stream", "stream")
     for path in list(Path("stream").rglob("*%3A*")):

@@ -20,7 +20,7 @@ from pinned_kafka import PinnedBroker
 from regional import RoutedTopic
 
 # The releases that label the offsets of handlers, and whose router writes snapshots.
-LABELLING = ["0bf15354", "12df0999", "f8390cca"]
+LABELLING = ["0bf15354", "12df0999", "f8390cca", "46055e08"]
 each_release = pytest.mark.parametrize("commit", ["5358a95", *LABELLING])
 each_labelling_release = pytest.mark.parametrize("commit", LABELLING)
 INPUT = FIXTURES / "5358a95/input"

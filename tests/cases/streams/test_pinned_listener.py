@@ -1,4 +1,4 @@
-"""A listener answers and publishes as that of the release f8390cca has done: see `tests/compatibility`."""
+"""A listener answers and publishes as those of the releases f8390cca and 46055e08 have done: see `tests/compatibility`."""
 
 import json
 

@@ -11,7 +11,7 @@ from web_service import described, web_service
 
 pytestmark = pytest.mark.kafka
 
-each_release = pytest.mark.parametrize("commit", ["12df0999", "f8390cca"])
+each_release = pytest.mark.parametrize("commit", ["12df0999", "f8390cca", "46055e08"])
 AREA = "--aoi=5,-1,20,5"
 # The service of the group `refused` has refused two upserts, a feature that has left, and a deletion.
 FAILED = {"well", "spring", "cart", "hut"}
@@ -86,8 +86,9 @@ def test_a_group_knows_which_state_it_has_followed(program, commit, posted):
     assert failed() == set() and any(it["has_lost_log"] for it in checkpoints().values())
 
 
-def test_the_late_features_of_the_release_are_repaired_under_its_event_ids(program):
-    commit, place = "f8390cca", "overtaken"
+@pytest.mark.parametrize("commit", ["f8390cca", "46055e08"])
+def test_the_late_features_of_the_release_are_repaired_under_its_event_ids(program, commit):
+    place = "overtaken"
     with use_kafka(program, commit, place):
         assert [set(it["late"]) for it in checkpoints(place).values()] == [LATE] * 3
         for group in ["listed", "refused", "killed"]:
