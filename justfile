@@ -27,6 +27,11 @@ check:
 ci *ARGS:
     .ci/run {{ARGS}}
 
+# Check that the code in the manual of the last release still works
+released-manual:
+    tests/run test_released_manual
+    tests/compatibility/check-manual.py
+
 # Count the instructions of scanning and discarding, and compare them with their record
 instruction-counts:
     tests/checks/instruction-counts

@@ -22,7 +22,7 @@ import shapely
 
 import geoclaim
 
-GUIDE = Path(__file__).parents[2] / "docs/datasets/changes-and-clusters.md"
+GUIDE = Path(os.environ.get("TEST_MANUAL", Path(__file__).parents[2])) / "docs/datasets/changes-and-clusters.md"
 LOOPBACK = "127.0.0.1"
 
 # A worker runs this at its start. The first one that finishes reading a partition is killed.

@@ -1,6 +1,7 @@
 """The examples of the README and of docs/reference/python.md, locally and on Kafka with S3."""
 
 import asyncio
+import os
 import re
 from pathlib import Path
 
@@ -11,7 +12,8 @@ import shapely
 import geoclaim
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/reference/python.md"
+MANUAL = Path(os.environ.get("TEST_MANUAL", ROOT))
+PAGE = MANUAL / "docs/reference/python.md"
 
 
 class EnoughError(Exception):
@@ -63,7 +65,7 @@ def test_the_examples_of_datasets_run(place: dict[str, str], parcels: geopandas.
 
 
 def test_the_examples_of_the_readme_run(place: dict[str, str]) -> None:
-    code = "".join(re.findall(r"```py(?:thon)?\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL))
+    code = "".join(re.findall(r"```py(?:thon)?\n(.*?)```", (MANUAL / "README.md").read_text(), re.DOTALL))
     assert "connect(" in code
     Path("cli").symlink_to(ROOT / "cli")
     names = {"place": place}

@@ -263,7 +263,7 @@ def test_the_guide_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     def run(code: str) -> str:
         return subprocess.check_output([sys.executable, "-c", code], text=True, timeout=PATIENCE)
 
-    guide = Path(__file__).parents[2] / "docs/guides/python-feed.md"
+    guide = Path(os.environ.get("TEST_MANUAL", Path(__file__).parents[2])) / "docs/guides/python-feed.md"
     service, with_asyncio = re.findall(r"```python\n(.*?)```", guide.read_text(), re.DOTALL)
     follow = """
 import geoclaim

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import shapely
 
-from guides import ROOT, blocks, shell
+from guides import MANUAL, ROOT, blocks, shell
 from listener import AWKWARD_IDS, by_id, listening, padded, point, producing, table_of
 from nginx import free_port
 from program import wait_until
@@ -33,7 +33,7 @@ def produce(program, lines, *urls, code=0):
 
 @pytest.mark.program("curl")
 def test_the_commands_of_the_guide_give_a_stream_with_chur_and_chile(program):
-    Path("examples").symlink_to(ROOT / "examples")
+    Path("examples").symlink_to(MANUAL / "examples")
     commands = "".join(blocks(GUIDE, "sh")).replace("8080", str(port_for_fetch()))
     assert "\nchur\nbern\n" in shell(program, f"trap 'kill $(jobs -p) || true' EXIT\n{commands}")
 

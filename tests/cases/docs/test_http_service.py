@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 import shapely
 
-from guides import ROOT, blocks, shell
+from guides import MANUAL, ROOT, blocks, shell
 from nginx import free_port
 from program import tool, wait_until
 from regional import RoutedTopic, feature, static
 
 GUIDE = "guides/http-service.md"
-SERVICE = ROOT / "examples/http/FeatureTable.java"
+SERVICE = MANUAL / "examples/http/FeatureTable.java"
 
 
 def rows():

@@ -1,5 +1,6 @@
 """Finds and runs the commands of the manual."""
 
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -7,11 +8,13 @@ from pathlib import Path
 from program import PATIENCE, PROGRAM
 
 ROOT = Path(__file__).resolve().parents[3]
+# `tests/compatibility/check-manual.py` names a copy that has the code of the latest release.
+MANUAL = Path(os.environ.get("TEST_MANUAL", ROOT))
 SCHEDULE = "datasets/schedule.md"
 
 
 def blocks(page, language):
-    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    return re.findall(rf"^```{language}\n(.*?)^```", (MANUAL / "docs" / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
 
 
 def shell(program, commands, code=0):

@@ -18,12 +18,12 @@ from types import SimpleNamespace
 from urllib.parse import quote, urlsplit
 
 from counting_proxy import CountingProxy, frames
-from guides import ROOT
+from guides import MANUAL
 from places import Bucket, fetch
 from program import PATIENCE, Program, wait_until
 from regional import RoutedTopic
 
-PRODUCER = ROOT / "examples/http/producer.mjs"
+PRODUCER = MANUAL / "examples/http/producer.mjs"
 EVERYWHERE = "--aoi=-180,-90,180,90"
 AWKWARD_IDS = [" a b ", "a+b", "%41", "%2541", '"a"', "Zürich 🌍", "a\r\nx-more: 1", "a\tb\x7f", "../a?b#c", "..", "a\\b,;"]
 AWKWARD_IDS += ["a//b/", "007", "ü" * 256]

@@ -9,12 +9,12 @@ use std::{
 use geoclaim::{Connection, Content, Envelope};
 use geoclaim_tests::{
     binary::{self, RunningProcess},
-    components::{Postgres, ports, require, workspace},
+    components::{Postgres, ports, require},
     proxy::{Proxy, ProxyMode},
 };
 use parking_lot::Mutex;
 
-use crate::support::Components;
+use crate::support::{Components, manual_page};
 
 fn program() -> PathBuf {
     std::env::var_os("TEST_SERVICE")
@@ -294,7 +294,7 @@ fn the_commands_of_the_guide_to_a_service_work() {
     let Some(site) = Deployment::new("service-guide") else {
         return;
     };
-    let page = fs::read_to_string(workspace().join("docs/guides/sharded-service.md")).unwrap();
+    let page = manual_page("docs/guides/sharded-service.md");
     let blocks = page.split("```sh\n").skip(1);
     let mut blocks = Vec::from_iter(blocks.filter_map(|it| it.split("```").next()));
     let stop = blocks.pop().unwrap();

@@ -10,7 +10,7 @@ use geoclaim_tests::{
     sample::{large, lines, point},
 };
 
-use crate::support::{Components, TopicAndBucket, feature_ids};
+use crate::support::{Components, TopicAndBucket, feature_ids, manual_page};
 
 /// Consumes a topic. Returns the ids of the features.
 fn consume(place: &TopicAndBucket, area: &str) -> Vec<String> {
@@ -67,7 +67,7 @@ fn the_program_in_the_documentation_publishes_a_feature() {
         return;
     };
     let place = real.place("documented", 3);
-    let page = fs::read_to_string(workspace().join("docs/reference/envelope.md")).unwrap();
+    let page = manual_page("docs/reference/envelope.md");
     let (_, program) = page.split_once("```python\n").unwrap();
     let (program, _) = program.split_once("```").unwrap();
     let status = Command::new(python)

@@ -49,6 +49,17 @@ pub(crate) use geoclaim_tests::setting;
 /// Broker timestamp of every record in memory.
 pub const THEN: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
+/// Returns a page of the manual. `tests/compatibility/check-manual.py` names a copy that has the
+/// code of the latest release.
+#[cfg(feature = "servers")]
+pub fn manual_page(name: &str) -> String {
+    let root = match std::env::var_os("TEST_MANUAL") {
+        Some(copy) => PathBuf::from(copy),
+        None => geoclaim_tests::components::workspace().to_owned(),
+    };
+    fs::read_to_string(root.join(name)).unwrap()
+}
+
 /// Returns the seeds that `tests/long/histories` has drawn, or else the first `usual` numbers.
 pub fn seeds(usual: usize) -> std::ops::Range<usize> {
     let Ok(drawn) = std::env::var("GEOCLAIM_HISTORY_SEEDS") else {
