@@ -35,7 +35,8 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
-      <version>4.4.0</version>
+      <!-- large-message-serde needs a class that 4.4 lacks. -->
+      <version>4.1.0</version>
     </dependency>
   </dependencies>
 </project>
