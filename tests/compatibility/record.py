@@ -122,7 +122,8 @@ def lines_of(name: str, item: Any) -> Iterator[str]:
     """Returns what a program can rely on. A further line, such as for a new optional argument, breaks no program."""
     yield name
     if inspect.isclass(item):
-        yield from (f"{name} is {base.__name__}" for base in item.__mro__[1:-1])
+        # `Generic` only serves type checkers.
+        yield from (f"{name} is {base.__name__}" for base in item.__mro__[1:-1] if base.__name__ != "Generic")
         own = [base for base in item.__mro__ if base.__module__.startswith("geoclaim")]
         members = {member for base in own for member in (*vars(base), *getattr(base, "__annotations__", ()))}
         for member in sorted(members):
