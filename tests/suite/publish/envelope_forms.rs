@@ -1,6 +1,6 @@
 //! Tests of the two envelope forms, `geoclaim` and `cloudevents`, and of their documentation.
 
-use std::{fs, ops::ControlFlow, process::Command};
+use std::{ops::ControlFlow, process::Command};
 
 use geoclaim_common::kafka::{KafkaSettings, read_topic};
 use geoclaim_tests::{
