@@ -68,6 +68,9 @@ impl TopicWriter {
 
     /// Returns the error of the job once the topic is handed to another writer.
     pub(super) async fn replaced(&self) -> Fault {
+        if self.name.is_none() {
+            return std::future::pending().await;
+        }
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             // An outage of the store is left to the work that needs the store.

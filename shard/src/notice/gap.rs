@@ -59,7 +59,7 @@ pub enum CopyGap {
 }
 
 /// How an incomplete state becomes complete.
-pub const COMPLETING: &str = "publish the whole source and delete missing features, which deletes those of other writers too";
+pub const COMPLETING: &str = "publish the whole source and delete missing features";
 
 /// The same for a topic that a router feeds.
 pub const REFILLING: &str = "for a regional topic, run its router instead, which refills it; hint: if it stays incomplete, check that its retention.ms and retention.bytes are -1, and delete it";

@@ -256,7 +256,7 @@ pub fn missing(key: &Path) -> Fault {
 pub fn damaged(key: &Path, why: &dyn Display) -> Fault {
     let detail = if key.as_ref().starts_with(STATE) {
         format!(
-            "cannot read {key} of a snapshot: {why}; hint: restore the file, or resend the whole source and delete missing features, which deletes those of other writers too; hint: delete a regional topic instead, so that its router refills it"
+            "cannot read {key} of a snapshot: {why}; hint: restore the file, or resend the whole source and delete missing features; hint: delete a regional topic instead, so that its router refills it"
         )
     } else {
         format!(

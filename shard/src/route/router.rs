@@ -196,7 +196,7 @@ impl Router {
         }
         if !state.is_complete() {
             let detail = format!(
-                "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; hint: publish the whole table, and delete the missing features, which deletes those of other writers too"
+                "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; hint: publish the whole table, and delete the missing features"
             );
             return Err(Fault::unavailable(detail).about(Setting::DeleteMissing));
         }

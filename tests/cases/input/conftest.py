@@ -27,7 +27,7 @@ class Program:
         return json.loads(self.run("publish", "--report=json", *args, **more))
 
     def changes(self, *args, **more):
-        report = self.publish("--delete-missing", *args, **more)
+        report = self.publish("--delete-missing", "--max-delete=100%", *args, **more)
         return {name: report[name] for name in ["added", "changed", "deleted"] if report[name]}
 
     def schema(self, *args):

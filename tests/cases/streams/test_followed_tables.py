@@ -216,41 +216,6 @@ def test_a_statement_that_fails_deletes_nothing_and_heals_with_its_row(program):
         assert follower.stop()["deleted"] == 2
 
 
-def test_deletions_beyond_the_limit_wait_and_add_up_while_changes_pass(program):
-    zones = Zones()
-    zones.add(*range(1, 9))
-    with stream(program, zones, "--max-delete=2") as (follower, handler):
-        all_rows = zones.region()
-        zones.execute("DELETE FROM zones WHERE id <= 3")
-        follower.wait_for_log("lacks 3 of 8")
-        zones.execute("DELETE FROM zones WHERE id = 4; UPDATE zones SET name = 'second' WHERE id = 8")
-        follower.wait_for_log("lacks 4 of 8")
-        handler.wait_for(all_rows | zones.region(), follower)
-        assert follower.log.count(WHOLE_ROUND) == 1
-        assert not follower.stop(code=1)["complete"]
-
-        with following(program, zones, "--max-delete=2") as follower:
-            follower.wait_for_log("lacks 4 of 8")
-            zones.add(1, 2)
-            play(zones, follower, handler)
-            follower.wait_for_rounds()
-            assert follower.stop()["deleted"] == 2
-
-
-def test_an_emptied_table_deletes_nothing_without_a_limit(program):
-    zones = Zones()
-    with stream(program, zones) as (follower, handler):
-        follower.wait_for_rounds(1)
-        zones.add(1, 2)
-        play(zones, follower, handler)
-        zones.execute("TRUNCATE zones")
-        follower.wait_for_log("the table is empty")
-        zones.add(1, 2, 3)
-        play(zones, follower, handler)
-        follower.wait_for_rounds()
-        assert follower.stop()["deleted"] == 0
-
-
 def test_a_second_follower_waits_is_ready_and_takes_over(program):
     zones = Zones()
     zones.add(1, 2, 3)

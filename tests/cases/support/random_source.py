@@ -101,7 +101,7 @@ class RandomSource:
         for gone in self.random.sample(list(self.features.values()), FEATURES // 3):
             gone.shape = None
         table = [feature(name, it.shape, event=it.events[-1]) for name, it in self.features.items() if it.shape]
-        self.world.publish(table, "--delete-missing")
+        self.world.publish(table, "--delete-missing", "--max-delete=100%")
         self.sent.clear()
 
     def renew_versions(self):

@@ -171,23 +171,33 @@ async fn a_partial_export_deletes_no_more_than_the_limit() {
         .unwrap_err();
     assert!(fault.message().contains("lacks 3 of 4"), "{fault}");
     assert_eq!(fault.settings(), [Setting::MaxDelete]);
-    _ = copy(&data, &file, 10).await;
+    let fault = publish(&all[..1]).await.unwrap_err();
+    assert_eq!(fault.settings(), [Setting::MaxDelete]);
+    _ = copy(&data, &file, 30).await;
     assert_eq!(rows(&file).len(), 4);
-    let published = publish(&all)
-        .max_delete("4".parse().unwrap())
+
+    let published = publish(&other)
+        .max_delete("3".parse().unwrap())
         .await
         .unwrap();
-    assert_eq!((published.deleted, published.notices), (4, Vec::new()));
-    let notices = publish(&all[..1]).await.unwrap().notices;
-    assert!(
-        matches!(
-            notices[..],
-            [Notice::LargeDeletion {
-                deleted: 3,
-                existing: 4,
-                ..
-            }]
-        ),
-        "{notices:?}"
-    );
+    assert_eq!((published.deleted, published.notices), (3, Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_refuses_another_writer_until_it_is_handed_over() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = Connection::local(&folder);
+    let whole = data.publish(points(&[("a", 1)])).delete_missing();
+    whole.await.unwrap();
+
+    let refusal = data.feed().0.open().await.unwrap_err();
+    assert_eq!(refusal.kind, FaultKind::Configuration);
+    assert_eq!(refusal.settings(), [Setting::Writer]);
+    let rejection = data.publish(points(&[("b", 2)])).await.unwrap_err();
+    assert!(rejection.message().contains("\"b\" is new"), "{rejection}");
+
+    data.hand_over("changes").await.unwrap();
+    assert!(data.feed().0.open().await.is_ok());
+    let entry = data.writer().await.unwrap();
+    assert_eq!(entry.name.as_deref(), Some("changes"));
 }

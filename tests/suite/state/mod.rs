@@ -28,4 +28,4 @@ mod verify;
 mod versions;
 
 /// Command that publishes standard input as the whole dataset.
-const PUBLISH: &str = "publish - --delete-missing";
+const PUBLISH: &str = "publish - --delete-missing --max-delete 100%";

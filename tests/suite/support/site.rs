@@ -11,7 +11,9 @@ use std::{
 use futures_executor::block_on;
 #[cfg(feature = "servers")]
 use geoclaim::kafka::{TopicFacts, topic_extent, topic_facts};
-use geoclaim::{Connection, ConsumeJob, Consumed, PublishJob, Published, stream::FileTopic};
+use geoclaim::{
+    Connection, ConsumeJob, Consumed, DeleteLimit, PublishJob, Published, stream::FileTopic,
+};
 use geoclaim_tests::{
     binary::{self, FinishedRun, RunningProcess},
     components::{Kafka, require},
@@ -108,7 +110,8 @@ impl Site {
     /// Returns the job that publishes a whole dataset.
     pub fn whole(&self, release: &Release) -> PublishJob {
         let job = self.data.publish(release.sources());
-        job.create_topic(2).delete_missing()
+        let job = job.create_topic(2).delete_missing();
+        job.max_delete(DeleteLimit::Percent(100.0))
     }
 
     pub async fn publish(&self, release: &Release) -> Published {

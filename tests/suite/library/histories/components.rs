@@ -46,7 +46,7 @@ fn play(seed: usize) {
             oracle.data.replace(&next, false);
         }
         let options = format!("--create-topic --partitions 2 --inline-limit {INLINE_BYTES}");
-        let line = format!("publish - --delete-missing {options}");
+        let line = format!("publish - --delete-missing --max-delete 100% {options}");
         site.run(0, &line, &oracle.data.source.release.text());
     };
     let write_areas = |areas| {

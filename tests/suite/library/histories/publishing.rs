@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use geoclaim::{
-    Connection, EventOrder, PublishJob, PublishSettings, Source,
+    Connection, DeleteLimit, EventOrder, PublishJob, PublishSettings, Source,
     common::clock::SystemClock,
     consumer::redrive::{LetterFilter, Redrive, RedriveSettings},
 };
@@ -50,6 +50,8 @@ impl History {
         ));
         let job = job
             .create_topic(2)
+            .writer("files")
+            .max_delete(DeleteLimit::Percent(100.0))
             .order(self.order)
             .settings(PublishSettings {
                 inline_limit_bytes: INLINE_BYTES,
