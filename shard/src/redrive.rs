@@ -1,15 +1,26 @@
 //! Redrive of the dead letters of a Kafka topic.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use geoclaim_common::{
-    Fault,
+    Envelope, Fault, FaultKind,
     clock::SystemClock,
     kafka::{KafkaWriter, facts_of_existing},
 };
-use geoclaim_consumer::redrive::{NotSent, Redrive, RedriveReport, RedriveSettings};
+use geoclaim_consumer::{
+    dead_letter::Letter,
+    redrive::{NotSent, Redrive, RedriveReport, RedriveSettings},
+};
 
-use crate::{Connection, topics::blocking};
+use crate::{
+    Connection, StateProgress,
+    state::{CurrentState, StateReader},
+    topics::blocking,
+};
 
 impl Connection {
     /// Checks the dead letters and, if `sends` is true, sends their records to the topic again.
@@ -44,7 +55,19 @@ impl Connection {
             }
         };
 
+        let outdated = match outdated_events(self).await {
+            // A redrive needs no permission to read the topic.
+            Err(fault) if fault.kind != FaultKind::Unavailable => {
+                tracing::warn!(
+                    cause = fault.one_line(),
+                    "cannot find the outdated dead letters"
+                );
+                HashSet::new()
+            }
+            outdated => outdated?,
+        };
         let redrive = Redrive {
+            outdated,
             resolver,
             sink: open_writer(&topic)?,
             receipts: open_writer(&dead_letters)?,
@@ -61,4 +84,55 @@ impl Connection {
             )
             .await
     }
+}
+
+/// Returns the feature id and the event id of each event whose letters nobody needs: a complete state has another
+/// change of its feature, and all their consumers need only the latest one.
+async fn outdated_events(connection: &Connection) -> Result<HashSet<(String, String)>, Fault> {
+    let state = CurrentState::find(connection, &connection.readable_store().await?).await?;
+    if !state.is_kept() {
+        return Ok(HashSet::new());
+    }
+
+    // In the order of the feature ids, which is that of the index.
+    let mut may_skip = BTreeMap::new();
+    let dead_letters = connection.dead_letter_topic_name();
+    let mut records = connection
+        .place()
+        .read(&dead_letters, |_| ControlFlow::Continue(true));
+    while let Some(record) = records.recv().await {
+        if let Some(letter) = Letter::read(record?)
+            && letter.topic == connection.topic_name()
+            && let Some(Ok(envelope)) = letter.record().value.as_deref().map(Envelope::decode)
+        {
+            *may_skip
+                .entry((envelope.feature_id, envelope.event_id))
+                .or_insert(true) &= letter.needs_only_latest;
+        }
+    }
+    may_skip.retain(|_, may_skip| *may_skip);
+    if may_skip.is_empty() {
+        return Ok(HashSet::new());
+    }
+
+    // Again, so that the state has the event of each of these letters.
+    let state = state.again().await?;
+    let progress = StateProgress::default();
+    let finding = state.read(&progress, move |state, worker| {
+        let reader = StateReader::of_entries(state, worker)?;
+        let mut outdated = HashSet::new();
+        if reader.is_complete() {
+            let mut entries = reader.lookup(worker);
+            for event @ (feature_id, event_id) in may_skip.keys() {
+                if entries
+                    .entry(feature_id)?
+                    .is_none_or(|last| last.event_id != *event_id)
+                {
+                    outdated.insert(event.clone());
+                }
+            }
+        }
+        Ok(outdated)
+    });
+    finding.await
 }

@@ -28,7 +28,7 @@ use geoclaim_producer::sweep::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{Shutdown, Snapshots, forward_shutdown},
+    plumbing::{Shutdown, SnapshotRule, Snapshots, forward_shutdown},
 };
 use serde::Serialize;
 use tokio::runtime::Handle;
@@ -385,8 +385,19 @@ impl OpenSweep {
             // take the place of one that can still be restored.
             let now = StoreClock::new(Arc::clone(store)).ask().await?;
             let snapshots = Snapshots::of(store, connection.topic_name(), None);
-            KeptSnapshots::find(&snapshots, KeepRule::Recent(now)).await?;
-            let job = connection.snapshot().if_due().within(&counters.progress);
+            let kept = KeptSnapshots::find(&snapshots, KeepRule::Recent(now)).await?;
+            // Two snapshots always stay. In a quiet topic, the older one would keep deleted values for ever.
+            let mut rule = SnapshotRule::Table;
+            if let Some(kept) = kept
+                && let [.., older, newest] = &kept.manifests[..]
+                && (older.offsets != newest.offsets || !older.complete)
+            {
+                rule = SnapshotRule::Repeat;
+            }
+            let job = connection
+                .snapshot()
+                .if_due_by(rule)
+                .within(&counters.progress);
             let written = job.spool(&self.sweep.spool()).await?.written.into();
             counters.snapshots_written.fetch_add(written, Relaxed);
         }

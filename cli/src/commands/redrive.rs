@@ -143,6 +143,7 @@ fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {
             report.superseded,
             "replaced by a later dead letter of the same event",
         ),
+        (report.outdated, "outdated by another change of the feature"),
         (
             report.sent_before,
             "redriven before (--again sends them again)",

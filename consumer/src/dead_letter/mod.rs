@@ -16,6 +16,7 @@
 //! | `geoclaim.timestamp` | broker timestamp of the record, in milliseconds |
 //! | `geoclaim.first_offset` | first offset of an unreadable batch; `.offset` is its last |
 //! | `geoclaim.value_bytes`, `.value_sha256` | length and digest of a value that was left out |
+//! | `geoclaim.needs` | `latest` if the consumer needs only the latest change of a feature |
 //! | `geoclaim.version` | version of the consumer |
 //! | `__connect.errors.*` | the same data with the names of Kafka Connect |
 //!
@@ -33,6 +34,7 @@ use geoclaim_common::{
     telemetry,
 };
 
+use letter::header;
 pub use letter::{
     FinalFault, HEADER_PREFIX, Letter, LetterValue, Origin, REDRIVES, letter, receipt, receipt_for,
     redriven, redriven_from,
@@ -45,6 +47,7 @@ pub use letter::{
 pub struct DeadLetters {
     sink: Option<Arc<dyn EnvelopeWriter>>,
     consumer: Arc<str>,
+    needs_only_latest: bool,
 }
 
 impl DeadLetters {
@@ -52,7 +55,7 @@ impl DeadLetters {
     pub fn new(sink: impl EnvelopeWriter + 'static) -> Self {
         Self {
             sink: Some(Arc::new(sink)),
-            consumer: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -60,6 +63,13 @@ impl DeadLetters {
     #[must_use]
     pub fn of_consumer(mut self, name: impl Into<Arc<str>>) -> Self {
         self.consumer = name.into();
+        self
+    }
+
+    /// Notes in each dead letter that the consumer no longer needs it once another change of its feature has won.
+    #[must_use]
+    pub fn needing_only_latest(mut self) -> Self {
+        self.needs_only_latest = true;
         self
     }
 
@@ -85,7 +95,12 @@ impl DeadLetters {
         };
 
         let write = async |record, value| {
-            let letter = letter(record, value, origin, failed, &self.consumer);
+            let mut letter = letter(record, value, origin, failed, &self.consumer);
+            if self.needs_only_latest {
+                letter
+                    .headers
+                    .push(header(HEADER_PREFIX, "needs", "latest"));
+            }
             sink.send(letter).await.acknowledged().await
         };
         let value = missing.map_or(LetterValue::Whole, LetterValue::Missing);

@@ -7,6 +7,7 @@
 //! - The record must be younger than the ledger retention. Otherwise a ledger may have deleted the
 //!   event, and a consumer would apply it twice.
 //! - The record keeps its original position, so it does not replace a newer state.
+//! - A letter that is [outdated](Redrive::outdated) is not sent, so that no deleted value returns to the topic.
 //!
 //! Dead letters stay in their topic. A receipt for each redriven letter prevents a second redrive,
 //! unless the settings request one.
@@ -69,6 +70,8 @@ pub struct Redrive {
     pub sink: Option<Arc<dyn EnvelopeWriter>>,
     /// Writer that sends the receipts to the dead-letter topic.
     pub receipts: Option<Arc<dyn EnvelopeWriter>>,
+    /// Feature ids and event ids of the letters that no consumer needs, because another change has won.
+    pub outdated: HashSet<(String, String)>,
     /// Clock that determines the age of records.
     pub clock: Arc<dyn Clock>,
 }
@@ -295,6 +298,12 @@ impl Redrive {
         let position = (letter.record().partition, letter.record().offset);
         if !self.settings.again && latest.sent.contains(&position) {
             report.sent_before += 1;
+            return Ok(RedriveDecision::Skipped);
+        }
+
+        let event = (envelope.feature_id.clone(), envelope.event_id.clone());
+        if self.outdated.contains(&event) {
+            report.outdated += 1;
             return Ok(RedriveDecision::Skipped);
         }
 

@@ -17,6 +17,8 @@ pub struct RedriveReport {
     pub not_chosen: u64,
     /// Dead letters with a later one for the same event.
     pub superseded: u64,
+    /// Dead letters that no consumer needs, because another change of their feature has won.
+    pub outdated: u64,
     /// Dead letters that have a receipt of an earlier redrive.
     pub sent_before: u64,
     /// Records that are not dead letters, or whose envelope cannot be decoded.

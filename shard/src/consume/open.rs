@@ -163,7 +163,12 @@ impl ConsumeJob {
             context.sink.assume_held(features);
         }
 
-        let letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
+        let mut letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
+        // These sinks drop an event that a later one has replaced.
+        let is_topic = matches!(self.url, Some(SinkUrl::Topic(_)));
+        if is_topic || checkpoints.is_some() || context.sink.replica().is_some() {
+            letters = letters.needing_only_latest();
+        }
         context.engine = context.engine.dead_letters(letters);
         if state.is_kept() {
             // The job prunes the ledger by what the topic still has.

@@ -30,6 +30,10 @@ const FEED_RECORDS: u64 = 50_000;
 /// Age from which a feed replaces a snapshot after fewer records.
 const FEED_AGE: Duration = Duration::from_secs(600);
 
+/// Age from which a snapshot without a tail can be written again. The next daily sweep finds it older than that.
+#[cfg(feature = "kafka")]
+const REPEAT_AGE: Duration = Duration::from_secs(12 * 3_600);
+
 /// How long the tail gets before a snapshot is due.
 #[derive(Clone, Copy, Debug)]
 pub enum SnapshotRule {
@@ -40,6 +44,9 @@ pub enum SnapshotRule {
     /// As many records as there are features. The pauses of the router keep snapshots rare.
     #[cfg(feature = "kafka")]
     Router,
+    /// As for a table, but also without a tail. The same snapshot is then written again, so that the one before can go.
+    #[cfg(feature = "kafka")]
+    Repeat,
 }
 
 /// State of a topic at one moment.
@@ -483,6 +490,12 @@ impl CurrentState {
         };
         let features = self.manifest.features();
         let due_records = match rule {
+            #[cfg(feature = "kafka")]
+            SnapshotRule::Repeat if self.is_current() => {
+                return age > REPEAT_AGE && self.is_complete();
+            }
+            #[cfg(feature = "kafka")]
+            SnapshotRule::Repeat => return self.is_due(SnapshotRule::Table),
             SnapshotRule::Table => features / 4 + 1,
             SnapshotRule::Feed if age < FEED_AGE => {
                 // A snapshot also rewrites the deleted features, of which a feed can have far more.

@@ -134,7 +134,7 @@ fn connect_headers(origin: &Origin, fault: &Fault, consumer: &str) -> [Header; 1
     .map(|(name, value)| header(CONNECT_PREFIX, name, value))
 }
 
-fn header(prefix: &str, name: &str, value: &str) -> Header {
+pub(super) fn header(prefix: &str, name: &str, value: &str) -> Header {
     (
         format!("{prefix}{name}"),
         Some(Bytes::copy_from_slice(value.as_bytes())),
@@ -160,6 +160,8 @@ pub struct Letter {
     pub consumer: String,
     /// Whether the dead letter lacks the value of its record, or stands for an unreadable batch.
     pub is_partial: bool,
+    /// Whether its consumer needs only the latest change of a feature, and not each event.
+    pub needs_only_latest: bool,
     record: StoredRecord,
 }
 
@@ -185,6 +187,7 @@ impl Letter {
                 .unwrap_or(0),
             consumer: text("consumer").unwrap_or_default().to_owned(),
             is_partial: text("value_sha256").is_some() || text("first_offset").is_some(),
+            needs_only_latest: text("needs") == Some("latest"),
             record,
         })
     }

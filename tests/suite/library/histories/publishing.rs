@@ -170,6 +170,7 @@ impl History {
         let data = self.site.data.clone();
         let (topic, letters) = (data.topic_name(), data.dead_letter_topic_name());
         let redrive = Redrive {
+            outdated: Default::default(),
             settings: RedriveSettings {
                 choice: LetterFilter::default(),
                 topic: topic.to_owned(),
