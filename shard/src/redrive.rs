@@ -89,11 +89,6 @@ impl Connection {
 /// Returns the feature id and the event id of each event whose letters nobody needs: a complete state has another
 /// change of its feature, and all their consumers need only the latest one.
 async fn outdated_events(connection: &Connection) -> Result<HashSet<(String, String)>, Fault> {
-    let state = CurrentState::find(connection, &connection.readable_store().await?).await?;
-    if !state.is_kept() {
-        return Ok(HashSet::new());
-    }
-
     // In the order of the feature ids, which is that of the index.
     let mut may_skip = BTreeMap::new();
     let dead_letters = connection.dead_letter_topic_name();
@@ -115,8 +110,11 @@ async fn outdated_events(connection: &Connection) -> Result<HashSet<(String, Str
         return Ok(HashSet::new());
     }
 
-    // Again, so that the state has the event of each of these letters.
-    let state = state.again().await?;
+    // After the letters, so that the state has the event of each of them.
+    let state = CurrentState::find(connection, &connection.readable_store().await?).await?;
+    if !state.is_kept() {
+        return Ok(HashSet::new());
+    }
     let progress = StateProgress::default();
     let finding = state.read(&progress, move |state, worker| {
         let reader = StateReader::of_entries(state, worker)?;

@@ -140,15 +140,14 @@ pub(crate) async fn hand_over(connection: Connection, name: String) -> Result<Wr
 
 pub(crate) async fn confirm_deletions(connection: Connection) -> Result<WriterEntry, Fault> {
     let file = file_of(&connection).await?;
-    let mut entry = file.read().await?;
-    let Some(held) = &entry.held else {
+    let confirming =
+        file.update(|entry| entry.confirmed = entry.held.as_ref().map(|held| held.digest.clone()));
+    let entry = confirming.await?;
+    if entry.held.is_none() {
         return Err(Fault::configuration(format!(
             "cannot confirm deletions in topic {}: none are waiting; hint: delete the rows first, and wait until the follower reports them",
             connection.topic_name()
         )));
-    };
-    entry.confirmed = Some(held.digest.clone());
-    file.update(|stored| stored.confirmed.clone_from(&entry.confirmed))
-        .await?;
+    }
     Ok(entry)
 }

@@ -261,6 +261,13 @@ impl RunHistory {
         .await
     }
 
+    /// Forgets the events of this time, because none of them is sent.
+    pub(crate) fn forget_present(&mut self) {
+        if let Some(present) = &mut self.present {
+            present.clear();
+        }
+    }
+
     /// Writes the events from [`RunHistory::learn`] to the store. Call this after all records have
     /// been passed to `learn`. `now` is the time at which their reading began. The next publisher
     /// must read the topic only from then on.

@@ -183,7 +183,7 @@ impl<'a> PublishRun<'a> {
                     let released = held.release(publisher, putter, shutdown);
                     self.send_all(released.inspect(|_| unsent -= 1)).await;
                 }
-                Ok(false) => {}
+                Ok(false) => self.history.forget_present(),
                 Err(fault) => self.stop_fault = Some(fault),
             }
         }

@@ -26,11 +26,11 @@ const WORTH_A_LOAD: i64 = 10_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl JobParts {
-    /// Returns whether the sink is a topic that was recreated during this run.
-    pub(super) async fn has_recreated_output(&self) -> Result<bool, Fault> {
+    /// Returns whether the sink is a topic that was recreated or handed over during this run.
+    pub(super) async fn has_replaced_output(&self) -> Result<bool, Fault> {
         #[cfg(feature = "kafka")]
         if let Some(output) = &self.output {
-            return output.is_recreated().await;
+            return output.is_replaced().await;
         }
         Ok(false)
     }
@@ -192,7 +192,7 @@ impl RunStart {
             // The client would keep its offsets in a recreated topic.
             is_replaced: !state.span.has_id(&self.state.span.id)
                 || (occasion == Occasion::Running && (has_gained_state || is_output_old))
-                || parts.has_recreated_output().await?,
+                || parts.has_replaced_output().await?,
             sink: SinkFacts::Other,
         };
 

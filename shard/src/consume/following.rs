@@ -156,7 +156,11 @@ impl<'a> EngineRun<'a> {
         if let Some(copy) = parts.copy.clone() {
             let letters =
                 DeadLetters::new(DoubtingWriter(copy, Arc::clone(&parts.input.dead_letters)));
-            engine = engine.dead_letters(letters.of_consumer(&*parts.status.name));
+            engine = engine.dead_letters(
+                letters
+                    .of_consumer(&*parts.status.name)
+                    .needing_only_latest(),
+            );
         }
 
         match &start.bookmarks {

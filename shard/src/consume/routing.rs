@@ -191,7 +191,9 @@ impl ConsumeJob {
             },
             input,
             writer: Arc::new(writer),
-            dead_letters: DeadLetters::new(source_topics.dead_letters).of_consumer(name),
+            dead_letters: DeadLetters::new(source_topics.dead_letters)
+                .of_consumer(name)
+                .needing_only_latest(),
             counters: Arc::clone(&status.counters),
             progress: status.progress.clone(),
             pulse: RouterPulse::default(),

@@ -300,7 +300,7 @@ impl SinkJob {
     /// Ends a run that has reached the end of the topic: makes the copy right, or says why it is not.
     async fn end(&self, control: &RunControl) -> Result<Step, Fault> {
         let Self { parts, start, .. } = self;
-        if parts.job.replay.is_none() && parts.has_recreated_output().await? {
+        if parts.job.replay.is_none() && parts.has_replaced_output().await? {
             return Ok(Step::Restart);
         }
         start.end(parts).await?;

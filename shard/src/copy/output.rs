@@ -92,8 +92,14 @@ impl Output {
         Ok(())
     }
 
-    /// Returns whether the topic is another than at the start of the run.
-    pub(crate) async fn is_recreated(&self) -> Result<bool, Fault> {
+    /// Returns whether the topic or its writer is another than at the start of the run.
+    pub(crate) async fn is_replaced(&self) -> Result<bool, Fault> {
+        // An outage of the store is left to the work that needs the store.
+        if let Ok(entry) = self.writer_file.read().await
+            && self.writer_file.check(&entry, &self.writer).is_err()
+        {
+            return Ok(true);
+        }
         let id = self.current_id().await?;
         Ok(*self.topic_id.lock() != id)
     }

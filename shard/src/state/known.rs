@@ -143,7 +143,7 @@ impl FeatureList {
             .map_err(failed)
     }
 
-    /// Adds a feature, unless it is there already. In both cases, marks it if it `is_stale`.
+    /// Adds a feature, unless it is there already. If it `is_stale`, marks it, and notes whether it exists now.
     fn add(&mut self, entry: &StateEntry, is_stale: bool) -> Result<(), Fault> {
         let before = self.table.update(&entry.feature_id, |before| {
             let mut encounter = match before {
@@ -162,6 +162,9 @@ impl FeatureList {
                 }
             };
             encounter.is_stale |= is_stale;
+            if is_stale && encounter.content.is_some() != entry.content.is_some() {
+                encounter.content = entry.content;
+            }
             Ok(Some(encounter.to_value()))
         });
 

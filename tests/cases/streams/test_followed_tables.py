@@ -27,7 +27,7 @@ def local_topic(program):
 
 @contextlib.contextmanager
 def stream(program, url, *options):
-    with following(program, url, *options) as follower:
+    with following(program, url, "--max-delete=100%", *options) as follower:
         follower.wait_for_log(WHOLE_ROUND)
         with handling(program) as handler:
             yield follower, handler
@@ -204,7 +204,7 @@ def test_a_rejected_row_keeps_its_last_form_blocks_no_deletion_and_is_reported_o
 def test_a_statement_that_fails_deletes_nothing_and_heals_with_its_row(program):
     # Only PostGIS can transform the Mollweide projection.
     zones = Zones("CREATE TABLE zones (id int PRIMARY KEY, geom geometry(Point, 54009))")
-    zones.execute("INSERT INTO zones SELECT id, ST_Point(9, 9, 54009) FROM generate_series(1, 3) id")
+    zones.execute("INSERT INTO zones SELECT id, ST_Point(9, 9, 54009) FROM generate_series(1, 4) id")
     with following(program, zones) as follower:
         follower.wait_for_log(WHOLE_ROUND)
         zones.execute("UPDATE zones SET geom = ST_Point(1e9, 1e9, 54009) WHERE id = 1; DELETE FROM zones WHERE id = 2")

@@ -43,7 +43,7 @@ class History:
         self.handler = stack.enter_context(handling(program, *RARE_FETCHES))
 
     def start_follower(self):
-        options = [self.broker.option, "--inline-limit=2048", *self.random.choice([[], ["--patches"]])]
+        options = [self.broker.option, "--inline-limit=2048", "--max-delete=100%", *self.random.choice([[], ["--patches"]])]
         return self.stack.enter_context(following(self.store.program, self.database.url, *options))
 
     def statement(self):

@@ -105,7 +105,7 @@ def test_the_first_ten_features_that_the_input_lacks_are_named(program, topic):
     Path("others.geojsonl").write_text("".join(json.dumps(alert(name, 1)) + "\n" for name in others))
     Path("table.geojson").write_text(json.dumps(alert("own", 1)))
     program.run("publish", "others.geojsonl", "table.geojson")
-    nightly = ["publish", "table.geojson", "--delete-missing"]
+    nightly = ["publish", "table.geojson", "--delete-missing", "--max-delete=12"]
     listed = ", ".join(others[:10]) + ", …"
 
     program.run(*nightly, "--dry-run").answers(f"would delete what the input lacks: {listed}")
@@ -113,7 +113,7 @@ def test_the_first_ten_features_that_the_input_lacks_are_named(program, topic):
     assert (report["deleted"], report["deleted_ids"]) == (12, others[:10])
     program.run(*nightly).says(f"deleted what the input lacks: {listed}")
 
-    program.run("publish", "others.geojsonl")
+    program.run("publish", "others.geojsonl", "--writer=files")
     [report] = program.run(*nightly, "--report=json", "--delete=other-00", "--delete=other-01").reports
     assert (report["deleted"], report["deleted_ids"]) == (12, others[2:])
     assert "the input lacks" not in program.run(*nightly).said

@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import subprocess
+import time
 
 import pytest
 
@@ -64,6 +66,26 @@ def test_another_input_corrects_features_and_adds_none(topic):
 
     assert topic.table() == {"p0": {}, "p1": {"fixed": True}}
     assert topic.written()[1] == []
+
+
+def test_a_running_pipe_goes_by_what_the_writer_has_deleted_and_added_meanwhile(local):
+    local.whole(points(range(4)))
+    with local.program.start("publish", "-", stdin=subprocess.PIPE) as pipe:
+
+        def send(*features):
+            pipe.process.stdin.write("".join(f"{json.dumps(feature)}\n" for feature in features).encode())
+            pipe.process.stdin.flush()
+
+        send(point("p0", fixed=True), point("p4"))
+        wait_until(lambda: '"p4" is new' in pipe.output(1))
+        local.whole(points([0, 1, 2, 4]))
+        # The pipe looks for the records of others once a second.
+        time.sleep(3)
+        send(point("p3"), point("p4", fixed=True))
+        pipe.process.stdin.close()
+        pipe.end(1).says('"p3" is new')
+
+    assert local.table() == table_from(points(range(3)), [point("p4", fixed=True)])
 
 
 def test_the_name_of_the_writer_makes_two_commands_one_source(topic):
@@ -182,6 +204,19 @@ def test_a_kafka_sink_shares_its_output_with_nobody(kafka):
     kafka.program.run("publish", "--listen=0", f"--topic={output}", code=2).says(owner)
 
     assert len(kafka.kafka.records(output)) == 3
+
+
+@pytest.mark.kafka
+def test_a_kafka_sink_whose_output_is_handed_over_ends(kafka):
+    kafka.whole(points(range(3)))
+    output = f"{kafka.kafka.name}.out"
+    *running, _ = into(output, "west")
+    with kafka.program.start(*running) as sink:
+        kafka.kafka.wait_for(sink, group=f"{output}-west")
+
+        kafka.program.run("writer", f"--topic={output}", "--hand-over=files")
+
+        sink.end(2).says('belongs to the writer "files"')
 
 
 @pytest.mark.kafka
