@@ -121,7 +121,7 @@ mod tests {
                 Ok(())
             });
             let job = if start == "log" {
-                job
+                job.group("log")
             } else {
                 job.without_group()
             };

@@ -84,6 +84,8 @@ settings! {
     BudgetBytes = "budget_bytes",
     /// Consumer group.
     Group = "group",
+    /// Whether a consumer starts from the state each time, and keeps no position.
+    WithoutGroup = "without_group",
     /// Whether a consumer stops at the end of the topic.
     UntilEnd = "until_end",
     /// Destination of the features.

@@ -320,7 +320,7 @@ class Connection:
         deleted: Deleted | Mapping[str, Deleted] | None = None,
         parent: int | None = None,
         expect_features: int | None = None,
-        max_delete: int | str = "50%",
+        max_delete: int | str | None = None,
         max_change: int | str | None = None,
         table_max_delete: Mapping[str, int | str] | None = None,
         table_max_change: Mapping[str, int | str] | None = None,
@@ -401,6 +401,7 @@ class Connection:
             message: Text that describes the release.
             date: Date of the release, to import an archive. A time needs a zone. Dates must not decrease.
             max_delete: Refuse a release that deletes more features than this: a number, or a percentage such as `"10%"`.
+                A lost geometry counts as a deletion. Default: 10%, or 10 features up to half of all.
             max_change: Refuse a release that adds, changes and deletes more features than this.
             table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
             table_max_change: The same for `max_change`.
@@ -436,7 +437,7 @@ class Connection:
             "id": None,
             "delete_missing": True,
             "writer": None,
-            "max_delete": str(max_delete),
+            "max_delete": None if max_delete is None else str(max_delete),
             "partitions": partitions if create_topic else None,
             "resend": resend,
             "dry_run": dry_run,
@@ -951,7 +952,8 @@ class Connection:
     ) -> ReadReport:
         """Writes what `read` would return to a `.gpkg`, `.parquet`, `.geojson` or `.geojsonl` file, in bounded memory.
 
-        A GeoPackage gets all tables of a dataset, or those of `tables`. The other formats hold one.
+        A GeoPackage gets all tables of a dataset, or those of `tables`. The other formats hold one. An existing
+        file is replaced, but not a GeoPackage with other tables.
         """
         chosen = area_of(
             aoi, clip=clip, tables=_chosen(tables), aoi_where=aoi_where, where=where, columns=_chosen(columns), to_crs=to_crs
@@ -982,7 +984,8 @@ class Connection:
             until_end: Return at the end of the topic. By default, the call runs until Ctrl-C or `stop`.
             from_state: Give a new group the features of the snapshot and the later changes, instead of the whole log.
             clip: Store only the part of each feature that lies in the areas.
-            group: Consumer group. With Kafka, each copy needs its own. Default: `geoclaim`; locally, one for each sink.
+            group: Consumer group; each sink needs its own. Locally, each has a default. With Kafka, only a GeoPackage
+                and PostGIS have one, `geoclaim`, and so has a router.
             layer: Layer or table. Default: `features`.
             where: Filter on the properties of the features, in the text form of CQL2.
             aoi_where: Filter of the same form that chooses areas from a file.
@@ -1015,7 +1018,7 @@ class Connection:
     ) -> Verified:
         """Compares a copy with the published state; with `repair`, repairs what differs.
 
-        Give the arguments of `consume`. A pulled layer needs none.
+        Give the arguments of `consume`; a repair refuses others. A pulled layer needs none.
         """
         target = {"sink": path_of(sink), "group": group, "layer": layer, "cache": _cache_of(cache, cache_size)}
         return self._run(self._topic.verify(target, area_of(aoi, clip=clip, aoi_where=aoi_where, where=where), repair), Verified)

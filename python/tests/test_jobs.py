@@ -177,6 +177,8 @@ def test_verify_finds_and_repairs_an_edit_and_agrees_with_the_command(
     verified = topic.verify("a.gpkg", ALPS)
     assert (bool(verified), verified.examples) == (False, {"6": "missing"})
     assert subprocess.run([sys.executable, *command.split()], check=False).returncode == 1
+    with pytest.raises(geoclaim.ConfigurationError, match="filled with other areas"):
+        topic.verify("a.gpkg", repair=True)
     assert topic.verify("a.gpkg", ALPS, repair=True).repaired == 1
 
 

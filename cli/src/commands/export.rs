@@ -19,7 +19,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// File to write: NAME.gpkg, NAME.parquet, NAME.geojson, or NAME.geojsonl with one feature on each line. An existing file is replaced
+    /// File to write: NAME.gpkg, NAME.parquet, NAME.geojson, or NAME.geojsonl with one feature on each line. An existing file is replaced, but not a GeoPackage with other tables
     file: PathBuf,
     #[command(flatten)]
     selection: SelectionArgs,

@@ -89,9 +89,9 @@ struct ReleaseArgs {
     #[arg(long, value_name = "DATE")]
     date: Option<ReleaseDate>,
     /// Refuse a release that deletes more features than this: a number, or a percentage such as 10%
-    /// or 10percent. It applies to each table. Repeat it as TABLE=LIMIT to give a table its own
-    /// limit
-    #[arg(long, value_name = "N|N%", default_value = "50%", value_parser = given_limit)]
+    /// or 10percent. A lost geometry counts as a deletion. It applies to each table. Repeat it as
+    /// TABLE=LIMIT to give a table its own limit [default: 10%, or 10 features up to half of all]
+    #[arg(long, value_name = "N|N%", value_parser = given_limit)]
     max_delete: Vec<GivenLimit>,
     /// Refuse a release that adds, changes and deletes more features than this in total. Takes the
     /// same values as --max-delete [default: no limit]

@@ -3,7 +3,7 @@
 //! ```text
 //! error: cannot push the input
 //!   the column "owner" is missing
-//!   it lacks 6 of 10 features, and the limit is 50%
+//!   it lacks 6 of 10 features, and the limit is 5
 //! note: nothing was sent
 //! hint: check the input, or allow this
 //!   --allow-schema-change  accepts other columns, types, tables or another CRS

@@ -234,6 +234,30 @@ pub fn is_empty_or_has(connection: &Connection, table: &str) -> rusqlite::Result
     connection.query_row(sql, [table], |row| row.get(0))
 }
 
+/// Returns the names of the tables and views of a GeoPackage in lower case, without those of the format
+/// itself. A missing file has none, and neither has one that is no database.
+///
+/// # Errors
+/// Returns an error if the file cannot be read.
+#[doc(hidden)]
+pub fn content_tables(path: &Path) -> Result<Vec<String>, Fault> {
+    // QGIS and GDAL also use tables that `gpkg_contents` does not list.
+    const NAMES: &str = "SELECT lower(name) FROM sqlite_schema WHERE type IN ('table', 'view')
+      AND name NOT GLOB 'gpkg*' AND name NOT GLOB 'rtree_*' AND name NOT GLOB 'sqlite_*' ORDER BY 1";
+
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let file = open_copy_to_read(path).map_err(|error| cannot_open(path, &error, ""))?;
+    let names = file
+        .prepare(NAMES)
+        .and_then(|mut names| names.query_map([], |row| row.get(0))?.collect());
+    match names {
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => Ok(Vec::new()),
+        names => names.map_err(|error| fault_of(path, &error)),
+    }
+}
+
 /// Merges the write-ahead log into the file, as far as no other connection still reads older data.
 /// Returns whether the file is complete, and the log empty.
 ///

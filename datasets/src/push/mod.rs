@@ -176,7 +176,7 @@ pub fn push_job(connection: &Connection, sources: impl IntoIterator<Item = Sourc
         message: String::new(),
         date: None,
         guards: Guards {
-            max_delete: DeleteLimit::Percent(50.0),
+            max_delete: DeleteLimit::default(),
             max_change: None,
             of_tables: Default::default(),
             allows_schema_change: false,
@@ -319,7 +319,8 @@ impl PushJob {
         self
     }
 
-    /// Refuses a release that deletes more features than this. Default: half of them.
+    /// Refuses a release that deletes more features than this. A feature that loses its geometry
+    /// counts as deleted. Default: [`DeleteLimit::Standard`].
     pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
         self.guards.max_delete = limit;
         self

@@ -47,7 +47,7 @@ pub(crate) use history::lineage::{Lineage, ManifestRepair};
 pub(crate) use partition::key_range::TableSlice;
 pub(crate) use scan::lazy::{BatchReceiver, LazyBatch};
 pub(crate) use scan::to_geojson::EnvelopeMaker;
-pub(crate) use stage::batch::{StagedRows, Stager};
+pub(crate) use stage::batch::{HAS_GEOMETRY, StagedRows, Stager};
 pub(crate) use stage::compare::{Comparer, TableComparison};
 pub(crate) use stage::digests::{DigestScheme, digest_of_entry};
 pub(crate) use stage::spill::spilled_bytes;

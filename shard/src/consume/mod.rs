@@ -319,8 +319,11 @@ impl ConsumeJob {
         self
     }
 
-    /// Sets the consumer group. Consumers of a group share the events, so each regional copy needs
-    /// its own. Default: `geoclaim`; with a local directory, a group for each sink URL.
+    /// Sets the consumer group. Consumers of a group share the events, so each sink needs its own.
+    ///
+    /// With a local directory, each sink URL has a default of its own, and so has a router. A GeoPackage and PostGIS
+    /// on Kafka have the default `geoclaim`, which they can share, because they store their own position. Any other
+    /// job needs a group, [`without_group`](Self::without_group) or a [replay](Self::replay).
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.group = Some(group.into());
         self
@@ -328,6 +331,9 @@ impl ConsumeJob {
 
     /// Sets the name of the consumer in the ledger. Default: the [group](Self::group); without it
     /// `geoclaim`, or with a local directory a name made from the topic.
+    ///
+    /// In PostGIS, each name has its own rows. So the job refuses a new default name if the layer has the same
+    /// topic and selection under another.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use geoclaim_common::Digest;
+use geoclaim_common::{Digest, Fault, Setting};
 
 use super::ConsumeJob;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     sink::{DEFAULT_LAYER, SinkContext, SinkUrl},
 };
 
-/// Consumer group and name in the ledger, unless the caller names others.
+/// Default group and name of a copy on Kafka, and start of the names of temporary groups.
 const GROUP: &str = "geoclaim";
 
 /// Start of the default name of a consumer of a local topic.
@@ -25,6 +25,22 @@ impl ConsumeJob {
             url: self.url.as_ref(),
             layer: self.options.layer.as_deref(),
         }
+    }
+
+    /// Refuses a job that would lose events to other jobs in the default group. A copy loses none,
+    /// because it stores its own position.
+    pub(super) fn check_group(&self) -> Result<(), Fault> {
+        let has_own_group = self.group.is_some()
+            || !self.has_lasting_group()
+            || (self.connection.place().is_local() && self.url.is_some());
+        if has_own_group || self.is_copy() {
+            return Ok(());
+        }
+
+        let detail = "cannot consume into this sink: it has no group, and sinks that share one take each other's events; hint: give it a group of its own (the name geoclaim continues a job that has run without one), or only read the state and what follows, and keep no position";
+        Err(Fault::configuration(detail)
+            .about(Setting::Group)
+            .about(Setting::WithoutGroup))
     }
 
     /// Returns the consumer group.
@@ -153,7 +169,17 @@ fn eight_digits(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::Connection;
+    use crate::{Connection, RegionEvent, Setting};
+
+    #[tokio::test]
+    async fn a_closure_needs_a_group_also_in_a_local_directory() {
+        let folder = tempfile::tempdir().unwrap();
+        let job = Connection::local(&folder).consume_with(async |_: RegionEvent| Ok(()));
+
+        let refusal = job.until_end().await.unwrap_err();
+
+        assert_eq!(refusal.settings(), [Setting::Group, Setting::WithoutGroup]);
+    }
 
     #[test]
     fn each_local_layer_has_its_own_group_and_the_default_keeps_its_name() {

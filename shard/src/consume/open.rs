@@ -103,6 +103,7 @@ impl ConsumeJob {
             let router = Box::pin(self.open_router(pattern)).await?;
             return Ok(OpenConsume(OpenJob::Router(Box::new(router))));
         }
+        self.check_group()?;
 
         let notices = NoticeList::new(self.connection.notice_handler());
         let source = self.source_settings();
@@ -145,6 +146,10 @@ impl ConsumeJob {
         let mut context = self
             .open_sink(store, &name, Some((&input, &group)), notices.clone())
             .await?;
+        // A caller who names the consumer has chosen the owner of the rows.
+        if self.name.is_none() {
+            context.check_new_name(&name, &state.span.id).await?;
+        }
         self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
 

@@ -25,17 +25,22 @@ impl ConsumeJob {
         )
     }
 
+    /// Returns whether the sink can be compared with the state.
+    pub(super) fn is_copy(&self) -> bool {
+        self.url.as_ref().is_some_and(SinkUrl::keeps_state)
+            || self
+                .sink
+                .as_ref()
+                .is_some_and(|sink| sink.replica().is_some())
+    }
+
     /// Checks that a start from the state fits the sink and the other settings.
     pub(super) fn check_start(&self) -> Result<(), Fault> {
         if !self.starts_from_state {
             return Ok(());
         }
 
-        let is_copy = self.url.as_ref().is_some_and(SinkUrl::keeps_state)
-            || self
-                .sink
-                .as_ref()
-                .is_some_and(|sink| sink.replica().is_some());
+        let is_copy = self.is_copy();
         let can_order = self.takes_ordering()
             && self.is_ordered != Some(false)
             && self.areas.selected_digests().count() == self.areas.digests().len();

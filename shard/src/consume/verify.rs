@@ -50,7 +50,8 @@ impl ConsumeJob {
 impl VerifyJob {
     /// Makes the copy equal first. A running consumer pauses meanwhile.
     ///
-    /// In PostGIS, the job refuses a new name of a consumer if the layer has the topic under another.
+    /// The job refuses other areas, another filter or other clipping than the copy has. In PostGIS, it
+    /// also refuses a new name of a consumer if the layer has the topic under another.
     pub fn repair(mut self) -> Self {
         self.repairs = true;
         self
@@ -94,11 +95,12 @@ impl VerifyJob {
 
         let verified = async {
             let layer_flaw = context.second_owner_problem(&name, &span.id).await?;
-            if self.repairs
-                && let Some(problem) = &layer_flaw
-            {
-                let detail = format!("cannot repair the copy: {problem}");
-                return Err(Fault::configuration(detail));
+            if self.repairs {
+                if let Some(problem) = &layer_flaw {
+                    let detail = format!("cannot repair the copy: {problem}");
+                    return Err(Fault::configuration(detail));
+                }
+                context.check_repair(&name, &span.id).await?;
             }
 
             let open = context

@@ -98,6 +98,80 @@ impl CopyContext {
         Ok(Some(OpenCopy { copy, others }))
     }
 
+    /// Returns the owners of the layer that have the topic with this id, and those that have not.
+    async fn owners_by_topic(
+        &self,
+        consumer: &str,
+        topic_id: &str,
+    ) -> Result<(Vec<KnownOwner>, Vec<KnownOwner>), Fault> {
+        let Some(sink) = self.bookkeeping() else {
+            return Ok(Default::default());
+        };
+
+        let topic = SoughtTopic::of(&self.connection, topic_id);
+        let owners = KnownOwner::all(sink).await?;
+        let dataset = topic.dataset(&owners, consumer);
+        let is_of_topic = |owner: &KnownOwner| match owner.key().dataset {
+            Some(number) => number == dataset || topic.has_id_of(owner),
+            // Without a status, only the bookmarks can show that the rows are from another topic.
+            None => owner.topic().is_none_or(|name| name == topic.origin.topic),
+        };
+        Ok(owners.into_iter().partition(is_of_topic))
+    }
+
+    fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
+        self.sink.replica()?.bookkeeping()
+    }
+
+    /// Returns whether each consumer name has its own rows, as in PostGIS.
+    fn has_rows_for_each_name(&self) -> bool {
+        self.bookkeeping()
+            .is_some_and(|sink| !sink.has_one_row_per_feature())
+    }
+
+    /// Refuses a new consumer name whose rows would repeat those of another name.
+    pub(crate) async fn check_new_name(&self, consumer: &str, topic_id: &str) -> Result<(), Fault> {
+        if !self.has_rows_for_each_name() {
+            return Ok(());
+        }
+        let (owners, _) = self.owners_by_topic(consumer, topic_id).await?;
+        if owners.iter().any(|owner| owner.key().consumer == consumer) {
+            return Ok(());
+        }
+
+        // An owner without bookmarks can be the first load of another region.
+        let digest = self.selection.digest();
+        let twin = owners
+            .iter()
+            .find(|owner| !owner.stored.bookmarks.is_empty() && owner.has_areas(digest));
+        let Some(twin) = twin else {
+            return Ok(());
+        };
+        let name = &twin.key().consumer;
+        Err(Fault::configuration(format!(
+            "cannot consume as {consumer:?}: the layer has this topic and these areas as {name:?}, so each row would be doubled; hint: to continue that copy, give{} or{}; for a second copy, choose another layer",
+            option("group", name),
+            option("consumer", name)
+        )))
+    }
+
+    /// Refuses to repair a copy with another selection than it has, which would replace its rows.
+    pub(crate) async fn check_repair(&self, consumer: &str, topic_id: &str) -> Result<(), Fault> {
+        let (mut owners, _) = self.owners_by_topic(consumer, topic_id).await?;
+        // In a GeoPackage, a new name can stand for any owner.
+        if owners.iter().any(|owner| owner.key().consumer == consumer) {
+            owners.retain(|owner| owner.key().consumer == consumer);
+        }
+
+        let digest = self.selection.digest();
+        if owners.is_empty() || owners.iter().any(|owner| owner.has_areas(digest)) {
+            return Ok(());
+        }
+        Err(Fault::configuration(
+            "cannot repair the copy: it was filled with other areas, another filter or other clipping; hint: give the --aoi, --where and --clip of its consumer; to change them, run consume with the new ones",
+        ))
+    }
+
     /// Says which names to use instead, if the rows of a consumer would be a second set beside those
     /// that the topic with this id already has in the layer.
     pub(crate) async fn second_owner_problem(
@@ -105,31 +179,22 @@ impl CopyContext {
         consumer: &str,
         topic_id: &str,
     ) -> Result<Option<String>, Fault> {
-        let bookkeeping = self.sink.replica().and_then(|sink| sink.bookkeeping());
-        let Some(sink) = bookkeeping.filter(|sink| !sink.has_one_row_per_feature()) else {
+        if !self.has_rows_for_each_name() {
             return Ok(None);
-        };
-
-        let topic = SoughtTopic::of(&self.connection, topic_id);
-        let mut owners = KnownOwner::all(sink).await?;
-        let dataset = topic.dataset(&owners, consumer);
-        let is_of_topic = |owner: &KnownOwner| match owner.key().dataset {
-            Some(number) => number == dataset || topic.has_id_of(owner),
-            // Without a status, only the bookmarks can show that the rows are from another topic.
-            None => owner.topic().is_none_or(|name| name == topic.origin.topic),
-        };
-        #[cfg(feature = "kafka")]
-        if !owners.iter().any(is_of_topic) {
-            return self.owner_across_router_problem(&owners).await;
         }
-        owners.retain(is_of_topic);
+        #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+        let (owners, of_other_topics) = self.owners_by_topic(consumer, topic_id).await?;
+        #[cfg(feature = "kafka")]
+        if owners.is_empty() {
+            return self.owner_across_router_problem(&of_other_topics).await;
+        }
 
         let names: BTreeSet<_> = owners.iter().map(|owner| &*owner.key().consumer).collect();
         if names.is_empty() || names.contains(consumer) {
             return Ok(None);
         }
 
-        // With the name of another region, a repair would replace the rows of that region.
+        // With the name of another region, a repair would be refused.
         let digest = self.selection.digest();
         let fitting = owners.iter().filter(|owner| owner.has_areas(digest));
         let groups = group_options(fitting.map(|owner| &*owner.key().consumer));
@@ -140,7 +205,7 @@ impl CopyContext {
         };
         Ok(Some(format!(
             "the owners of the topic {} in the layer are {:?}, and not {consumer:?}; hint: give{hint}",
-            topic.origin.topic,
+            self.connection.topic_name(),
             Vec::from_iter(names)
         )))
     }

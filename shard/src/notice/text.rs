@@ -69,7 +69,7 @@ impl fmt::Display for Notice {
             Self::FeedWithoutState => "the topic keeps no state, so a new copy lacks each feature whose record the broker has deleted; remove any lifecycle rule of the bucket, run geoclaim snapshot, and restart this publisher".to_owned(),
             Self::IncompleteState => Setting::DeleteMissing.after(format!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),
             Self::NoSnapshot { cause } => format!("a snapshot is due, but was not written: {cause}"),
-            Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; the unit m means minutes, so write mo for months, or y for years"),
+            Self::BriefRetention { dataset, time } => format!("old releases of {dataset} are kept for only {time}; to keep them for months, push with a retention such as 6mo"),
             Self::RetentionUnknown { dataset } => format!("all releases of {dataset} stay, because its retention may have been lost with releases/{dataset}/settings.json; restore that file, or push once with the retention that it shall have, which is 30d by default"),
             Self::BackupKept { folder, dataset } => format!("releases/{folder} keeps all its releases and their old values, because it looks like a backup of {dataset}; move the backup out of the store, or sweep each dataset by its name"),
             Self::StoreDamage { cause } | Self::Routing { cause } => cause.clone(),

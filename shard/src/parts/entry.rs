@@ -233,12 +233,14 @@ impl StateEntry {
         }
     }
 
+    /// Returns whether the feature exists with a geometry.
+    pub fn has_geometry(&self) -> bool {
+        self.content.is_some() && class_of(self.sort_key) != NO_GEOMETRY
+    }
+
     /// Returns whether the feature exists with a geometry, and this event leaves it without one.
     pub fn loses_geometry_by(&self, envelope: &Envelope) -> bool {
-        let lacks_geometry = |key| class_of(key) == NO_GEOMETRY;
-        self.content.is_some()
-            && !lacks_geometry(self.sort_key)
-            && lacks_geometry(sort_key(envelope))
+        self.has_geometry() && class_of(sort_key(envelope)) == NO_GEOMETRY
     }
 
     /// Returns whether both come from the same record.

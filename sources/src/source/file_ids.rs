@@ -30,9 +30,7 @@ pub struct FileIds {
     pub place: IdPlace,
     /// The name of that, or several names with commas.
     pub name: String,
-    /// Some values of the first row, with the names of their columns.
-    pub values: Vec<String>,
-    /// The id of that row.
+    /// The id of the first row.
     pub first: Option<String>,
     /// The last id, as long as the ids count the rows from 0 or 1.
     pub count: Option<u64>,
@@ -73,24 +71,20 @@ impl FileIds {
         Ok(())
     }
 
-    /// Checks that the ids of the file can be those of the table, and returns a warning if that is
-    /// a guess. `job_rule` is the id rule that the job names.
+    /// Checks that the ids of the file are those of the table. `job_rule` is the id rule that the job
+    /// names.
     ///
     /// # Errors
-    /// Returns an error if they can be the file's own row numbers.
-    pub fn check(
-        &self,
-        table: &IdColumns,
-        job_rule: Option<&IdRule>,
-    ) -> Result<Option<String>, Fault> {
-        let Self { name, values, .. } = self;
+    /// Returns an error if they can be the file's own row numbers, or are not named like the key.
+    pub fn check(&self, table: &IdColumns, job_rule: Option<&IdRule>) -> Result<(), Fault> {
+        let name = &self.name;
         let is_member = matches!(self.place, IdPlace::Members(_));
         let is_confirmed = job_rule.is_some_and(|rule| {
             name.eq_ignore_ascii_case(&rule.columns().join(","))
                 || (is_member && *rule == IdRule::Member)
         });
         if is_confirmed {
-            return Ok(None);
+            return Ok(());
         }
 
         let key = match &table.key[..] {
@@ -99,59 +93,47 @@ impl FileIds {
         };
         let is_key = self.is_named_like(&key);
         let noun = match self.place {
-            IdPlace::Items => return Ok(None),
+            IdPlace::Items => return Ok(()),
             IdPlace::OnlyColumn | IdPlace::Columns => "column",
             IdPlace::RowKey => "key",
             IdPlace::Members(_) => "member",
         };
-        let origin = format!(
-            "the ids of {} come from its {noun} \"{name:.80}\"",
-            self.file
-        );
 
+        let mut alternative = String::new();
         // `count` is set only if the ids are consecutive from 0 or 1.
-        if let Some(first) = &self.first
+        let doubt = if let Some(first) = &self.first
             && self.count.is_some()
-            && self.can_be_row_numbers(table, is_key)
+            && (!is_key || self.can_be_row_numbers(table))
         {
-            let alternative =
+            alternative =
                 format!("keep the key {key:?}, as ogr2ogr -preserve_fid does for a layer, or ");
-            let detail = format!(
-                "cannot push the changes: {origin}, and count from {first}, as if the rows were numbered anew; nothing was sent; hint: {}",
-                self.advice(noun, &alternative)
-            );
-            return Err(Fault::new(FaultKind::Rejected, detail));
-        }
-        if is_key {
-            return Ok(None);
-        }
-
-        let example = match &self.first {
-            Some(first) if values.is_empty() => format!("its first row is the feature {first:?}"),
-            Some(first) => format!("its row ({}) is the feature {first:?}", values.join(", ")),
-            None => "it has no rows".to_owned(),
+            format!("and count from {first}, as if the rows were numbered anew")
+        } else if is_key {
+            return Ok(());
+        } else {
+            format!("which is not named like the key {key:?}")
         };
-        Ok(Some(format!(
-            "{origin}, which is not named like the key {key:?}, and {example}; {}",
-            self.advice(noun, "")
-        )))
+        let detail = format!(
+            "cannot push the changes: the ids of {} come from its {noun} \"{name:.80}\", {doubt}; nothing was sent; hint: {}",
+            self.file,
+            self.advice(noun, &alternative)
+        );
+        Err(Fault::new(FaultKind::Rejected, detail))
     }
 
-    /// Returns whether the program that wrote the file can have generated the ids. `is_key` means
-    /// that they are named like the key of the table.
-    fn can_be_row_numbers(&self, table: &IdColumns, is_key: bool) -> bool {
+    /// Returns whether the program that wrote the file can have generated the ids, although they
+    /// are named like the key of the table.
+    fn can_be_row_numbers(&self, table: &IdColumns) -> bool {
         let name = &self.name;
         let is_automatic = SourceKey::is_surrogate(name) && !name.eq_ignore_ascii_case("id");
         let is_from_0 = self.first.as_deref() == Some("0");
-        // GDAL gives a Shapefile without attributes a column FID that counts from 0.
-        let is_added_column = !is_key || (is_automatic && is_from_0 && !table.has(name));
         match self.place {
             IdPlace::Items => false,
-            IdPlace::OnlyColumn => is_added_column && is_automatic,
-            IdPlace::Columns => is_added_column,
+            // GDAL gives a Shapefile without attributes a column FID that counts from 0.
+            IdPlace::OnlyColumn | IdPlace::Columns => is_automatic && is_from_0 && !table.has(name),
             IdPlace::RowKey => !table.has(name) || is_automatic,
             // geopandas writes the index of a frame as "0", "1" and so on.
-            IdPlace::Members(are_texts) => !is_key || (are_texts && is_from_0),
+            IdPlace::Members(are_texts) => are_texts && is_from_0,
         }
     }
 
@@ -198,8 +180,7 @@ mod tests {
             first: Some(first.to_owned()),
             ..FileIds::default()
         };
-        assert!(from("0").can_be_row_numbers(&table, true));
-        assert!(!from("1").can_be_row_numbers(&table, true));
-        assert!(from("1").can_be_row_numbers(&table, false));
+        assert!(from("0").can_be_row_numbers(&table));
+        assert!(!from("1").can_be_row_numbers(&table));
     }
 }

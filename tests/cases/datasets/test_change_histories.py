@@ -103,7 +103,7 @@ class History:
         Path("ids.txt").write_text("".join(f"{key}\n" for key in [*gone, 999]))
         file = write(self.random.choice(["upserts.parquet", "upserts.csv", "upserts.geojsonl"]), upserts)
         options = [file, "--changes", "--deleted=ids.txt", f"--parent={parent}", f"--expect-features={len(self.rows)}"]
-        options += [*self.changed.writing, "--inline-limit=2048"]
+        options += [*self.changed.writing, "--inline-limit=2048", "--max-delete=100%"]
         expected = self.push_all(self.whole)
         if kills:
             folder = self.changed.releases / "files"

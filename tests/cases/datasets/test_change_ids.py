@@ -50,7 +50,7 @@ def test_the_row_numbers_of_geopandas_are_no_ids(program, wells):
     for option in ["some.gpkg", "--deleted=some.gpkg", "some.geojson"]:
         push(program, option, code=1).says("numbered anew", "--id-columns")
     push(program, "--deleted=some.shp", code=1).says('the column "fid"')
-    push(program, text("d.geojson", wells[3:4].to_json()), "--dry-run").says("warning", '"D"', 'feature "3"', "--id member")
+    push(program, text("d.geojson", wells[3:4].to_json()), code=1).says("not named like the key", "--id member")
     kept = geopandas.read_file("wells.gpkg", fid_as_index=True)
     assert not push(program, text("a.geojson", kept[:1].assign(name="a").to_json()), "--id=member").said
     kept[4:].to_file("kept.gpkg")
@@ -114,15 +114,19 @@ def test_the_serial_number_of_a_log_from_duckdb_is_no_id(program, roads, ending)
     log = written("SELECT row_number() OVER () AS id, range AS road FROM range(31, 33)")
     push(program, log, code=1).says("numbered anew", "--id-columns")
     assert not push(program, text("upserts.csv", "road_id,name\n1,a\n"), log, "--id-columns=road").said
-    push(program, written("SELECT 33 AS id, 'gone' AS why")).says("warning", '"road_id"', 'feature "33"')
+    log = written("SELECT 33 AS id, 'gone' AS why")
+    push(program, log, code=1).says('not named like the key "road_id"', "--id-columns")
+    assert not push(program, log, "--id-columns=id").said
     assert not push(program, written("SELECT 1 AS id, 2 AS road_id")).said
     assert names(program) == "aF"
 
 
-def test_a_single_column_of_another_name_is_a_guess(program, roads):
+def test_a_single_column_of_another_name_must_be_named(program, roads):
     push(program, "--deleted", text("a.csv", "OBJECTID\n1\n"), code=1).says('"OBJECTID"', "numbered anew")
-    push(program, "--deleted", text("b.csv", "Not Found")).says("warning", '"Not Found"', "no rows")
-    push(program, "--deleted", text("c.csv", "id\n1\n")).says("warning", 'feature "1"')
+    push(program, "--deleted", text("b.csv", "Not Found"), code=1).says('"Not Found"')
+    push(program, "--deleted", text("licences.csv", "licence\n31\n33\n"), code=1).says('"licence"', "--id-columns")
+    assert names(program) == "ABCDEF"
+    assert not push(program, "--deleted", text("c.csv", "id\n1\n"), "--id-columns=id").said
     assert not push(program, "--deleted", text("d.csv", "gone\n2\n"), "--id-property=gone").said
     assert not push(program, "--deleted", text("quiet.csv", ""), "--id-property=gone").said
     assert names(program) == "CDEF"

@@ -215,9 +215,9 @@ def test_a_quiet_day_makes_no_release(table):
 
 def test_ids_come_in_many_forms(table):
     pq.write_table(pa.table({"why": ["gone"], "id": [5.0]}), "a.parquet")
-    pq.write_table(pa.table({"anything": ["6", "77"]}), "b.parquet")
+    pq.write_table(pa.table({"id": ["6", "77"]}), "b.parquet")
     files = ["a.parquet", "b.parquet", text("c.txt", "0\r\n\r\n1"), text("d.csv", '\ufeffwhy;ID\r\n"a;b";2\r\n')]
-    files += [text("e.csv", "number\n3\n88\n"), text("f.txt", "feature_id\n4\n".encode("utf-16"))]
+    files += [text("e.csv", "id\n3\n88\n"), text("f.txt", "feature_id\n4\n".encode("utf-16"))]
     report = table.push("--max-delete=7", *(f"--deleted={it}" for it in files))
     assert (changes(report), report["unknown_deletions"]) == ((0, 0, 7), 2)
     table.rows = {key: it for key, it in table.rows.items() if key > 6}

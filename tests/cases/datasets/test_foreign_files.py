@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from copies import GeoPackage
 from dataset import Dataset, lake
 from places import Directory, Local
+from program import tool
 
 
 def contents(folder):
@@ -101,9 +103,49 @@ def test_a_demo_replaces_no_file_of_the_user(program, name):
     assert Path("demo", name).read_text() == "mine"
 
 
+def test_the_unit_m_is_refused_because_it_can_mean_months(dataset):
+    dataset.change()
+    dataset.change()
+    before = dataset.place.files()
+
+    for command in [["push", dataset.write()], ["sweep", "--delete"]]:
+        dataset.program.run(*command, *dataset.place.writing, "--keep-releases=1m", code=2).says("mo (months)", "min (minutes)")
+
+    assert dataset.place.files() == before
+
+
+def test_the_minutes_that_an_earlier_version_has_stored_still_open(dataset):
+    dataset.push("--keep-releases=1min")
+    files = [file for file in Path("store").rglob("*") if file.is_file() and b'"1min"' in file.read_bytes()]
+    for file in files:
+        file.write_text(file.read_text().replace('"1min"', '"1m"'))
+    assert len(files) == 2, "the settings and their copy"
+
+    dataset.change()
+
+    dataset.program.run("status", *dataset.place.writing).answers("keeps releases: 1 minute")
+
+
+def test_an_export_replaces_only_a_geopackage_whose_tables_it_writes(dataset):
+    export = ["export", "project.gpkg", *dataset.place.reading]
+    project = GeoPackage("project.gpkg")
+    dataset.program.run(*export)
+    dataset.change()
+    dataset.program.run(*export)
+    assert project.read("project").values("size")["p1"] == dataset.rows["p1"]["size"]
+
+    tool("ogr2ogr", "-update", "project.gpkg", dataset.write(), "-nln", "survey")
+    project.execute("CREATE TABLE qgis_projects (name TEXT)")
+    before = Path("project.gpkg").read_bytes()
+    dataset.program.run(*export, code=2).says('"survey"', '"qgis_projects"')
+
+    assert Path("project.gpkg").read_bytes() == before
+    assert not list(Path().glob(".geoclaim-export-*"))
+
+
 def test_minutes_are_spelled_out_and_months_are_stored_as_days(dataset):
     run, place = dataset.program.run, dataset.place.writing
-    run("push", dataset.write(), *place, "--keep-releases=6m").says("warning", "only 6 minutes")
+    run("push", dataset.write(), *place, "--keep-releases=6min")
     run("status", *place).answers("keeps releases: 6 minutes")
     run("sweep", *place).says("warning", "only 6 minutes")
     for given, stored in [("6mo", "186d"), ("2y", "732d"), ("3w", "21d")]:

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 import shapely
 
-from dataset import Dataset, parcel
-from places import TOPIC, Local
+from dataset import Dataset, lake, parcel
+from places import TOPIC, Directory, Local
 from program import changes, tool
 
 
@@ -41,6 +41,51 @@ def test_half_of_the_rows_may_go_and_more_need_the_option(dataset):
     assert changes(dataset.push()) == (0, 0, 5)
     dataset.rows = dict(rows[:1])
     assert changes(dataset.push("--max-delete=4")) == (0, 0, 4)
+
+
+@pytest.mark.parametrize(("count", "most"), [(3, 1), (40, 10), (200, 20)])
+def test_by_default_a_tenth_or_ten_rows_may_go(program, count, most):
+    dataset = Dataset(program, Directory(program.folder / "store"))
+    rows = [(f"p{number}", parcel(number)) for number in range(count)]
+    dataset.rows = dict(rows)
+    dataset.push()
+
+    dataset.rows = dict(rows[most + 1 :])
+    dataset.refuses().says(f"lacks {most + 1} of {count}", "--max-delete")
+
+    dataset.rows = dict(rows[most:])
+    assert changes(dataset.push()) == (0, 0, most)
+
+
+@pytest.mark.parametrize("options", [[], ["--changes"]], ids=["whole", "changes"])
+@pytest.mark.parametrize("lost", [None, shapely.GeometryCollection()], ids=["null", "empty"])
+def test_a_lost_geometry_counts_as_a_deletion(dataset, lost, options):
+    dataset.rows["p0"] = lake(5_000)
+    dataset.push("--allow-schema-change")
+    for number in range(6):
+        dataset.rows[f"p{number}"]["geom"] = lost
+
+    dataset.refuses(*options).says("lacks 6 of 10 features (of 6, only the geometry)", "--max-delete")
+    assert changes(dataset.push(*options, "--max-delete=6")) == (0, 6, 0)
+
+    # A row that has had no geometry before loses none.
+    dataset.rows["p1"]["size"] += 1
+    assert changes(dataset.push("--max-delete=0")) == (0, 1, 0)
+
+
+def test_a_first_push_counts_the_geometries_that_its_topic_would_lose(program):
+    dataset = Dataset(program, Local(program.folder / "feed"))
+    program.run("publish", dataset.write(), *dataset.place.writing)
+
+    dataset.rows = {key: row | {"geom": None} for key, row in dataset.rows.items()} | {"p0": parcel(0)}
+
+    program.run("push", dataset.write(), *dataset.place.writing, code=1).says("lacks 9 of 10")
+
+
+def test_a_changed_large_geometry_is_not_lost(dataset):
+    for positions in [5_000, 5_001]:
+        dataset.rows["p0"] = lake(positions)
+        assert changes(dataset.push("--allow-schema-change", "--max-delete=0")) == (0, 1, 0)
 
 
 def test_an_empty_export_is_refused(dataset):

@@ -57,7 +57,7 @@ def test_a_policy_stops_a_push_until_it_is_accepted(program, source, file):
     assert program.pull(file, *PLACE)["added"] == 100
     # The owner of the table sees all rows.
     assert not program.push(source, *PLACE)["is_new"]
-    assert changes(program.push(url, *PLACE, "--accept-row-security")) == (0, 0, 25)
+    assert changes(program.push(url, *PLACE, "--accept-row-security", "--max-delete=25")) == (0, 0, 25)
     source.execute("DELETE FROM parcels WHERE id = 1")
     assert changes(program.push(url, *PLACE)) == (0, 0, 1)
 

@@ -85,7 +85,7 @@ def test_a_new_base_keeps_the_unchanged_rows(program, file):
     source = pyarrow.parquet.ParquetFile(parcels_file(3))
     table = source.read().slice(20).replace_schema_metadata(source.metadata.metadata)
     pyarrow.parquet.write_table(table, "fewer.parquet")
-    assert changes(program.push("fewer.parquet", *STORE, LIMIT)) == (0, 0, 20)
+    assert changes(program.push("fewer.parquet", *STORE, LIMIT, "--max-delete=20")) == (0, 0, 20)
     program.pull(file, *STORE)
     assert parcels_in(file) == dict(list(parcels(3).items())[20:])
 

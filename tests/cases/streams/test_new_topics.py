@@ -137,7 +137,7 @@ def test_a_job_outlives_brokers_that_learn_of_its_new_topic_late(case, started, 
 def test_a_refused_topic_has_the_words_of_the_broker(program):
     world = RoutedTopic(program, WEST).create()
     world.create_plain(f"{world.name}_dead-letters")
-    program.run("consume", "--aoi=0,0,4,4", "--sink=stdout:", "--until-end", code=2).says("collides with existing topic")
+    program.run("consume", "--aoi=0,0,4,4", "--sink=copy.gpkg", "--until-end", code=2).says("collides with existing topic")
 
 
 def test_a_router_takes_a_prepared_topic_with_the_record_size_of_its_source(program):

@@ -117,9 +117,20 @@ def test_the_example_of_the_help_repairs_only_the_copy_of_its_group(regions):
     regions.assert_equal_to_source()
 
 
-def test_a_consumer_still_adds_an_owner_and_the_offered_command_removes_only_that(regions):
+def test_a_new_group_is_refused_and_continues_the_copy_with_the_offered_name(regions):
+    new = [f"--group={regions.world.name}-new", "--until-end"]
+
+    run = regions.run("consume", "north", *new, code=2).says("doubled")
+    regions.run("consume", "north", "--until-end", code=2)
+    regions.assert_equal_to_source()
+
+    regions.run("consume", "north", *new, *re.search(r"--consumer [^;\s]+", run.said)[0].split())
+    regions.assert_equal_to_source()
+
+
+def test_a_named_consumer_adds_an_owner_and_the_offered_command_removes_only_that(regions):
     stray = f"{regions.world.name}-stray"
-    regions.run("consume", "north", f"--group={stray}", "--until-end").says("also has other owners")
+    regions.run("consume", "north", f"--group={stray}", f"--consumer={stray}", "--until-end").says("also has other owners")
     assert len([row for row in regions.rows() if row[0] == stray]) == 3
 
     said = regions.run("verify", "north", f"--group={regions.groups['north']}").said

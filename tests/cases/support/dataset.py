@@ -36,7 +36,7 @@ class Dataset:
         with open(self.program.folder / name, "w") as file:
             for key, row in self.rows.items():
                 values = {name: value for name, value in row.items() if name != "geom"}
-                geometry = row["geom"] and row["geom"].__geo_interface__
+                geometry = None if row["geom"] is None else row["geom"].__geo_interface__
                 print(json.dumps({"type": "Feature", "id": key, "properties": values, "geometry": geometry}), file=file)
         return name
 

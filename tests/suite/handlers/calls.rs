@@ -51,8 +51,9 @@ async fn as_many_calls_are_in_flight_as_allowed_and_never_two_for_one_feature() 
             Ok(())
         });
         if let Some(calls) = allowed {
-            job = job.concurrent_calls(calls).group("concurrent");
+            job = job.concurrent_calls(calls);
         }
+        let job = job.group(format!("calls-{}", allowed.unwrap_or(0)));
         job.until_end().await.unwrap().check().unwrap();
         assert_eq!(counts.lock().len(), 64);
         assert_eq!(counts.lock().iter().max(), Some(&allowed.unwrap_or(1)));
@@ -108,7 +109,8 @@ async fn a_call_that_stops_the_job_cancels_no_other_one() {
         seen.lock().push(event.event_id);
         Ok(())
     });
-    let fault = job.concurrent_calls(4).until_end().await.unwrap_err();
+    let job = job.group("failing").concurrent_calls(4);
+    let fault = job.until_end().await.unwrap_err();
     assert_eq!(fault.kind, FaultKind::Configuration);
     assert_eq!(*ended.lock(), ["a1"]);
 }
@@ -159,7 +161,7 @@ async fn no_call_begins_after_its_partition_is_given_up() {
         tokio::time::sleep(Duration::from_secs(8)).await;
         Ok(())
     });
-    let job = job.from_state().concurrent_calls(2);
+    let job = job.group("slow").from_state().concurrent_calls(2);
     let consumed = job.open().await.unwrap().run_until(begun.notified()).await;
     assert_eq!(consumed.unwrap().notices, []);
     assert_eq!(*calls.lock(), 2);

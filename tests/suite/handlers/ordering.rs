@@ -180,7 +180,7 @@ async fn a_wrong_number_of_effects_is_an_error_and_commits_nothing() {
     send(&site, "a1:1").await;
     for (surplus, is_ordered) in [(-1, false), (1, false), (-1, true), (1, true)] {
         let job = site.data.consume_into(Surplus(surplus)).ordered(is_ordered);
-        let fault = job.until_end().await.unwrap_err();
+        let fault = job.group("surplus").until_end().await.unwrap_err();
         assert!(
             fault.detail.contains("one effect for each change"),
             "{fault}"

@@ -222,8 +222,10 @@ async fn one_run_with_another_group_is_taken_over_or_named(database: SinkDatabas
     layer.run(0, "consume");
     let second = first.edited([0]).without([2]);
     layer.publish("", &second);
-    layer.run(0, "consume --group x");
     if layer.1.is_postgis() {
+        layer.run(2, "consume --group x");
+        layer.assert_has(&[(&first, WEST)]);
+        layer.run(0, "consume --group x --consumer x");
         layer.assert_has(&[(&first, WEST), (&second, WEST)]);
         layer.run(0, "consume");
         let verified = layer.run(0, "verify");
@@ -234,6 +236,7 @@ async fn one_run_with_another_group_is_taken_over_or_named(database: SinkDatabas
             .query("DELETE FROM geoclaim_copies WHERE consumer = 'x'");
         layer.remove_other(&layer.run(0, "verify"));
     } else {
+        layer.run(0, "consume --group x");
         assert_eq!(layer.run(0, "verify").report()["equal"], 4);
     }
     layer.assert_has(&[(&second, WEST)]);

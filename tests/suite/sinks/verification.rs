@@ -141,7 +141,10 @@ async fn verify_changes_no_copy_of_an_earlier_release(database: SinkDatabase) {
         let said = if code == 1 { run.stdout } else { run.stderr };
         assert!(said.contains(words), "{release}: {said}");
         assert!(copy.content() == before, "{release}");
-        copy.run(0, "verify --repair");
+        // The copy was filled with these areas.
+        let sink = copy.database.url();
+        let repair = format!("verify --repair --aoi=8,47,9,48 --sink {sink} --consumer region");
+        copy.site.run(0, &repair, "");
     }
 }
 

@@ -27,9 +27,9 @@ pub(crate) struct ConsumeArgs {
     pub(super) areas: AreaArgs,
     #[command(flatten)]
     pub(super) filters: crate::args::areas::FilterArgs,
-    /// Consumer group. Its consumers divide the events among them, so each copy and each router
-    /// needs its own group [default: geoclaim; with --local or for a router, a name made from the
-    /// sink]
+    /// Consumer group. Its consumers divide the events among them, so each sink needs its own
+    /// [default: with --local or for a router, a name made from the sink; for a GeoPackage and
+    /// PostGIS, geoclaim; otherwise none]
     #[arg(long, env = "GEOCLAIM_GROUP")]
     pub(super) group: Option<String>,
     /// Name of the consumer in the ledger [default: the value of --group if given; otherwise

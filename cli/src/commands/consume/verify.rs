@@ -330,7 +330,7 @@ fn print_advice(verified: &Verified, repair: bool) {
                 "to make it equal, repeat with --repair; if the consumer has the option --on-left, give that too"
             }
             None => {
-                "check that --aoi, --where, --clip, --layer and --group are those of the consumer, because a repair with others would replace its rows; if they are, run the consumer"
+                "check that --aoi, --where, --clip, --layer and --group are those of the consumer; if they are, run the consumer"
             }
             Some(_) => "run the consumer, or repeat with --repair",
         });

@@ -54,6 +54,7 @@ async fn skip_earlier_events(
     let job = connection
         .consume(copy.url())
         .group(&copy.group)
+        .name(&copy.group)
         .trust_group()
         .areas(AreaSet::new(read_areas(&args.aoi)?));
     drop(job.open().await?);

@@ -1,7 +1,5 @@
 //! Makes sure that upserts and deletions identify their rows as the table does, although they come in another format.
 
-use std::collections::BTreeSet;
-
 use geoclaim_common::{
     Fault, FaultKind, NoteKind, Setting,
     message::without_advice,
@@ -13,16 +11,11 @@ use geoclaim_producer::{
     publish::table::SourceFacts,
     source::{FileIds, IdColumns, IdPlace, IdSpelling},
 };
-use geoclaim_shard::plumbing::NoticeList;
-use geoclaim_table::{RowHead, TableKey, Unfit};
+use geoclaim_table::{RowHead, TableKey};
 
 use super::needs_whole_table;
 use crate::{
-    push::{
-        draft::table::StagedInput,
-        input::tables::InputTable,
-        schema::ids::{describe_id_source, warn_of_ids},
-    },
+    push::{draft::table::StagedInput, input::tables::InputTable, schema::ids::describe_id_source},
     release::{IdSource, ReleasedTable},
 };
 
@@ -120,11 +113,6 @@ fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<
                 Some(_) if source.spelling == Spelling::Layer => IdPlace::RowKey,
                 Some(_) => IdPlace::Columns,
             };
-            // A warning shows a few values of the first row, so that the user can recognise it.
-            for (index, column) in rows.columns.iter().enumerate().take(3) {
-                let value = Unfit::of(index, &rows.cell(index, 0)).value;
-                origin.values.push(format!("{} = {value}", column.name));
-            }
         }
 
         for row in 0..rows.len() {
@@ -138,27 +126,8 @@ fn origin_of(source: &SourceFacts, name: &str, upserts: &StagedInput) -> Result<
     Ok(origin)
 }
 
-/// Refuses row numbers in files of upserts or deletions, and warns once of each name that is a guess.
-pub(super) fn check_origins(
-    origins: &[FileIds],
-    table: &str,
-    columns: &IdColumns,
-    requested: Option<&IdRule>,
-    notices: &NoticeList,
-) -> Result<(), Fault> {
-    let mut names = BTreeSet::new();
-    for origin in origins {
-        if let Some(warning) = origin.check(columns, requested)?
-            && names.insert(&origin.name)
-        {
-            warn_of_ids(notices, table, warning);
-        }
-    }
-    Ok(())
-}
-
 /// Describes where each source of upserts has its ids, if its format has supplied them: as the key
-/// of a layer, or as the member `id`. Such ids can be mere row numbers, which `check_origins` then
+/// of a layer, or as the member `id`. Such ids can be mere row numbers, which `FileIds::check` then
 /// detects. Refuses a source whose ids cannot be those of the table.
 pub(super) fn origins_of_upserts(
     table: &ReleasedTable,

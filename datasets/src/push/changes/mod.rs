@@ -253,14 +253,9 @@ impl PushJob {
         self.give_input_notes(&old.name, &upserts.notes, Default::default(), notices);
         ids.check_key(&upserts.table, &upserts.facts, notices)?;
         let columns = keys::id_columns(old, &rule);
-        let origins = keys::origins_of_upserts(old, &rule, &upserts)?;
-        keys::check_origins(
-            &origins,
-            &old.name,
-            &columns,
-            requested_rule.as_ref(),
-            notices,
-        )?;
+        for origin in keys::origins_of_upserts(old, &rule, &upserts)? {
+            origin.check(&columns, requested_rule.as_ref())?;
+        }
 
         let allows_other_kinds = self.guards.allows_schema_change;
         let (schema, mut staged) =
@@ -280,13 +275,9 @@ impl PushJob {
                 list.check_named(named_columns)?;
             }
         }
-        keys::check_origins(
-            &lists,
-            &old.name,
-            &columns,
-            requested_rule.as_ref(),
-            notices,
-        )?;
+        for list in &lists {
+            list.check(&columns, requested_rule.as_ref())?;
+        }
 
         // For each list of deleted ids, whether the table has any of them.
         let mut have_known_ids = [false; 1 << u8::BITS];

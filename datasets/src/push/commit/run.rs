@@ -22,9 +22,7 @@ use crate::{
         draft::{release::ReleaseDraft, table::ExaminedTable},
         input::tables::several_with_topic,
     },
-    release::{
-        Announced, BodyStorage, KeepReleases, Release, ReleaseFiles, check_folder, no_dataset,
-    },
+    release::{Announced, BodyStorage, Release, ReleaseFiles, check_folder, no_dataset},
     site::DatasetSite,
 };
 
@@ -40,14 +38,6 @@ impl PushJob {
         let started = Stopwatch::start();
         let notices = NoticeList::new(self.connection.notice_handler());
         self.prepare().await?;
-        if let Some(time) = self
-            .dataset_settings
-            .keep_releases
-            .and_then(KeepReleases::if_brief)
-        {
-            let dataset = self.connection.topic_name().to_owned();
-            notices.give(Notice::BriefRetention { dataset, time });
-        }
 
         let pushed = if self.is_dry_run {
             let job = Arc::new(self);

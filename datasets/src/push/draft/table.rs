@@ -34,8 +34,9 @@ use crate::{
         },
     },
     release::{
-        Comparer, DatasetRules, DigestScheme, InputRules, Release, ReleaseFiles, ReleasedTable,
-        RowProblem, StagedTable, Staging, TableComparison, digest_of_entry, token_of,
+        Comparer, DatasetRules, DigestScheme, HAS_GEOMETRY, InputRules, Release, ReleaseFiles,
+        ReleasedTable, RowProblem, StagedTable, Staging, TableComparison, digest_of_entry,
+        token_of,
     },
 };
 
@@ -243,6 +244,11 @@ impl PushJob {
                 comparer.meet(RowHead {
                     id: &entry.feature_id,
                     digest: Some(digest_of_entry(entry.content, entry.values)),
+                    flags: if entry.has_geometry() {
+                        HAS_GEOMETRY
+                    } else {
+                        0
+                    },
                     ..RowHead::default()
                 })?;
             }

@@ -181,18 +181,21 @@ impl Guards {
             .collect()
     }
 
-    fn excess_deletions(
-        limit: DeleteLimit,
-        TableComparison {
-            counts, existing, ..
-        }: &TableComparison,
-    ) -> Option<String> {
-        let deleted = counts.deleted;
-        if is_within_limit(limit, deleted, *existing) {
+    fn excess_deletions(limit: DeleteLimit, comparison: &TableComparison) -> Option<String> {
+        let existing = comparison.existing;
+        // A feature without a geometry leaves each regional copy, like a deleted one.
+        let lost = comparison.lost_geometries;
+        let missing = comparison.counts.deleted + lost;
+        if is_within_limit(limit, missing, existing) {
             return None;
         }
+
+        let detail = match lost {
+            0 => String::new(),
+            _ => format!(" (of {lost}, only the geometry)"),
+        };
         Some(format!(
-            "it lacks {deleted} of {existing} features, and the limit is {limit}"
+            "it lacks {missing} of {existing} features{detail}, and the limit is {limit}"
         ))
     }
 

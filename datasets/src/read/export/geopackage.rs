@@ -11,7 +11,9 @@ use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
 
 use super::{ExportTable, RowOrder, ahead::TablePrefetcher, cannot_write, columns::TableSchema};
-use crate::{JobFuture, ReadJob, ReadReport, TargetCrs, release::ReleasedTable};
+use crate::{
+    JobFuture, ReadJob, ReadReport, TargetCrs, base::selection::listed, release::ReleasedTable,
+};
 
 /// Derives the schema of a layer from the columns and geometry types that were found in a stream.
 fn infer_shape(schema: &TableSchema) -> Result<TableShape, Fault> {
@@ -69,6 +71,22 @@ async fn check_not_a_copy(path: &Path) -> Result<(), Fault> {
     )))
 }
 
+/// Fails if the file at `path` has a table that the `draft`, which is to replace it, lacks.
+fn check_nothing_is_lost(path: &Path, draft: &Path) -> Result<(), Fault> {
+    let written = geoclaim_common::sqlite::content_tables(draft)?;
+    let mut lost = geoclaim_common::sqlite::content_tables(path)?;
+    lost.retain(|name| !written.contains(name));
+    if lost.is_empty() {
+        return Ok(());
+    }
+
+    Err(Fault::configuration(format!(
+        "cannot export to {}: that would replace the file, which also has {}; hint: choose another file, or delete it first",
+        path.display(),
+        listed(&lost)
+    )))
+}
+
 impl ReadJob {
     /// Writes each selected table as a layer of a temporary GeoPackage, which then replaces the file at
     /// `path`. A layer has the name of its table, or without one, that of the file.
@@ -118,6 +136,7 @@ impl ReadJob {
                 reports.push(report);
             }
 
+            check_nothing_is_lost(&path, &draft)?;
             geoclaim_common::sqlite::replace_file(&draft, &path)
                 .map_err(|error| cannot_write(&path, &error))?;
             Ok(ReadReport {

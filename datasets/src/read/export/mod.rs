@@ -72,7 +72,8 @@ impl ReadJob {
     /// fails its [check](ReadReport::check), the file has the features that could be read.
     ///
     /// # Errors
-    /// Returns an error if the topic or the store cannot be read, or the file cannot be written.
+    /// Returns an error if the topic or the store cannot be read, or the file cannot be written. Refuses to replace
+    /// a GeoPackage that has other tables than those of the export.
     pub async fn export(self, path: impl AsRef<Path>) -> Result<ReadReport, Fault> {
         let path = path.as_ref().to_owned();
         #[cfg(feature = "gpkg")]

@@ -2,10 +2,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use geoclaim_common::{
-    Fault,
-    clock::{UNITS, short_duration},
-};
+use geoclaim_common::{Fault, clock::short_duration};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 /// Length of a day, in seconds.
@@ -13,7 +10,7 @@ pub(crate) const DAY_SECONDS: u64 = 86_400;
 
 /// Which releases of a dataset stay. The default keeps those of 30 days.
 ///
-/// As text, it is `forever`, a number, or a time such as `90d`. Its units are `s`, `m` (minutes), `h`, `d`, `w`, `mo`
+/// As text, it is `forever`, a number, or a time such as `90d`. Its units are `s`, `min`, `h`, `d`, `w`, `mo`
 /// (31 days) and `y` (366 days), so that no calendar month or year is cut short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -34,10 +31,10 @@ impl KeepReleases {
     pub fn in_words(self) -> String {
         let text = self.to_string();
         let names = [
-            ('s', "second"),
-            ('m', "minute"),
-            ('h', "hour"),
-            ('d', "day"),
+            ("s", "second"),
+            ("min", "minute"),
+            ("h", "hour"),
+            ("d", "day"),
         ];
         let spelled = names.iter().find_map(|(unit, name)| {
             let count = text.strip_suffix(*unit)?;
@@ -47,7 +44,8 @@ impl KeepReleases {
         spelled.unwrap_or(text)
     }
 
-    /// Returns the time in words if it is less than a day, as when `6m` is meant as months.
+    /// Returns the time in words if it is less than a day. Version 0.1 took `6m` for minutes, also
+    /// if months were meant.
     pub(crate) fn if_brief(self) -> Option<String> {
         matches!(self, Self::Age(age) if age.as_secs() < DAY_SECONDS).then(|| self.in_words())
     }
@@ -67,29 +65,36 @@ impl Default for KeepReleases {
 impl fmt::Display for KeepReleases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Age(age) => f.write_str(&short_duration(*age)),
+            Self::Age(age) => f.write_str(&with_minutes_spelled(&short_duration(*age))),
             Self::Count(count) => count.fmt(f),
             Self::Forever => f.write_str("forever"),
         }
     }
 }
 
+/// Replaces the unit `m`, which people also read as months, by `min`. Version 0.1 has stored `m`.
+fn with_minutes_spelled(text: &str) -> String {
+    match text.strip_suffix('m') {
+        Some(count) => format!("{count}min"),
+        None => text.to_owned(),
+    }
+}
+
 /// Parses a number with a unit of time, such as `90d` or `6mo`.
 fn parse_age(text: &str) -> Option<Duration> {
-    let long_units = [("w", 7), ("mo", 31), ("y", 366)];
-    let seconds = UNITS
-        .iter()
-        .find_map(|(unit, seconds)| {
-            let count: u64 = text.strip_suffix(*unit)?.parse().ok()?;
-            count.checked_mul(*seconds)
-        })
-        .or_else(|| {
-            long_units.iter().find_map(|(unit, days)| {
-                let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
-                count.checked_mul(days * DAY_SECONDS)
-            })
-        });
-    seconds.map(Duration::from_secs)
+    let (count, unit) = text.split_at(text.find(char::is_alphabetic)?);
+    let unit_seconds = match unit {
+        "s" => 1,
+        "min" => 60,
+        "h" => 3_600,
+        "d" => DAY_SECONDS,
+        "w" => 7 * DAY_SECONDS,
+        "mo" => 31 * DAY_SECONDS,
+        "y" => 366 * DAY_SECONDS,
+        _ => return None,
+    };
+    let seconds = unit_seconds.checked_mul(count.parse().ok()?)?;
+    Some(Duration::from_secs(seconds))
 }
 
 impl FromStr for KeepReleases {
@@ -105,7 +110,7 @@ impl FromStr for KeepReleases {
             )),
             Ok(count) => Ok(Self::Count(count)),
             Err(_) => parse_age(text).map(Self::Age).ok_or_else(|| Fault::configuration(
-                "expected forever, a number of releases, or a number with y (years), mo (months), w, d, h, m (minutes) or s, such as 6mo",
+                "expected forever, a number of releases, or a number with y (years), mo (months), w, d, h, min (minutes) or s, such as 6mo",
             )),
         }
     }
@@ -123,7 +128,8 @@ impl Serialize for KeepReleases {
 impl<'de> Deserialize<'de> for KeepReleases {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        text.parse()
+        with_minutes_spelled(&text)
+            .parse()
             .map_err(|fault: Fault| D::Error::custom(fault.detail))
     }
 }
@@ -185,7 +191,8 @@ mod tests {
 
     #[test]
     fn an_age_tells_minutes_from_months_and_does_not_overflow() {
-        assert_eq!(parse_age("6m"), Some(Duration::from_secs(360)));
+        assert_eq!(parse_age("6min"), Some(Duration::from_secs(360)));
+        assert_eq!(parse_age("6m"), None);
         assert_eq!(
             parse_age("6mo"),
             Some(Duration::from_secs(186 * DAY_SECONDS))

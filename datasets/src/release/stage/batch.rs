@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::Fault;
+use geoclaim_geometry::wkb;
 use geoclaim_producer::publish::table::SourceFacts;
 use geoclaim_table::{
     EncodedRows, HeadBuilder, RowDigest, RowHead, Rows, arrow_array::BinaryArray,
@@ -11,10 +12,14 @@ use geoclaim_table::{
 use super::{
     digests::{DigestScheme, digests},
     fit::RowFitter,
-    spill::{GeometrySpill, spilled_bytes},
+    spill::{GeometrySpill, spilled_bytes, wkb_length},
     unchanged_filter::UnchangedFilter,
 };
 use crate::release::ReleaseTally;
+
+/// Flag of a key whose row has a geometry that is not empty. A key has no box to tell that. No stored
+/// row has this bit.
+pub(crate) const HAS_GEOMETRY: u8 = 128;
 
 /// Prepares batches for a staging, on any thread.
 #[derive(Clone)]
@@ -137,7 +142,14 @@ impl Stager {
 
         let mut keys = HeadBuilder::with_capacity(rows.len(), 0);
         for row in 0..rows.len() {
+            // Only a large geometry is a range of the spill file, or has a claim.
+            let has_geometry = rows
+                .geometry(row)
+                .map_or(rows.claim(row).is_some(), |value| {
+                    wkb_length(value) > value.len() || !wkb::is_empty(value)
+                });
             keys.push(RowHead {
+                flags: if has_geometry { HAS_GEOMETRY } else { 0 },
                 id: rows.id(row),
                 digest: compared.map(|digests| digests[row]).or(rows.digest(row)),
                 ..RowHead::default()

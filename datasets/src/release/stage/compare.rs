@@ -7,6 +7,7 @@ use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, SortedBatches};
 
 use super::{
+    batch::HAS_GEOMETRY,
     digests::is_same_entry,
     row_numbers::{number_of, numbered},
     table::StagedTable,
@@ -48,6 +49,8 @@ pub(crate) struct TableComparison {
     pub(crate) counts: ReleaseCounts,
     /// Number of features before.
     pub(crate) existing: u64,
+    /// Number of changed features that have had a geometry, and now have none or an empty one.
+    pub(crate) lost_geometries: u64,
     /// The rows that are new, or have other values.
     pub(crate) changed: Arc<RowSet>,
     /// The earlier heads of the rows that have changed or have a claim, by the numbers of these rows. Those of
@@ -64,12 +67,18 @@ pub(crate) struct UnchangedTotals {
     pub(crate) body_bytes: u64,
 }
 
+/// Returns whether a row of an index, or the key of a staged row, stands for a geometry.
+fn has_geometry(head: RowHead<'_>) -> bool {
+    head.bbox.is_some() || head.flags & HAS_GEOMETRY != 0
+}
+
 /// A comparison that is under way.
 pub(crate) struct Comparer<'a> {
     keys: BatchCursor<'a>,
     is_equal: fn(RowDigest, RowDigest) -> bool,
     counts: ReleaseCounts,
     existing: u64,
+    lost_geometries: u64,
     changed: RowSet,
     unchanged: UnchangedTotals,
     earlier: RowSort,
@@ -87,6 +96,7 @@ impl Comparer<'_> {
             is_equal: |one, other| one == other,
             counts: ReleaseCounts::default(),
             existing: 0,
+            lost_geometries: 0,
             changed: RowSet::default(),
             unchanged: UnchangedTotals::default(),
             earlier: RowSort::of_heads(|rows, row| number_of(rows, row).into(), worker.spool()),
@@ -154,6 +164,9 @@ impl Comparer<'_> {
         if is_changed {
             self.counts.changed += 1;
             self.changed.add(number);
+            if has_geometry(old) && !has_geometry(rows.head(row)) {
+                self.lost_geometries += 1;
+            }
         } else {
             self.add_unchanged(old)?;
         }
@@ -226,6 +239,7 @@ impl Comparer<'_> {
         Ok(TableComparison {
             counts: self.counts,
             existing: self.existing,
+            lost_geometries: self.lost_geometries,
             changed: Arc::new(self.changed),
             earlier: self.earlier.finish()?,
             unchanged: self.unchanged,

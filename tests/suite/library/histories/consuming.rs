@@ -184,6 +184,11 @@ impl History {
     }
 
     pub(super) async fn repair(&mut self) {
+        // Only a consumer may change the selection of a copy.
+        if let Err(fault) = self.job().verify().repair().await {
+            assert!(fault.detail.contains("filled with other areas"), "{fault}");
+            return;
+        }
         // A killed consumer can leave a file without the table.
         let edit = "DELETE FROM features WHERE feature_id = 'a';
             UPDATE features SET properties = '{\"edit\":9}' WHERE feature_id = 'b'";
