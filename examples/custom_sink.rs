@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let zurich = "8.4,47.3,8.6,47.5".parse()?;
     // The sink gets no late or repeated event, and also the removals for features of earlier runs.
-    let job = ships.consume_into(Alerts).ordered(true).areas(zurich);
+    let job = ships.consume_into(Alerts).areas(zurich);
     job.group("alerts").until_end().await?.check()?;
     Ok(())
 }

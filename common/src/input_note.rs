@@ -80,7 +80,7 @@ pub enum NoteKind {
     MixedTypes,
     /// ArcGIS layers that send heights without declaring them, so that these are left out.
     UndeclaredHeights,
-    /// ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
+    /// Features or ArcGIS layers with half of a surrogate pair in a text, which became U+FFFD.
     CutCharacter,
     /// Features with an edge over 180 degrees of longitude, whose direction is unknown.
     LongEdges,
@@ -102,6 +102,7 @@ impl From<Flaw> for NoteKind {
             Flaw::MissingOrdinate => Self::MissingOrdinate,
             Flaw::BeyondPole => Self::BeyondPole,
             Flaw::ListOfProperties => Self::ListOfProperties,
+            Flaw::CutCharacter => Self::CutCharacter,
             _ => Self::NotFinite,
         }
     }
@@ -167,7 +168,7 @@ impl InputNote {
                 format!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null")
             }
             NoteKind::MissingOrdinate => {
-                format!("{features} with a height or a measure that is null or NaN; it is left out")
+                format!("{features} with a height or a measure that is null, NaN or below -1e38; it is left out")
             }
             NoteKind::BeyondPole => {
                 format!("{features} with a latitude just beyond a pole; it is rounded to the pole")
@@ -246,6 +247,9 @@ impl InputNote {
             }
             NoteKind::UndeclaredHeights => {
                 format!("the heights (Z) in {first_case} are left out, because the layer does not declare them; to keep them, use a file that its portal exports")
+            }
+            NoteKind::CutCharacter if detail.is_empty() => {
+                format!("{features} with half of a character in a text, which is replaced by U+FFFD")
             }
             NoteKind::CutCharacter => {
                 format!("a text in {first_case} has half of a character, which is replaced by U+FFFD")

@@ -154,6 +154,8 @@ settings! {
     TextColumns = "FileOptions::text_columns",
     /// CRS of a copy or an export.
     ToCrs = "to_crs",
+    /// Whether a consumer accepts that a plain topic has deleted records before it read them.
+    AcceptExpired = "accept_expired",
     /// Tables that a job takes.
     Tables = "tables",
     /// Whether a job takes all tables.

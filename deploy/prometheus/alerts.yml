@@ -89,6 +89,23 @@ groups:
           summary: "Publisher {{ $labels.instance }} could not publish {{ $value | humanize }} events"
           runbook_url: docs/guides/monitoring.md#geoclaimpublishfailed
 
+      - alert: GeoclaimRecordsSkipped
+        expr: |
+          increase(geoclaim_publisher_skipped_records_total[15m]) > 0
+          or (geoclaim_publisher_skipped_records_total > 0 and on (job, instance) time() - process_start_time_seconds < 900)
+        labels: { severity: warning }
+        annotations:
+          summary: "Publisher {{ $labels.instance }} has skipped {{ $value | humanize }} records of its source topic"
+          runbook_url: docs/guides/monitoring.md#geoclaimrecordsskipped
+
+      - alert: GeoclaimRowsRejected
+        expr: geoclaim_follower_rejected_rows > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The topic {{ $labels.topic }} differs from its table in {{ $value | humanize }} rows that cannot be published"
+          runbook_url: docs/guides/monitoring.md#geoclaimrowsrejected
+
       - alert: GeoclaimFollowerBehind
         # A follower that waits for its turn has no rounds, and a job that has ended shows 0.
         expr: min by (job, topic) (geoclaim_follower_round_age_seconds > 0) > 300

@@ -14,6 +14,11 @@ pub const LONGITUDE_DEGREES: f64 = 3_600.0;
 /// Largest accepted magnitude of a third or further ordinate (metres, seconds or milliseconds).
 pub const ORDINATE_MAGNITUDE: f64 = 1e15;
 
+/// Returns whether a height or a measure is missing: NaN, or the "no data" of a Shapefile, below -1e38.
+pub(crate) fn is_no_data(ordinate: f64) -> bool {
+    ordinate.is_nan() || (f64::MIN..-1e38).contains(&ordinate)
+}
+
 /// Maximum and default size of an encoded cover, in bytes, without the bounding box.
 pub const COVER_BYTES: usize = 400;
 

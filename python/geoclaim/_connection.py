@@ -704,7 +704,7 @@ class Connection:
         version_property: str | None = None,
         time_property: str | None = None,
         patches: bool = False,
-        long_edges: Literal["suspect", "cross"] = "suspect",
+        long_edges: Literal["reject", "suspect", "cross"] = "reject",
         writer: str | None = None,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
@@ -742,7 +742,8 @@ class Connection:
             time_property: Column or property with the time of each event: a time with a zone, or Unix seconds or milliseconds.
             patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
                 only the patch.
-            long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
+            long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian. With
+                `"suspect"`, every area at its latitudes gets the feature. By default, such a feature is rejected.
             writer: Name of this source as the one writer of the topic. Default: with `delete_missing`, `SCHEMA.TABLE` for
                 a table of a database, and else `"files"`. Without a name, `data` cannot add to the features of such a writer.
 
@@ -788,7 +789,7 @@ class Connection:
         version_property: str | None = None,
         time_property: str | None = None,
         patches: bool = False,
-        long_edges: Literal["suspect", "cross"] = "suspect",
+        long_edges: Literal["reject", "suspect", "cross"] = "reject",
         independent: bool = False,
         timeout: float | None = None,
         writer: str | None = None,
@@ -975,6 +976,8 @@ class Connection:
         stop: threading.Event | None = None,
         cache: FilePath | None = None,
         cache_size: int = CACHE_BYTES,
+        to_crs: Literal["source", "EPSG:4326", 4326] | None = None,
+        accept_expired: bool = False,
     ) -> Consumed:
         """Keeps a regional copy up to date.
 
@@ -992,6 +995,8 @@ class Connection:
             stop: When another thread sets this event, the call finishes the changes in flight, and returns.
             cache: Directory that keeps downloaded bodies, and so the bases of patches. Default: `GEOCLAIM_BODY_CACHE`, or none.
             cache_size: Maximum size of the cache, in bytes. Default: 4 GiB.
+            to_crs: With `"source"`, `stdout:` and `http://…` get the coordinates as they were published. Default: WGS 84.
+            accept_expired: Accept that a plain topic has deleted records before they were read.
 
         Raises:
             IncompleteError: If the copy may differ from the published state.
@@ -999,8 +1004,8 @@ class Connection:
         if stop is not None and not hasattr(stop, "is_set"):
             raise ConfigurationError(f"cannot use stop={stop!r}: it is no event; give a threading.Event")
         target = {"sink": path_of(sink), "group": group, "layer": layer, "cache": _cache_of(cache, cache_size)}
-        areas = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where)
-        return self._run(self._topic.consume(target, areas, until_end, from_state), Consumed, stop)
+        areas = area_of(aoi, clip=clip, aoi_where=aoi_where, where=where, to_crs=to_crs)
+        return self._run(self._topic.consume(target, areas, until_end, from_state, bool(accept_expired)), Consumed, stop)
 
     def verify(
         self,
@@ -1035,6 +1040,7 @@ class Connection:
         cache: FilePath | None = None,
         cache_size: int = CACHE_BYTES,
         batch_size: int = 500,
+        accept_expired: bool = False,
     ) -> Changes:
         """Follows the changes in some areas, from the last commit of a group on. Use it with `for` or `async for`.
 
@@ -1054,6 +1060,7 @@ class Connection:
             cache_size: Maximum size of the cache, in bytes. Default: 4 GiB.
             batch_size: Maximum number of changes in a batch. In a rebalance, the group waits for your `commit`, up to
                 `max.poll.interval.ms`.
+            accept_expired: Accept that a plain topic has deleted records before they were read.
 
         Raises:
             ConfigurationError: If the group has followed other areas or another `clip`, if the topic was recreated, or
@@ -1068,6 +1075,7 @@ class Connection:
         kept = _cache_of(cache, cache_size)
 
         def start() -> tuple[_native.Job, _native.Changes]:
-            return self._topic.changes(group, area_of(aoi, clip=clip), until_end, from_state, token, kept, int(batch_size))
+            areas = area_of(aoi, clip=clip)
+            return self._topic.changes(group, areas, until_end, from_state, token, kept, int(batch_size), bool(accept_expired))
 
         return Changes(group, start)

@@ -41,6 +41,7 @@ pub(crate) fn argument(setting: Setting) -> Option<String> {
         Setting::RowSecurity => "accept_row_security=",
         Setting::Release => "release=",
         Setting::ToCrs => "to_crs=\"source\"",
+        Setting::AcceptExpired => "accept_expired=",
         Setting::Replace => "replace=",
         Setting::NoBbox => "no_bbox=",
         Setting::Resend => "resend=",

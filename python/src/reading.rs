@@ -60,7 +60,11 @@ fn id_rule(argument: &str, name: &str) -> Result<IdRule, Fault> {
 }
 
 pub(crate) fn long_edges(name: &str) -> Result<LongEdges, Fault> {
-    let choices = [("suspect", LongEdges::Suspect), ("cross", LongEdges::Cross)];
+    let choices = [
+        ("reject", LongEdges::Reject),
+        ("suspect", LongEdges::Suspect),
+        ("cross", LongEdges::Cross),
+    ];
     chosen("long_edges", name, &choices)
 }
 

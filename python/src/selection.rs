@@ -120,10 +120,15 @@ impl AreaArguments {
             return Err(exception(Fault::configuration(detail)));
         }
 
+        let choices = [("EPSG:4326", false), ("source", true)];
+        let crs = self.to_crs.as_deref().unwrap_or("EPSG:4326");
+        let keeps_crs = crate::reading::chosen("to_crs", crs, &choices).map_err(exception)?;
+
         let job = connection
             .consume(sink.sink.as_str())
             .given(self.read()?, ConsumeJob::areas)
             .given(parsed(self.filter.as_ref())?, ConsumeJob::filter)
+            .when(keeps_crs, ConsumeJob::keep_crs)
             .given(sink.group, ConsumeJob::group)
             .given(sink.layer, ConsumeJob::layer);
         Ok(sink

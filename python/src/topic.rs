@@ -394,6 +394,7 @@ impl PythonTopic {
         areas: AreaArguments,
         until_end: bool,
         from_state: bool,
+        accept_expired: bool,
     ) -> PyResult<PythonJob> {
         let connection = self.connection()?;
         let settings = self.settings();
@@ -401,7 +402,8 @@ impl PythonTopic {
             let job = areas
                 .of_sink(&connection, sink)?
                 .settings(settings)
-                .when(from_state, ConsumeJob::from_state);
+                .when(from_state, ConsumeJob::from_state)
+                .when(accept_expired, ConsumeJob::accept_expired);
             consume(job, until_end, control).await
         })
     }
@@ -461,6 +463,7 @@ impl PythonTopic {
         token: Option<String>,
         cache: CacheArguments,
         batch_size: NonZeroUsize,
+        accept_expired: bool,
     ) -> PyResult<(PythonJob, PythonChanges)> {
         let _counted = crate::fork::CountedJob::begin()?;
         let area_set = python.detach(|| crate::error::guarded(|| areas.read()))?;
@@ -477,7 +480,9 @@ impl PythonTopic {
             None => job.without_group(),
             Some(_) => job.when(from_state, ConsumeJob::from_state),
         };
-        let job = job.given(token, ConsumeJob::after);
+        let job = job
+            .given(token, ConsumeJob::after)
+            .when(accept_expired, ConsumeJob::accept_expired);
 
         let (changes, convert) = PythonChanges::new(batches, self.spool.clone());
         let job = PythonJob::start(async move |control| {

@@ -68,7 +68,8 @@ impl RegionEvent {
 
         let member = &body[state.members.id.clone().unwrap_or_default()];
         let (id, _) = id_of(serde_json::from_slice::<serde_json::Value>(member).ok())?;
-        RegionFeature::of_state(&id, &state, &Spool::default()).map(Self::of_feature)
+        let feature = RegionFeature::of_state(&id, &state, &Spool::default())?;
+        Ok(Self::of_feature(feature.with_text_id()))
     }
 
     /// Makes the deletion of a feature, as [`upsert`](Self::upsert) makes an upsert. For a feature that
@@ -145,7 +146,7 @@ impl ChangeCall for Mutex<Box<dyn SendHandler>> {
 pub(super) async fn convert<T: Send + 'static>(
     change: &Change,
     spool: &Spool,
-    conversion: fn(&Change, &Spool) -> Result<T, Fault>,
+    conversion: impl Fn(&Change, &Spool) -> Result<T, Fault> + Send + 'static,
 ) -> Result<T, Fault> {
     if change.body_bytes() <= SMALL_BODY_BYTES {
         return conversion(change, spool);
@@ -183,9 +184,5 @@ impl Sink for HandlerSink {
 
     fn calls(&self) -> Option<&HandlerCalls> {
         Some(&self.calls)
-    }
-
-    fn wants_ordering(&self) -> bool {
-        true
     }
 }

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, Spool, store::WebReceiver};
-use geoclaim_consumer::sink::{CallEnd, Change, ChangeKind, lines::feature_text};
+use geoclaim_common::{Fault, Spool, store::WebReceiver};
+use geoclaim_consumer::sink::{CallEnd, Change, ChangeKind, LineForm};
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::handler::{ChangeCall, HandlerSink, convert};
+use super::{
+    feature::conversion_fault,
+    handler::{ChangeCall, HandlerSink, convert},
+};
 
 /// What the binding escapes besides non-ASCII, and `+`, which many decoders take for a space.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b'+');
@@ -17,6 +20,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%').add(b'+');
 pub(crate) struct HttpHandler {
     pub(crate) receiver: WebReceiver,
     pub(crate) topic: String,
+    pub(crate) keeps_crs: bool,
     /// The end of the last request in doubt that the log has named.
     pub(crate) logged_doubt: Mutex<Option<CallEnd>>,
 }
@@ -24,7 +28,11 @@ pub(crate) struct HttpHandler {
 #[async_trait]
 impl ChangeCall for HttpHandler {
     async fn call(&self, change: &Change, sink: &HandlerSink) -> Result<(), Fault> {
-        let body = convert(change, &sink.spool, body_of).await?;
+        let keeps_crs = self.keeps_crs;
+        let body = convert(change, &sink.spool, move |change, spool| {
+            body_of(change, spool, keeps_crs)
+        })
+        .await?;
         self.receiver.await_pause().await?;
 
         let feature_id = change.feature_id.as_str();
@@ -94,12 +102,13 @@ fn headers_of(change: &Change, topic: &str) -> Vec<(&'static str, String)> {
     headers
 }
 
-fn body_of(change: &Change, spool: &Spool) -> Result<Bytes, Fault> {
+fn body_of(change: &Change, spool: &Spool, keeps_crs: bool) -> Result<Bytes, Fault> {
     let Some(state) = change.state() else {
         return Ok(Bytes::new());
     };
-    feature_text(&change.feature_id, state, spool).map_err(|error| {
-        Fault::configuration(format!("cannot keep a large feature in a file: {error}"))
-            .about(Setting::SpoolDirectory)
-    })
+    let id = &change.feature_id;
+    let spool = spool.clone();
+    LineForm { keeps_crs, spool }
+        .text(id, state)
+        .map_err(|error| conversion_fault(id, &error))
 }

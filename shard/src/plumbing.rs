@@ -14,7 +14,7 @@ pub use crate::{
 pub use crate::{
     base::variables::kafka_settings,
     groups::router_status,
-    state::route::{RouteRecord, TopicRoute, check_unrouted, deleted_topic},
+    state::route::{RouteRecord, TopicRoute, check_unrouted, deleted_topic, routed_state},
     topics::transactions::wait_for_transactions,
 };
 #[cfg(any(feature = "kafka", feature = "gpkg"))]

@@ -52,6 +52,7 @@ pub fn with_body(
         areas_digest: Default::default(),
         area_set: Arc::clone(&AREAS),
         clipped_to: None,
+        is_cut: false,
         crs: BodyCrs::Wgs84,
         body: BodyBytes::Inline(body.into()),
         extent,

@@ -36,6 +36,8 @@ pub struct FeedSender {
     room: Budget,
     /// Start of the time of its events, if that is before the call.
     arrived: Option<Stopwatch>,
+    /// Lives while the caller of a listener waits for its event.
+    pub(super) caller: Option<std::sync::Weak<()>>,
 }
 
 /// Tells when an event of a feed is durable. Dropping it does not cancel the event.
@@ -51,6 +53,7 @@ impl PublishJob {
             events,
             room,
             arrived: None,
+            caller: None,
         };
         (job, sender)
     }
@@ -195,6 +198,7 @@ impl FeedSender {
                 content,
                 metadata,
                 arrived,
+                caller: self.caller.clone(),
                 room,
                 answer,
             })

@@ -250,7 +250,7 @@ impl PublishJob {
         notices
     }
 
-    /// Opens the topic and the store. Lets a topic that the job may have created keep a state.
+    /// Opens the topic and the store. Lets an unused topic keep a state, if its broker deletes no records.
     /// `republishes` says that the job would compare with a state.
     pub(super) async fn target(
         &self,
@@ -309,7 +309,7 @@ impl PublishJob {
         let mut state = CurrentState::find(connection, &store).await?;
         #[cfg(feature = "kafka")]
         geoclaim_shard::plumbing::check_unrouted(&state).await?;
-        if may_keep_state && (connection.place().is_local() || self.new_partitions.is_some()) {
+        if may_keep_state {
             state = state.begin().await?;
         }
         if may_keep_state && self.deletes_missing && state.is_lost() {

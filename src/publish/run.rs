@@ -434,6 +434,10 @@ impl OpenPublish {
             gate.close().await;
         }
         upkeep_result?;
+        let deletion_result = match gate {
+            Some(gate) => deletion_result.and(gate.check_corrections().await),
+            None => deletion_result,
+        };
 
         // `Malformed` can merely say that not all was published, which the first problem explains.
         match (self.unhandled.get(), deletion_result) {

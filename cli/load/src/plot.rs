@@ -41,7 +41,12 @@ pub fn plot_lags(groups: &[GroupResult]) -> String {
     let mut panels = String::new();
     for (index, group) in groups.iter().enumerate() {
         let lags = (0..seconds).map(|second| Some((*group.lags.get(second)?)? as f64));
-        let name = group.group.replace('&', "&amp;").replace('<', "&lt;");
+        // XML cannot hold control characters, not even as references.
+        let name = group.group.replace(char::is_control, "\u{fffd}");
+        let name = name
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
         let top = TOP + index as f64 * PANEL_HEIGHT;
         count_panel(&mut panels, "Lag", top, &[("c", &name, lags.collect())]);
     }

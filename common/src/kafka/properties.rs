@@ -163,7 +163,7 @@ impl KafkaProperties {
                 file.display()
             ))
         })?;
-        Self::parse(&text)
+        Self::parse(text.trim_start_matches('\u{feff}'))
     }
 
     /// Sets a property. Replaces an earlier value.

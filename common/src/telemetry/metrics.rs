@@ -96,6 +96,8 @@ metrics! {
         "Events of a publisher: inline, stored, rejected or failed";
     STORED_BYTES = Counter "geoclaim_publisher_stored_bytes_total" []
         "Bytes of bodies that the publisher has written to the store";
+    SKIPPED = Counter "geoclaim_publisher_skipped_records_total" []
+        "Records of a source topic, or features in them, that cannot be published and were skipped";
     PUBLISHED_PATCHES = Counter "geoclaim_publisher_patches_total" ["outcome"]
         "Patches of a publisher: sent, too_large or failed";
     PUBLISHED_PATCH_SAVED_BYTES = Counter "geoclaim_publisher_patch_saved_bytes_total" []

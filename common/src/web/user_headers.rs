@@ -53,7 +53,9 @@ fn parse_all(file: Option<&Path>, lines: &[String]) -> Result<HeaderMap, Fault> 
         None => String::new(),
     };
 
+    // Editors on Windows begin a file with a byte order mark.
     file_text
+        .trim_start_matches('\u{feff}')
         .lines()
         .filter(|line| !line.trim().is_empty())
         .chain(lines.iter().map(String::as_str))

@@ -12,6 +12,7 @@ fn state(body: &str) -> FeatureState {
         areas_digest: Default::default(),
         area_set: Default::default(),
         clipped_to: None,
+        is_cut: false,
         crs: Default::default(),
         body: BodyBytes::Inline(body.to_owned().into()),
         extent,

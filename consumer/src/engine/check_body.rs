@@ -160,6 +160,7 @@ fn change_of(
         areas_digest: areas.digest_of(met_areas),
         area_set: Arc::clone(areas),
         clipped_to: None,
+        is_cut: false,
         crs,
         body,
         extent,

@@ -85,6 +85,9 @@ pub struct FeatureState {
     pub area_set: Arc<AreaSet>,
     /// Value of `areas_digest` for which the geometry was clipped; `None` for a whole feature.
     pub clipped_to: Option<AreaSetDigest>,
+    /// Whether [`wkb`](Self::wkb) moves longitudes beyond ±180, and cuts the geometry there. A job that clips
+    /// sets this for the features that stay whole, so that they fit those that it has clipped.
+    pub is_cut: bool,
     /// Coordinate reference system of the body. `extent` is always in WGS 84.
     pub crs: BodyCrs,
     /// The verified body.

@@ -18,6 +18,11 @@ pub trait LayerCheck: Send + Sync {
         Ok(())
     }
 
+    /// Returns whether a column lacks values, because the database has refused to add or to widen it.
+    async fn has_unfilled_column(&self) -> Result<bool, Fault> {
+        Ok(false)
+    }
+
     /// Returns the columns that a new copy would have with another type or name. With `repairs`,
     /// changes them, and returns only those that the database refuses.
     ///
@@ -26,7 +31,7 @@ pub trait LayerCheck: Send + Sync {
     async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault>;
 }
 
-/// Column of a property that has its type or its name from rows that are gone.
+/// Column of a property that has its type or its name from rows that are gone, or that lacks values.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct ColumnFlaw {
@@ -39,6 +44,8 @@ pub struct ColumnFlaw {
     pub right_column: String,
     /// Narrowest type for the present values, such as `integer`.
     pub right_type: String,
+    /// Whether the column cannot hold some values, and has null in their place.
+    pub lacks_values: bool,
     /// Reason why a repair has left the column as it is, such as a view that needs its type.
     pub obstacle: Option<String>,
 }
@@ -52,6 +59,7 @@ impl ColumnFlaw {
             column,
             column_type: has.unwrap_or_else(|| "none".to_owned()),
             right_type: needs.unwrap_or_else(|| "none".to_owned()),
+            lacks_values: false,
             obstacle: None,
         }
     }

@@ -106,6 +106,9 @@ impl ClippingSink {
             }
         }
 
+        if let ChangeKind::Upsert(state) = &mut change.kind {
+            state.is_cut = state.clipped_to.is_none();
+        }
         if change.state().is_some_and(is_clipped_away) {
             change.kind = ChangeKind::Leave;
         }
@@ -252,10 +255,6 @@ impl Sink for ClippingSink {
             ..event.clone()
         });
         self.sink.has_applied(Arc::new(events.collect())).await
-    }
-
-    fn wants_ordering(&self) -> bool {
-        self.sink.wants_ordering()
     }
 
     fn calls(&self) -> Option<&super::HandlerCalls> {

@@ -27,6 +27,7 @@ pub mod gpkg;
 mod handler_calls;
 #[cfg(feature = "kafka")]
 pub mod kafka;
+mod line_form;
 pub mod lines;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod listing;
@@ -61,6 +62,7 @@ pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
 pub use check::{ColumnFlaw, LayerCheck};
 pub use emit::Emit;
+pub use line_form::LineForm;
 pub use lines::LineSink;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};
 #[doc(hidden)]
@@ -213,12 +215,6 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     #[doc(hidden)]
     fn assume_held(&self, _features: Features) {}
 
-    /// Returns whether a job applies the ordering rule for this sink without being asked.
-    #[doc(hidden)]
-    fn wants_ordering(&self) -> bool {
-        false
-    }
-
     /// Returns the calls of a handler. Such a sink gets batches of one change, and several at once.
     #[doc(hidden)]
     fn calls(&self) -> Option<&HandlerCalls> {
@@ -352,10 +348,6 @@ impl Sink for Arc<dyn Sink> {
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
         (**self).features(cursor).await
-    }
-
-    fn wants_ordering(&self) -> bool {
-        (**self).wants_ordering()
     }
 
     fn calls(&self) -> Option<&HandlerCalls> {

@@ -215,10 +215,6 @@ impl Sink for SideEffectSink {
         Some(1)
     }
 
-    fn wants_ordering(&self) -> bool {
-        true
-    }
-
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
         self.intents.forget(older_than, most).await
     }

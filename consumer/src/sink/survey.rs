@@ -121,6 +121,7 @@ impl ColumnRepair {
             column_type: self.before.kind.name().to_owned(),
             right_column: self.after.name.clone(),
             right_type: self.after.kind.name().to_owned(),
+            lacks_values: false,
             obstacle,
         }
     }

@@ -64,7 +64,11 @@ impl FeatureState {
     /// # Errors
     /// Returns an error if the temporary file of a large geometry cannot be written.
     pub fn wkb(&self, spool: &Spool) -> io::Result<Option<(Bytes, Option<[f64; 4]>)>> {
-        self.wkb_in(None, spool)
+        if !self.is_cut {
+            return self.wkb_in(None, spool);
+        }
+        let encoded = encode(self, &self::spool(spool.clone()), |_| [])?;
+        Ok(encoded.map(|wkb| (wkb.bytes, wkb.bounds)))
     }
 
     /// Returns the geometry like [`Self::wkb`], in a CRS. In that of the body, the coordinates are exact.
@@ -111,6 +115,20 @@ pub(super) fn encode<const HEADER: usize>(
     }
 }
 
+/// Returns whether [`FeatureState::wkb`] has other longitudes than a body in WGS 84.
+pub(super) fn needs_cut(state: &FeatureState, spool: &Spool) -> io::Result<bool> {
+    if !state.is_cut {
+        return Ok(false);
+    }
+    let uncut = encode_in(state, None, &self::spool(spool.clone()), |_| [])?;
+    Ok(uncut.as_ref().is_some_and(is_beyond))
+}
+
+fn is_beyond(wkb: &Wkb) -> bool {
+    wkb.bounds
+        .is_some_and(|[west, _, east, _]| west < -MAX_LONGITUDE || east > MAX_LONGITUDE)
+}
+
 /// Moves a geometry in WGS 84 within ±180, and cuts it there. `middle` is the
 /// [`Extent::crossing_middle`].
 fn cut<const HEADER: usize>(
@@ -118,10 +136,7 @@ fn cut<const HEADER: usize>(
     middle: Option<f64>,
     header: impl Fn(Option<[f64; 4]>) -> [u8; HEADER],
 ) -> io::Result<Wkb> {
-    let is_beyond = wkb
-        .bounds
-        .is_some_and(|[west, _, east, _]| west < -MAX_LONGITUDE || east > MAX_LONGITUDE);
-    if !is_beyond && middle.is_none() {
+    if !is_beyond(&wkb) && middle.is_none() {
         return Ok(wkb);
     }
 

@@ -234,6 +234,7 @@ pub(super) fn measure_body(
         areas_digest: Default::default(),
         area_set: Arc::clone(areas),
         clipped_to: None,
+        is_cut: false,
         crs,
         body: BodyBytes::Inline(body),
         extent,

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::Fault;
-use geoclaim_shard::{
-    Connection,
-    plumbing::{CurrentState, Manifest, SnapshotList, Snapshots, TopicRoute, log},
-};
+use geoclaim_shard::plumbing::{CurrentState, Manifest, SnapshotList, Snapshots, TopicRoute, log};
 
 use super::{ReadJob, StateOrigin};
 use crate::Notice;
@@ -37,21 +34,13 @@ impl ReadJob {
         Ok(())
     }
 
-    /// Checks the route of a regional topic against its current state, and gives a notice if its router lags.
-    pub(super) async fn check_topic_route(
-        &self,
-        state: &CurrentState,
-        connection: &Connection,
-    ) -> Result<(), Fault> {
+    /// Checks the route of a regional topic against its current state.
+    pub(super) async fn check_topic_route(&self, state: &CurrentState) -> Result<(), Fault> {
         let Some(route) = TopicRoute::of(state).await? else {
             return Ok(());
         };
         self.check_route(&route, &state.span.ends(), "try again")
-            .await?;
-        if let Some(lag) = route.lag_notice(connection).await {
-            connection.notice_handler()(&lag);
-        }
-        Ok(())
+            .await
     }
 
     /// Checks the route of a regional topic against a snapshot, which can be older than the routed area.

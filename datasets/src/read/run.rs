@@ -262,6 +262,11 @@ impl ReadJob {
         started: Stopwatch,
     ) -> Result<Vec<OpenedRead>, Fault> {
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
+        if matches!(state, FoundState::Stream(_)) && self.crs == Some(crate::TargetCrs::Source) {
+            return Err(Fault::configuration(
+                "cannot read a stream in the CRS of its source: each of its features can have another; hint: name the CRS by its code, such as EPSG:25832",
+            ));
+        }
         let selection = self.tables.clone();
         let mut reading = self.into_reading(store);
 
@@ -391,10 +396,11 @@ impl ReadJob {
             span(connection).await?;
             let store = connection.readable_store().await?;
             let state = CurrentState::find(connection, &store).await?;
+            #[cfg(feature = "kafka")]
+            let state = geoclaim_shard::plumbing::routed_state(state).await?;
             let region = Region::read_within(state, self.areas.clone(), &self.progress).await?;
             #[cfg(feature = "kafka")]
-            self.check_topic_route(&region.reader.state, connection)
-                .await?;
+            self.check_topic_route(&region.reader.state).await?;
             report.state_complete = region.reader.is_complete();
             return Ok((
                 store,

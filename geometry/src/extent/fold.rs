@@ -185,7 +185,7 @@ impl ExtentVisitor {
     fn take_long_edge(&mut self) {
         self.part.has_long_edge = true;
         self.is_planar = false;
-        if self.long_edges == LongEdges::Suspect {
+        if self.long_edges != LongEdges::Cross {
             self.suspect = true;
             self.part.full = true;
         }

@@ -8,6 +8,7 @@
 //! smallest interval that contains every part. If that interval crosses ±180, west is greater than
 //! east.
 
+mod ambiguity;
 mod edges;
 mod fold;
 mod longitudes;
@@ -68,8 +69,10 @@ impl Extent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LongEdges {
-    /// Its direction is unknown: the bounding box covers all longitudes, and is marked suspect.
+    /// A stream rejects the feature if the edge can be read both ways. Otherwise, it is suspect.
     #[default]
+    Reject,
+    /// Its direction is unknown: the bounding box covers all longitudes, and is marked suspect.
     Suspect,
     /// The edge goes the short way round, across the antimeridian.
     Cross,
@@ -81,7 +84,7 @@ pub struct MeasureOptions {
     /// Options for the scan.
     pub scan: ScanOptions,
     /// Meaning of an edge that spans more than 180 degrees of longitude. Default:
-    /// [`LongEdges::Suspect`].
+    /// [`LongEdges::Reject`].
     pub long_edges: LongEdges,
     /// Maximum size of the cover cells, in bytes. With 0, no cells are computed, which is faster.
     /// Default: 0.

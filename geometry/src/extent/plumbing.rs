@@ -1,7 +1,7 @@
 //! What only the other crates of geoclaim need to know about extents. It promises no stable API.
 
 use super::{MeasureOptions, Nothing, measure_with};
-pub use super::{edges::ROUNDING_DEGREES, together::Together};
+pub use super::{ambiguity::ambiguous_edge, edges::ROUNDING_DEGREES, together::Together};
 #[cfg(debug_assertions)]
 pub use crate::geojson::grammar::SCANS;
 pub use crate::{cover::check::CoverCheck, geojson::lines::bounds_of_positions};

@@ -213,7 +213,7 @@ impl<'a, V: Visitor> Scanner<'a, V> {
                 return Err(ScanError::new(
                     at,
                     format!(
-                        "ordinate {ordinate} is outside -{max:e} to {max:e}",
+                        "ordinate {ordinate:e} is outside -{max:e} to {max:e}",
                         max = limits::ORDINATE_MAGNITUDE
                     ),
                 ));

@@ -7,10 +7,10 @@ use super::{ScanError, ScanResult, number, plain::plain_length};
 use crate::limits;
 
 /// Code units of UTF-16 that begin a pair.
-const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
+pub(super) const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
 
 /// Code units of UTF-16 that end a pair.
-const LOW_SURROGATES: Range<u32> = 0xdc00..0xe000;
+pub(super) const LOW_SURROGATES: Range<u32> = 0xdc00..0xe000;
 
 /// A position in JSON text.
 #[derive(Clone, Debug)]

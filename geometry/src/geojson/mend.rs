@@ -2,9 +2,12 @@
 //!
 //! Only a rejected text needs this second pass, so valid input keeps its bytes and its speed.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
-use super::{Cursor, ScanError, ScanResult};
+use super::{
+    Cursor, ScanError, ScanResult,
+    cursor::{HIGH_SURROGATES, LOW_SURROGATES},
+};
 use crate::limits;
 
 /// Largest amount by which rounding moves a latitude beyond a pole, in degrees (about a metre).
@@ -13,18 +16,23 @@ const POLE_DEGREES: f64 = 1e-5;
 /// Words that Python and JavaScript write for numbers that JSON does not have.
 const NOT_FINITE: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
 
+/// The escape for U+FFFD.
+const REPLACEMENT: &str = r"\ufffd";
+
 /// A flaw that can be corrected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Flaw {
     /// NaN or an infinite number outside the coordinates. It becomes null.
     NotFinite,
-    /// A height or a measure that is null or not finite. The position ends before it.
+    /// A height or a measure that is null, not finite or "no data". The position ends before it.
     MissingOrdinate,
     /// A latitude that rounding has moved beyond a pole. It becomes the pole.
     BeyondPole,
     /// An empty list as `properties`, which PHP writes. It becomes an empty object.
     ListOfProperties,
+    /// Half of a surrogate pair in a text, as a limit on its length leaves it. It becomes U+FFFD.
+    CutCharacter,
 }
 
 /// The corrections of a text.
@@ -47,10 +55,20 @@ impl Mending {
     /// assert_eq!(mended, br#"{"type":"Feature","properties":{"depth":null},"geometry":null}"#);
     /// ```
     pub fn of(text: &[u8]) -> Self {
+        // The cursor refuses half of a pair. Its replacement has the same length, so all offsets stay.
+        let halves = halves_of_pairs(text);
+        let mut readable = Cow::Borrowed(text);
+        for half in &halves {
+            readable.to_mut()[half.clone()].copy_from_slice(REPLACEMENT.as_bytes());
+        }
+
         let mut search = FlawSearch {
-            cursor: Cursor::after_byte_order_mark(text),
+            cursor: Cursor::after_byte_order_mark(&readable),
             mending: Self::default(),
         };
+        for half in halves {
+            search.add(Flaw::CutCharacter, half, REPLACEMENT);
+        }
         loop {
             search.cursor.skip_whitespace();
             if search.value(ValuePlace::GeoJson, 0).is_err() {
@@ -91,6 +109,34 @@ impl Mending {
         mended.extend(text.get(copied..)?);
         Some(mended)
     }
+}
+
+/// Returns the escapes of the surrogates that lack their partner.
+fn halves_of_pairs(text: &[u8]) -> Vec<Range<usize>> {
+    let is_among = |units: Range<u32>, at: usize| {
+        let digits = text
+            .get(at..at + 6)
+            .and_then(|escape| escape.strip_prefix(br"\u"));
+        digits
+            .and_then(|digits| u32::from_str_radix(str::from_utf8(digits).ok()?, 16).ok())
+            .is_some_and(|unit| units.contains(&unit))
+    };
+
+    let mut halves = Vec::new();
+    let mut at = 0;
+    while at < text.len() {
+        if text[at] != b'\\' {
+            at += 1;
+        } else if is_among(HIGH_SURROGATES, at) && is_among(LOW_SURROGATES, at + 6) {
+            at += 12;
+        } else {
+            if is_among(HIGH_SURROGATES.start..LOW_SURROGATES.end, at) {
+                halves.push(at..at + 6);
+            }
+            at += 2;
+        }
+    }
+    halves
 }
 
 /// What a value is a part of.
@@ -201,7 +247,7 @@ impl FlawSearch<'_> {
                 self.cursor.skip_value()?;
                 has_gap = true;
             } else {
-                self.cursor.number()?;
+                has_gap |= limits::is_no_data(self.cursor.number()?);
             }
             if !has_gap {
                 valid_end = self.cursor.position();
@@ -253,6 +299,14 @@ mod tests {
             (
                 r#"{"geometry":{"coordinates":[0,-90.00000000000001]},"properties":[ ]}"#,
                 r#"{"geometry":{"coordinates":[0,-90]},"properties":{}}"#,
+            ),
+            (
+                r#"{"coordinates":[[1,2,-1.7976931348623157e308],[1,2,3,-1e39]]}"#,
+                r#"{"coordinates":[[1,2],[1,2,3]]}"#,
+            ),
+            (
+                r#"{"properties":{"\udf0a":"\ud83c\ud83c\udf0a \\ud83c \ud83c","a":NaN}}"#,
+                r#"{"properties":{"\ufffd":"\ufffd\ud83c\udf0a \\ud83c \ufffd","a":null}}"#,
             ),
         ] {
             assert_eq!(mended(text).as_deref(), Some(expected));

@@ -10,7 +10,10 @@ use super::{
     kind::{Vertex, WkbContent, WkbType},
     walk::{WkbElement, WkbLine, WkbVisitor, is_missing, walk},
 };
-use crate::{Bbox, geojson::Epsg};
+use crate::{Bbox, geojson::Epsg, limits::is_no_data};
+
+/// Length from which a piece of text is passed on, in bytes.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// Geometry in GeoJSON.
 #[derive(Debug)]
@@ -26,7 +29,7 @@ pub struct ConvertedGeometry {
     pub bounds: Option<Bbox>,
     /// Largest magnitude of the first two ordinates.
     pub largest: f64,
-    /// Whether a height was NaN, and is left out.
+    /// Whether a height was missing, and is left out.
     pub lacks_height: bool,
     /// Whether measures are left out.
     pub has_measures: bool,
@@ -62,14 +65,27 @@ pub fn to_geojson_as_gdal(bytes: &[u8]) -> Result<ConvertedGeometry, WkbError> {
     convert(bytes, true)
 }
 
+/// Converts a geometry like [`to_geojson`], and passes the text to `take` in pieces of bounded size.
+///
+/// # Errors
+/// Returns the errors of [`to_geojson`].
+pub fn to_geojson_in_pieces(bytes: &[u8], take: &mut dyn FnMut(&str)) -> Result<(), WkbError> {
+    let mut writer = GeoJsonPrinter {
+        take: Some(&mut *take),
+        ..GeoJsonPrinter::default()
+    };
+    walk(bytes, &mut writer)?;
+    let rest = writer.text;
+    take(&rest);
+    Ok(())
+}
+
 fn convert(bytes: &[u8], has_decimals: bool) -> Result<ConvertedGeometry, WkbError> {
     let mut writer = GeoJsonPrinter {
         has_decimals,
         text: String::with_capacity(bytes.len() * 2 + 64),
-        srid: 0,
         bounds: NOWHERE,
-        lacks_height: false,
-        has_measures: false,
+        ..GeoJsonPrinter::default()
     };
     walk(bytes, &mut writer)?;
 
@@ -122,7 +138,10 @@ pub fn epsg_of_srid(srid: u32) -> Result<Option<Epsg>, WkbError> {
     epsg.map(Some).or(Err(WkbError::UnknownSystem(srid)))
 }
 
-struct GeoJsonPrinter {
+#[derive(Default)]
+struct GeoJsonPrinter<'a> {
+    /// Takes the text whenever that has [`PIECE_BYTES`].
+    take: Option<&'a mut dyn FnMut(&str)>,
     /// Whether a whole number gets a decimal.
     has_decimals: bool,
     text: String,
@@ -132,7 +151,7 @@ struct GeoJsonPrinter {
     has_measures: bool,
 }
 
-impl GeoJsonPrinter {
+impl GeoJsonPrinter<'_> {
     /// Writes a position with its height. GeoJSON has no measures.
     fn position(&mut self, vertex: Vertex, has_heights: bool) -> Result<(), WkbError> {
         let [x, y, z, _] = vertex;
@@ -144,19 +163,26 @@ impl GeoJsonPrinter {
             return Err(WkbError::NotFinite);
         }
 
-        self.lacks_height |= has_heights && z.is_nan();
+        self.lacks_height |= has_heights && is_no_data(z);
         self.bounds = joined(self.bounds, [x, y, x, y]);
-        let ordinates = &vertex[..if z.is_nan() { 2 } else { 3 }];
+        let ordinates = &vertex[..if is_no_data(z) { 2 } else { 3 }];
         for (ordinate, before) in ordinates.iter().zip(['[', ',', ',']) {
             self.text.push(before);
             write_number(*ordinate, self.has_decimals, &mut self.text);
         }
         self.text.push(']');
+
+        if let Some(take) = &mut self.take
+            && self.text.len() >= PIECE_BYTES
+        {
+            take(&self.text);
+            self.text.clear();
+        }
         Ok(())
     }
 }
 
-impl WkbVisitor for GeoJsonPrinter {
+impl WkbVisitor for GeoJsonPrinter<'_> {
     type Error = WkbError;
 
     fn begin(&mut self, element: &WkbElement) -> Result<(), WkbError> {

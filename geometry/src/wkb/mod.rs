@@ -29,6 +29,7 @@ pub use error::WkbError;
 pub use geodesic::GeodesicEdges;
 pub use geojson::{
     ConvertedGeometry, bbox_of_bounds, epsg_of_srid, to_geojson, to_geojson_as_gdal,
+    to_geojson_in_pieces,
 };
 pub use header::{GpkgBlob, GpkgEnvelope, GpkgHeader, ewkb_pieces, with_srid, without_srid};
 pub use kind::{GeometryKind, Vertex, WkbContent, WkbType};

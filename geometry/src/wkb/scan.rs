@@ -45,7 +45,7 @@ impl<V: Visitor> GeoJsonScan<'_, V> {
             return Err(WkbError::NotFinite.into());
         }
         check_position(self.crs, 0, x, y).map_err(ScanFailed)?;
-        let z = (!z.is_nan()).then_some(z);
+        let z = (!crate::limits::is_no_data(z)).then_some(z);
         self.visitor.position(Position { x, y, z });
         Ok(())
     }

@@ -80,7 +80,7 @@ fn is_closed(line: &[Vertex]) -> bool {
 /// Returns whether x and y are numbers in range. A height must be one too, unless it is missing.
 fn is_sound_vertex(&[x, y, z, _]: &Vertex) -> bool {
     let max = limits::ORDINATE_MAGNITUDE;
-    x.abs() <= max && y.abs() <= max && (z.abs() <= max || z.is_nan())
+    x.abs() <= max && y.abs() <= max && (z.abs() <= max || limits::is_no_data(z))
 }
 
 /// Joins the pieces of a compound curve. A position that two pieces share appears once.

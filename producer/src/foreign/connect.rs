@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::{SignedDuration, civil::DateTime};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 /// Maximum number of decimals, and of bytes, of a converted number.
@@ -16,7 +17,7 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Returns a value as JSON text. `schema` describes the value, or is null.
 ///
 /// A decimal becomes a number with all its digits. Dates and times become text as in RFC 3339.
-/// Everything else stays as it is.
+/// A column of `json` or `jsonb` becomes its value. Everything else stays as it is.
 pub(super) fn decoded(value: &Value, schema: &Value) -> String {
     if let Value::Array(items) = value {
         let items = items.iter().map(|item| decoded(item, &schema["items"]));
@@ -29,6 +30,9 @@ pub(super) fn decoded(value: &Value, schema: &Value) -> String {
             .as_str()
             .and_then(|scale| scale.parse().ok());
         value.as_str().and_then(|bytes| decimal(bytes, scale?))
+    } else if name == "io.debezium.data.Json" {
+        let is_json = |text: &&str| serde_json::from_str::<IgnoredAny>(text).is_ok();
+        value.as_str().filter(is_json).map(str::to_owned)
     } else if let Some(number) = value.as_i64() {
         temporal(number, name).map(|text| format!("\"{text}\""))
     } else {
@@ -39,7 +43,7 @@ pub(super) fn decoded(value: &Value, schema: &Value) -> String {
 
 /// Converts a value of the type `io.debezium.data.VariableScaleDecimal`, which needs no schema.
 /// Returns `None` for another value.
-pub(super) fn scaled_decimal(value: &Value) -> Option<String> {
+fn scaled_decimal(value: &Value) -> Option<String> {
     let value = value.as_object().filter(|value| value.len() == 2)?;
     decimal(value.get("value")?.as_str()?, value.get("scale")?.as_i64()?)
 }

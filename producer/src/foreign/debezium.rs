@@ -141,7 +141,13 @@ pub(super) fn convert(
 
     let before = event.object("before");
     let after = event.object("after");
-    let id = || id_of(record.key, after.as_ref().or(before.as_ref()));
+    let id = || {
+        id_of(
+            record.key,
+            after.as_ref().or(before.as_ref()),
+            &schema_of(members),
+        )
+    };
     let operation = event.text("op");
     // The operations are delete, create, update, snapshot read, message and truncate.
     let change = match (operation.as_deref(), &after) {
@@ -260,9 +266,15 @@ fn check_columns(
 }
 
 /// Returns the id of a feature: the values of the key's columns, joined by `:`. A record without a
-/// key uses the column `id` of its row.
-fn id_of(key: Option<&[u8]>, row: Option<&Map<String, Value>>) -> Result<String, String> {
-    let own_id = row.and_then(|row| key_part(row.get("id")?));
+/// key uses the column `id` of its row. `schema` describes the row, or is null.
+fn id_of(
+    key: Option<&[u8]>,
+    row: Option<&Map<String, Value>>,
+    schema: &Value,
+) -> Result<String, String> {
+    let fields = fields(schema);
+    let part_of = |name: &str, value| key_part(value, fields.get(name).unwrap_or(&&Value::Null));
+    let own_id = row.and_then(|row| part_of("id", row.get("id")?));
     let key = key.filter(|key| !key.is_empty()).unwrap_or(b"null");
     let columns = match serde_json::from_slice(key) {
         // With schemas enabled, Kafka Connect wraps the key in `schema` and `payload`.
@@ -283,7 +295,7 @@ fn id_of(key: Option<&[u8]>, row: Option<&Map<String, Value>>) -> Result<String,
     match columns.filter(|columns| !columns.is_empty()) {
         Some(columns) => {
             let parts = columns.iter().map(|(name, value)| {
-                key_part(value).ok_or_else(|| {
+                part_of(name, value).ok_or_else(|| {
                     format!("column {name} of the key has no simple value; hint: choose other columns with message.key.columns")
                 })
             });
@@ -305,13 +317,16 @@ fn is_key_of(id: &str, key: &[u8]) -> bool {
 }
 
 /// Returns the value of a key column as text.
-fn key_part(value: &Value) -> Option<String> {
+fn key_part(value: &Value, schema: &Value) -> Option<String> {
     if let Value::Bool(value) = value {
         return Some(value.to_string());
     }
-    let Some(text) = connect::scaled_decimal(value) else {
-        return scalar(value);
-    };
+    let text = connect::decoded(value, schema);
+    let is_decimal = !value.is_number()
+        && text.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+    if !is_decimal {
+        return scalar(&serde_json::from_str(&text).ok()?);
+    }
 
     // A decimal is spelled as any other number, unless a float would lose some of its digits.
     match serde_json::from_str::<Value>(&text) {
@@ -435,7 +450,7 @@ fn written_shape(
     values: impl Iterator<Item = String>,
     notes: &InputNotes,
 ) -> Result<Option<ColumnGeometry>, String> {
-    // A column of text or `jsonb` arrives as a string.
+    // A column of text, or of `jsonb` without a schema, arrives as a string.
     let texts: Vec<String> = values
         .map(|json| serde_json::from_str(&json).unwrap_or(json))
         .collect();

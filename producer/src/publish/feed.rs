@@ -68,6 +68,8 @@ pub struct FeedEvent {
     pub metadata: EventMetadata,
     /// Runs since its sender has begun to send it.
     pub arrived: Stopwatch,
+    /// Lives while the caller of a service waits for the event. After that, an independent feed sends no record.
+    pub caller: Option<std::sync::Weak<()>>,
     /// Its room in the queue.
     pub room: Reservation,
     /// Gets the result. It is dropped if the run ends without one.

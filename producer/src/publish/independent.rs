@@ -72,6 +72,7 @@ enum FeedPreparation {
 /// Time that an event has, and what its failure is reported with.
 struct Deadline {
     arrived: Stopwatch,
+    caller: Option<Weak<()>>,
     timeout: Duration,
     location: SourceLocation,
     feature_id: Option<String>,
@@ -188,6 +189,15 @@ impl IndependentFeed {
         let renewing = publisher.renew_receipt(event, &self.putter);
         let event = deadline.limit("the store", renewing).await??;
 
+        // The caller may have sent a later change to another listener meanwhile.
+        if deadline
+            .caller
+            .as_ref()
+            .is_some_and(|caller| caller.strong_count() == 0)
+        {
+            return Err(deadline.unpublished("its caller has left".to_owned()));
+        }
+
         let is_stored = event.stored.is_some();
         let feature_id = event.envelope.feature_id.clone();
         let event_id = event.envelope.event_id.clone();
@@ -225,6 +235,7 @@ impl FeedAdmission {
         let feed = Arc::clone(&self.feed);
         let mut deadline = Deadline {
             arrived: event.arrived,
+            caller: event.caller,
             timeout: feed.timeout,
             location: SourceLocation::in_table(self.count, false),
             feature_id: None,
@@ -326,10 +337,13 @@ impl Deadline {
 
     fn failure(&self, awaited: &str) -> Box<UnpublishedEvent> {
         let waited = Duration::from_millis(self.arrived.elapsed().as_millis() as u64);
-        let problem = format!(
+        self.unpublished(format!(
             "after {:?}, it still waits for {awaited}; hint: repeat it under the same event id",
             self.timeout.min(waited)
-        );
+        ))
+    }
+
+    fn unpublished(&self, problem: String) -> Box<UnpublishedEvent> {
         Box::new(UnpublishedEvent {
             problem: Problem {
                 source: SOURCE.to_owned(),

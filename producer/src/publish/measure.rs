@@ -6,15 +6,18 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_common::{Envelope, budget::Reservation, task, telemetry::trace};
+use geoclaim_common::{Envelope, Setting, budget::Reservation, task, telemetry::trace};
 use geoclaim_geometry::{
-    extent::{LongEdges, plumbing::goes_round},
+    extent::{
+        LongEdges,
+        plumbing::{ambiguous_edge, goes_round},
+    },
     geojson::BodyCrs,
     system::ReferenceSystem,
 };
 use geoclaim_sources::{
     plumbing::trace_headers,
-    read::{CrsRule, InputBody, NoteKind, ReadProblem, SourceLocation, degrees},
+    read::{CrsRule, InputBody, NoteKind, RawBody, ReadProblem, SourceLocation, degrees},
 };
 use tokio::sync::mpsc;
 use tracing::Span;
@@ -133,6 +136,21 @@ impl Publisher {
         Ok(())
     }
 
+    /// Rejects a body with long edges whose direction matters, unless the settings say how to read them.
+    fn check_long_edges(&self, raw: &RawBody, crs: BodyCrs) -> Result<(), ReadProblem> {
+        let mut options = self.settings.measure;
+        options.scan.crs = crs;
+        if options.long_edges == LongEdges::Reject
+            && let Some([from, to]) = ambiguous_edge(&raw.bytes, &options.scan)
+        {
+            let problem = Setting::LongEdges.after(format!(
+                "the edge from longitude {from} to {to} can take the short way across the antimeridian, or the long way round the Earth; hint: close a ring around a pole along ±180 and the pole; hint: for the long way, say that such edges are \"suspect\", and for the short way that they \"cross\""
+            ));
+            return Err(ReadProblem::new(raw.place, problem));
+        }
+        Ok(())
+    }
+
     /// Notes a feature whose edges a consumer cannot follow. Only one with a box of all longitudes
     /// is measured again.
     fn note_unclear_edges(&self, body: &InputBody, envelope: &Envelope) {
@@ -183,6 +201,9 @@ impl Publisher {
             body.accept(&self.notes, |raw, crs| {
                 let (record, members, chunks) =
                     prepare_with_facts(crs, raw, origin, &self.settings)?;
+                if record.envelope.suspect {
+                    self.check_long_edges(raw, crs)?;
+                }
                 note_other_members(&raw.bytes, &members, &self.notes, |_| true);
                 Ok((record, chunks))
             })

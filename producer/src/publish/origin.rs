@@ -58,7 +58,7 @@ impl EventOrigin<'_> {
         }
 
         match IdRule::Member.text(&raw.bytes, members) {
-            Some(own) if own != *given => Err(format!(
+            Some(own) if own != *given && !own.is_empty() => Err(format!(
                 "the body has another id than {given:?}; hint: give both the same id, or leave it out of the body"
             )),
             _ => Ok(given.clone()),
@@ -115,6 +115,7 @@ mod tests {
     fn a_body_has_the_id_of_its_sender_or_none() {
         for (given, own, is_accepted) in [
             ("a", "null", true),
+            ("a", r#""""#, true),
             ("a", r#""\u0061""#, true),
             ("a", r#""A""#, false),
             ("7", "7.0", true),

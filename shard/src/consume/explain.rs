@@ -48,7 +48,13 @@ impl RunStart {
         let report = parts.status.now().report;
         let progress = GroupProgress::of(self.positions.values());
         let group = parts.job.group_name();
-        let areas = parts.context.selection.areas.digests().len();
+        let areas = &parts.context.selection.areas;
+        let nothing = match areas.filter() {
+            Some(_) => Notice::NothingMatches,
+            None => Notice::NothingInAreas {
+                areas: areas.digests().len(),
+            },
+        };
         if parts.loads.lock().has_changed {
             return None;
         }
@@ -56,15 +62,13 @@ impl RunStart {
         // The pair counts the events that this run has consumed, and those read before it.
         match (report.consumed, progress.read) {
             (0, _) if parts.job.replay.is_some() => None,
-            (0, 0) if self.state_offsets.values().any(|offset| *offset > 0) => {
-                Some(Notice::NothingInAreas { areas })
-            }
+            (0, 0) if self.state_offsets.values().any(|offset| *offset > 0) => Some(nothing),
             // The start has said what is missing.
             (0, 0) if progress.missed > 0 => None,
             (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),
             (0, 0) if progress.deleted == 0 => Some(Notice::EmptyTopic),
             (0, events) => Some(Notice::AlreadyRead { group, events }),
-            (consumed, 0) if consumed == report.discarded => Some(Notice::NothingInAreas { areas }),
+            (consumed, 0) if consumed == report.discarded => Some(nothing),
             _ => None,
         }
     }

@@ -101,6 +101,8 @@ impl RunStart {
             state: self.kind,
             missed: if missed.is_empty() {
                 Missed::Nothing
+            } else if parts.job.accepts_expired && self.kind == StateKind::Plain {
+                Missed::Accepted
             } else if has_lost_deletions {
                 Missed::Deletions
             } else {

@@ -9,7 +9,7 @@ use geoclaim_common::{
     stream::{EnvelopeWriter, IntoSource, PolledSource, Prefilter, SourceSettings},
 };
 
-use super::ConsumeJob;
+use super::{ConsumeJob, gap_keeper::GapKeeper};
 use crate::{
     notice::NoticeList,
     order::{OrderedRun, Resumption},
@@ -29,16 +29,20 @@ impl AnyTopic {
         }))
     }
 
-    /// Returns the topic, which tells an ordered run of its partitions and its gaps.
+    /// Returns the topic, which tells a run of its gaps, and an ordered one also of its partitions.
     pub(super) fn watched_by(
         &self,
         order: Option<Arc<OrderedRun>>,
         gaps: Option<Arc<Resumption>>,
     ) -> Self {
         let open = Arc::clone(&self.0);
-        Self(Arc::new(move |prefilter| match &order {
-            Some(order) => open(order.watching(prefilter, gaps.clone())),
-            None => open(prefilter),
+        Self(Arc::new(move |prefilter| match (&order, gaps.clone()) {
+            (Some(order), gaps) => open(order.watching(prefilter, gaps)),
+            (None, Some(resumption)) => open(Arc::new(GapKeeper {
+                prefilter,
+                resumption,
+            })),
+            (None, None) => open(prefilter),
         }))
     }
 }

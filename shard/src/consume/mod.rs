@@ -7,10 +7,12 @@ mod catch_up;
 mod comparing;
 mod control;
 mod doubts;
+mod expired;
 mod explain;
 mod facts;
 mod filter;
 mod following;
+mod gap_keeper;
 mod gap_report;
 mod input;
 #[cfg(feature = "kafka")]
@@ -38,6 +40,7 @@ mod stall;
 mod start;
 mod status;
 mod steps;
+mod unfilled;
 mod verdict;
 mod verify;
 #[cfg(feature = "kafka")]
@@ -50,7 +53,7 @@ use geoclaim_consumer::{
     ConsumeOrder, ConsumeSettings,
     areas::AreaSet,
     resolve::BodyCache,
-    sink::{OnLeft, Sink},
+    sink::{LineSink, OnLeft, Sink},
 };
 use tokio::sync::Mutex;
 
@@ -91,6 +94,8 @@ pub struct ConsumeJob {
     url: Option<SinkUrl>,
     /// Sink that is used instead of opening `url`.
     sink: Option<Arc<dyn Sink>>,
+    /// The sink of [`Connection::consume_lines`], until the job has given it its form.
+    lines: Option<LineSink<Box<dyn std::io::Write + Send>>>,
     options: SinkOptions,
     is_clipping: bool,
     areas: Arc<AreaSet>,
@@ -104,6 +109,7 @@ pub struct ConsumeJob {
     name: Option<String>,
     until_end: bool,
     trusts_group: bool,
+    accepts_expired: bool,
     starts_from_state: bool,
     /// The offsets of a job without a group.
     uncommitted: Option<Arc<UncommittedOffsets>>,
@@ -160,8 +166,8 @@ impl Connection {
         ConsumeJob::of_handler(self, handler)
     }
 
-    /// Keeps a sink of your own up to date. The job closes it at the end. Choose with
-    /// [`ordered`](ConsumeJob::ordered) whether the sink gets only the changes that win.
+    /// Keeps a sink of your own up to date. The job closes it at the end. By default, the job is
+    /// [ordered](ConsumeJob::ordered), so the sink gets only the changes that win.
     pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
         ConsumeJob::new(self, None, Some(Arc::new(sink)))
     }
@@ -169,8 +175,10 @@ impl Connection {
     /// Writes lines of GeoJSON to `out`, as the sink `stdout:` does to standard output. With a
     /// local directory and without a [group](ConsumeJob::group), each job writes all events.
     pub fn consume_lines(&self, out: impl std::io::Write + Send + 'static) -> ConsumeJob {
-        let sink = Arc::new(crate::sink::LineSink::new(out));
-        ConsumeJob::new(self, Some(SinkUrl::StandardOutput), Some(sink))
+        ConsumeJob {
+            lines: Some(LineSink::new(Box::new(out))),
+            ..ConsumeJob::new(self, Some(SinkUrl::StandardOutput), None)
+        }
     }
 }
 
@@ -190,6 +198,7 @@ impl ConsumeJob {
             connection: connection.for_job(),
             url,
             sink,
+            lines: None,
             options: SinkOptions::default(),
             is_clipping: false,
             areas: Arc::new(AreaSet::world()),
@@ -202,6 +211,7 @@ impl ConsumeJob {
             name: None,
             until_end: false,
             trusts_group: false,
+            accepts_expired: false,
             starts_from_state: false,
             uncommitted: None,
             replay: None,
@@ -254,8 +264,7 @@ impl ConsumeJob {
     /// deletes by feature id then ends equal to the source within its areas. With `false`, it also gets late and
     /// repeated events, as an archive needs them.
     ///
-    /// Default: `true` for a [handler][`Connection::consume_with`], side effects and lines, except in a
-    /// [replay](Self::replay). For another sink of your own it is `false`, with a [`Notice`](crate::Notice).
+    /// Default: `true`, except in a [replay](Self::replay), and for lines on a plain topic.
     /// A sink `http://…` is ordered by default, also in a replay.
     /// The other built-in sinks have their own ledgers, and ignore this setting.
     ///
@@ -349,6 +358,20 @@ impl ConsumeJob {
     /// default, the job reads them again.
     pub fn trust_group(mut self) -> Self {
         self.trusts_group = true;
+        self
+    }
+
+    /// Accepts that a plain topic has deleted records before the sink got them, also in earlier runs. By
+    /// default, the sink is then incomplete.
+    pub fn accept_expired(mut self) -> Self {
+        self.accepts_expired = true;
+        self
+    }
+
+    /// Leaves the coordinates of whole features as they were published, and names their CRS in the member
+    /// `crs`. Only lines, a service, and a topic of features take this. Default: WGS 84.
+    pub fn keep_crs(mut self) -> Self {
+        self.options.keeps_crs = true;
         self
     }
 

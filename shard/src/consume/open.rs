@@ -11,7 +11,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     ConsumeSettings, Consumer, DeadLetters,
-    sink::{HandlerCalls, OnLeft},
+    sink::{HandlerCalls, OnLeft, Sink},
 };
 
 use super::{
@@ -260,6 +260,17 @@ impl ConsumeJob {
             )));
         }
 
+        let writes_geojson = match &self.url {
+            Some(SinkUrl::StandardOutput | SinkUrl::Http(_)) => true,
+            #[cfg(feature = "kafka")]
+            Some(SinkUrl::Topic(_)) => !self.emits_envelopes(),
+            _ => false,
+        };
+        if self.options.keeps_crs && !writes_geojson {
+            let detail = "cannot keep the CRS of the source: only stdout:, http://… and a topic of features can; hint: leave the setting out, or use a dataset";
+            return refuse(detail, Setting::ToCrs);
+        }
+
         if let Some(url) = &self.url {
             url.check()?;
             // A GeoPackage and PostGIS take all the settings that are checked below.
@@ -367,9 +378,10 @@ impl ConsumeJob {
             notices: notices.clone(),
         };
         let url = self.url.as_ref().unwrap_or(&SinkUrl::Unknown);
-        let sink = match &self.sink {
-            Some(sink) => Arc::clone(sink),
-            None => url.open(&self.options, context).await?,
+        let sink: Arc<dyn Sink> = match (&self.sink, self.lines.take()) {
+            (Some(sink), _) => Arc::clone(sink),
+            (None, Some(lines)) => Arc::new(lines.form(self.options.line_form(&context))),
+            (None, None) => url.open(&self.options, context).await?,
         };
 
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))

@@ -96,10 +96,6 @@ impl ConsumeJob {
         {
             return None;
         }
-        if self.is_ordered.is_none() && !sink.wants_ordering() {
-            context.notices.give(Notice::UnorderedSink);
-            return None;
-        }
         if self.areas.selected_digests().count() < self.areas.digests().len() {
             warn("the job reads only some of its areas; hint: select all of them");
             return None;
@@ -111,8 +107,8 @@ impl ConsumeJob {
             warn(
                 "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
             );
-            // The log must then stand in for a snapshot, which is too slow to be the default of a released sink.
-            if self.is_ordered.is_none() && self.handler.is_none() {
+            // The log must then stand in for a snapshot, which is too slow to be the default for lines.
+            if self.is_ordered.is_none() && self.url == Some(SinkUrl::StandardOutput) {
                 return None;
             }
         }
@@ -172,7 +168,7 @@ impl JobParts {
         let can_change = match self.status.gap_to_topic() {
             None => true,
             Some(CopyGap::FailedFeatures | CopyGap::IncompleteState) => order.knows_gap(),
-            Some(CopyGap::LateCalls) => order.has_joined(),
+            Some(CopyGap::LateCalls | CopyGap::SharedGroup) => order.has_joined(),
             Some(_) => false,
         };
         if can_change {

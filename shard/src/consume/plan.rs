@@ -95,6 +95,8 @@ pub(super) enum SinkFacts {
 pub(super) enum Missed {
     Nothing,
     Records,
+    /// Records of a plain topic, whose loss the user accepts.
+    Accepted,
     /// Among them are deletions that the state has forgotten, and the sink cannot list its features.
     Deletions,
 }
@@ -229,8 +231,9 @@ fn begin_copy(facts: &Facts, copy: CopyFacts) -> NextStep {
 
     let is_onwards = facts.reading == Reading::Onwards;
     let lacks_records = match facts.state {
-        // A copy may begin in the middle of a plain topic.
-        StateKind::Plain => is_onwards && has_missed && copy.position == CopyPosition::InLog,
+        StateKind::Plain => {
+            facts.missed == Missed::Records && facts.reading != Reading::PartialReplay
+        }
         _ => has_missed || is_beyond,
     };
 

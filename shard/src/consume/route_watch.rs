@@ -1,4 +1,5 @@
-//! Notices when the areas of a running job are not within those that the router of its topic has.
+//! Notices when the areas of a running job are not within those that the router of its topic has, and
+//! when that router is behind.
 //!
 //! The job goes on with a [gap](crate::CopyGap::UnroutedArea), because router and consumer never change
 //! their areas at the same moment, and the router sends what is missing once it has them. The job
@@ -12,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::{live::LiveSelection, status::ConsumeStatus};
 use crate::{
-    Notice,
+    CopyGap, Notice,
     state::{
         CurrentState, StateWatch,
         route::{TopicRoute, deleted_topic},
@@ -21,6 +22,9 @@ use crate::{
 
 /// Time between two looks of a job that lists the folder only for this.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Time between two looks of a running job at the offsets of the router.
+const LAG_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Time for which the last look of a job waits for the store.
 const CLOSING_TIME: Duration = Duration::from_secs(10);
@@ -145,7 +149,8 @@ impl RouteWatch {
 
         last.state = state.clone();
         if was_regional || last.is_regional() {
-            self.status.show_unrouted(last.cause.is_some());
+            self.status
+                .show_side_gap(CopyGap::UnroutedArea, last.cause.is_some());
         }
         Ok(())
     }
@@ -168,15 +173,30 @@ impl RouteWatch {
         pending().await
     }
 
-    /// Takes the last look, after the last record. A job at the end of its topic also mentions the lag of the router.
+    /// Waits until the router has passed the present end of its source, and shows whether it has.
+    pub(super) async fn wait_for_router(&self, pause: Duration, notify: impl Fn(Notice)) {
+        let Some(route) = self.last.lock().await.route.clone() else {
+            return;
+        };
+        if let Some(has_caught_up) = route.catch_up(&self.status.connection, pause, notify).await {
+            self.status
+                .show_side_gap(CopyGap::RouterBehind, !has_caught_up);
+        }
+    }
+
+    /// Does the same again and again, for a job without an end.
+    pub(super) async fn follow_router(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(LAG_INTERVAL).await;
+            self.wait_for_router(LAG_INTERVAL, drop).await;
+        }
+    }
+
+    /// Takes the last look, after the last record.
     ///
     /// # Errors
     /// Fails if the store does not tell whether a regional topic still has the areas.
-    pub(super) async fn close(
-        &self,
-        selection: &LiveSelection,
-        is_at_end: bool,
-    ) -> Result<(), Fault> {
+    pub(super) async fn close(&self, selection: &LiveSelection) -> Result<(), Fault> {
         let connection = &self.status.connection;
         let areas = selection.areas.now();
         let last = self.last.lock().await;
@@ -198,15 +218,6 @@ impl RouteWatch {
         } else {
             // The consumer of another topic need not be allowed to list the store.
             drop(tokio::time::timeout(BRIEF_CLOSING_TIME, looking).await);
-        }
-
-        let last = self.last.lock().await;
-        if let Some(route) = &last.route
-            && is_at_end
-            && last.cause.is_none()
-            && let Some(notice) = route.lag_notice(connection).await
-        {
-            self.status.notices.give(notice);
         }
         Ok(())
     }

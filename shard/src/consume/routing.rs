@@ -27,7 +27,7 @@ use crate::{
     notice::NoticeList,
     route::{PLACEHOLDER, RouteSource, Router, RouterPulse, RouterRun, topics_of},
     sink::SinkUrl,
-    state::route::offset_label,
+    state::route::{LAG_PAUSE, offset_label},
     topics::{blocking, wait_for_transactions},
 };
 
@@ -227,9 +227,10 @@ impl OpenRouter {
             never = stall::watch_router(&self.status, &self.router.pulse) => match never {},
             never = self.refuse_questions() => match never {},
             never = Box::pin(self.route.follow(&selection)) => match never {},
+            never = self.route.follow_router().boxed(), if !self.job.until_end => match never {},
         };
 
-        Box::pin(self.route.close(&selection, is_at_end)).await?;
+        Box::pin(self.route.close(&selection)).await?;
         Ok(Consumed {
             interrupted: !is_at_end && self.job.until_end,
             ..self.status.now()
@@ -273,8 +274,14 @@ impl OpenRouter {
         if self.job.until_end {
             let source = &self.router.source;
             let topic = source.connection.topic_name();
+            let waiting = async {
+                self.route
+                    .wait_for_router(LAG_PAUSE, |notice| source.notices.give(notice))
+                    .await;
+                wait_for_transactions(&source.kafka, topic, &source.notices).await
+            };
             open_transaction = tokio::select! {
-                open = wait_for_transactions(&source.kafka, topic, &source.notices) => open?,
+                open = waiting => open?,
                 () = shutdown.clone() => return Ok(false),
             };
         }

@@ -22,6 +22,7 @@ use super::{
     stall,
     start::RunStart,
     status::{ConsumeStatus, Consumed},
+    unfilled,
 };
 use crate::{Notice, Shortfall, state::CurrentState};
 
@@ -46,6 +47,7 @@ pub(super) struct SinkJob {
 async fn prepare(parts: &JobParts, start: RunStart) -> Result<(RunStart, Step), Fault> {
     let step = parts.decide(&start.facts(parts).await?).await?;
     let step = parts.save_start(step).await;
+    parts.note_expired(&start).await?;
     if matches!(step, Step::Follow | Step::PassMissed) {
         start.give_notices(parts).await?;
     }
@@ -105,22 +107,25 @@ impl SinkJob {
             }
             outcome
         };
+        #[cfg(feature = "kafka")]
+        let router_lag = route.follow_router();
+        #[cfg(not(feature = "kafka"))]
+        let router_lag = pending::<Infallible>();
         let outcome = tokio::select! {
             outcome = ending => outcome,
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
             never = stall::watch(&status).boxed() => match never {},
             never = gap_report.follow().boxed() => match never {},
+            never = router_lag.boxed(), if !has_end => match never {},
+            never = unfilled::watch(&*sink, &status).boxed(), if !has_end => match never {},
         };
 
+        let outcome = outcome.and(unfilled::close(&*sink, &status).boxed().await);
         gap_report.save().boxed().await;
-        let outcome = outcome.and(sink.close().await);
         #[cfg(feature = "kafka")]
         let outcome = match outcome {
-            Ok(()) => {
-                let is_at_end = has_end && !control.is_stopped();
-                Box::pin(route.close(&control.selection, is_at_end)).await
-            }
+            Ok(()) => Box::pin(route.close(&control.selection)).await,
             Err(fault) => Err(route.explain(fault).boxed().await),
         };
         status.copy.gauges.withdraw();
@@ -165,16 +170,24 @@ impl SinkJob {
         })
     }
 
-    /// Runs the job. One that ends with the topic first waits for open transactions, and fails at its
-    /// end if they have stayed open.
+    /// Runs the job. One that ends with the topic first waits for its router and for open transactions,
+    /// and fails at its end if they have stayed open.
     async fn run_after_transactions(self, control: &RunControl) -> Result<(), Fault> {
         #[cfg(feature = "kafka")]
         if let Some(topic) = &self.parts.input.kafka
             && self.parts.has_end()
         {
             let notices = &self.parts.status.notices;
+            let waiting = async {
+                let pause = crate::state::route::LAG_PAUSE;
+                self.parts
+                    .route
+                    .wait_for_router(pause, |notice| notices.give(notice))
+                    .await;
+                crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices).await
+            };
             let open_transaction = tokio::select! {
-                outcome = crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices) => outcome?,
+                outcome = waiting => outcome?,
                 () = control.stopped() => return Ok(()),
             };
             return self

@@ -29,6 +29,7 @@ impl ConsumeJob {
         self.handler = Some(Arc::new(HttpHandler {
             receiver,
             topic: self.connection.topic_name().to_owned(),
+            keeps_crs: self.options.keeps_crs,
             logged_doubt: None.into(),
         }));
         // A service only upserts and deletes, so a replay must not give it late events either.

@@ -126,8 +126,7 @@ impl RunStart {
                 .first_offsets(&start.state, &start.group_positions, &past)
                 .await?;
         }
-        // Other sinks without bookmarks would forget their features in a restart.
-        if parts.checkpoints.is_some() && start.bookmarks.is_none() && job.replay.is_none() {
+        if start.bookmarks.is_none() && job.replay.is_none() {
             start.gaps = Some(Arc::new(Resumption::at(start.next())));
         }
         Ok(start)
@@ -168,6 +167,10 @@ impl RunStart {
         // Without its snapshots, a topic looks plain to all but the copies that have seen them.
         parts.loads.lock().had_state |= stamp.has_state;
         self.kind = parts.kind_of(state).await;
+        if parts.job.accepts_expired && self.kind == StateKind::Plain {
+            copy.accept_gap().await?;
+            status = copy.status("").await?;
+        }
         if let Some(record) = stamp.last_record
             && self.kind != StateKind::Plain
             && !context.has_record(state, record).await?

@@ -118,8 +118,8 @@ pub(super) struct CopyHealth {
     pub(super) listed_letters: AtomicU64,
     /// Whether a load has yet to tell if the copy is right.
     is_unchecked: AtomicBool,
-    /// Whether the router lacks a part of the areas. That comes and goes beside any other gap.
-    is_unrouted: AtomicBool,
+    /// The gaps that come and go beside `gap`, such as that of a router which lacks a part of the areas.
+    side_gaps: Mutex<Vec<CopyGap>>,
     pub(super) questions: CatchUpQuestions,
     /// Whether the job is between two runs of its engine, and polls no broker.
     pub(super) is_paused: AtomicBool,
@@ -138,7 +138,7 @@ pub(super) struct CopyHealth {
 impl ConsumeStatus {
     /// Shows whether the copy is right. `is_unchecked` says that a load has yet to tell.
     pub(super) fn show(&self, gap: Option<CopyGap>, is_unchecked: bool) {
-        let incomplete = f64::from(gap.is_some() || is_unchecked || self.is_unrouted());
+        let incomplete = f64::from(gap.is_some() || is_unchecked || self.side_gap().is_some());
         self.copy.gauges.set_in_max(COPY_INCOMPLETE, incomplete);
         let was_unchecked = self.copy.is_unchecked.swap(is_unchecked, Ordering::Relaxed);
         if is_unchecked {
@@ -156,29 +156,37 @@ impl ConsumeStatus {
         }
     }
 
-    /// Shows whether the router of a regional topic lacks a part of the areas.
-    #[cfg(feature = "kafka")]
-    pub(super) fn show_unrouted(&self, is_unrouted: bool) {
-        let was_unrouted = self.copy.is_unrouted.swap(is_unrouted, Ordering::Relaxed);
-        let incomplete = is_unrouted || self.gap_to_topic().is_some() || self.is_unchecked();
+    /// Shows whether a gap is open that no comparison with the topic finds or closes.
+    pub(super) fn show_side_gap(&self, gap: CopyGap, is_open: bool) {
+        let was_open = self.has_side_gap(gap);
+        let mut side_gaps = self.copy.side_gaps.lock();
+        side_gaps.retain(|other| *other != gap);
+        side_gaps.extend(is_open.then_some(gap));
+        let incomplete =
+            !side_gaps.is_empty() || self.gap_to_topic().is_some() || self.is_unchecked();
+        drop(side_gaps);
         self.copy
             .gauges
             .set_in_max(COPY_INCOMPLETE, f64::from(incomplete));
 
-        if was_unrouted != is_unrouted {
+        if was_open != is_open {
             self.copy.verdicts.fetch_add(1, Ordering::Relaxed);
-            self.notices.give(if is_unrouted {
-                Notice::IncompleteCopy {
-                    cause: CopyGap::UnroutedArea,
-                }
-            } else {
+            self.notices.give(if is_open {
+                Notice::IncompleteCopy { cause: gap }
+            } else if gap == CopyGap::UnroutedArea {
                 Notice::RoutedAgain
+            } else {
+                Notice::GapClosed
             });
         }
     }
 
-    fn is_unrouted(&self) -> bool {
-        self.copy.is_unrouted.load(Ordering::Relaxed)
+    pub(super) fn has_side_gap(&self, gap: CopyGap) -> bool {
+        self.copy.side_gaps.lock().contains(&gap)
+    }
+
+    fn side_gap(&self) -> Option<CopyGap> {
+        self.copy.side_gaps.lock().first().copied()
     }
 
     /// Returns why the copy may differ from the topic that the job reads, whatever a router sends there.
@@ -224,9 +232,7 @@ impl ConsumeStatus {
             patches: self.counters.patches(),
             interrupted: false,
             needs_log: false,
-            gap: self
-                .gap_to_topic()
-                .or(self.is_unrouted().then_some(CopyGap::UnroutedArea)),
+            gap: self.gap_to_topic().or(self.side_gap()),
             notices: self.notices.all(),
         }
     }

@@ -145,6 +145,10 @@ impl JobParts {
                     .is_none_or(|position| position.next - position.missed != *next)
             });
             self.commit(next).await;
+            // Only an output of envelopes loses the features whose deletions have expired.
+            if self.job.emits_envelopes() && self.status.has_side_gap(CopyGap::ExpiredRecords) {
+                self.set_expired(start, Some(false)).await?;
+            }
         }
         Ok(())
     }
@@ -154,8 +158,8 @@ impl JobParts {
         let missed = start.missed(self);
         let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, range)| (*id, range.end)).collect();
         for (partition, range) in &missed {
-            // Without bookmarks, the Kafka client reports it.
-            if range.start > 0 && start.bookmarks.is_some() {
+            // A state gives the other sinks what they have missed, or their job says that it cannot.
+            if range.start > 0 && (start.bookmarks.is_some() || start.kind == StateKind::Plain) {
                 telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
             }
         }
@@ -167,12 +171,15 @@ impl JobParts {
             Some(output) if is_complete && start.state.has_forgotten(&missed) => {
                 Some(output.written(&self.context).await?)
             }
-            Some(output) if !is_complete => {
-                output.mark_incomplete(&self.context).await;
-                None
-            }
             _ => None,
         };
+        #[cfg(feature = "kafka")]
+        if let Some(output) = &self.output
+            && !is_complete
+            && self.job.replay.is_none()
+        {
+            output.mark_incomplete(&self.context).await;
+        }
         #[cfg(not(feature = "kafka"))]
         let written = None;
 

@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, message::unma
 
 use super::ConsumeJob;
 #[cfg(feature = "kafka")]
-use crate::state::route::TopicRoute;
+use crate::state::route::{TopicRoute, routed_state};
 use crate::{
     CopyGap, JobFuture, StateProgress, Verified,
     copy::{
@@ -155,7 +155,10 @@ async fn verify(
         return Err(incomplete_state(state));
     }
     #[cfg(feature = "kafka")]
-    let route = checked_route(context, &state).await?;
+    {
+        check_route(context, &state).await?;
+        state = routed_state(state).await?;
+    }
 
     let check = context
         .sink
@@ -190,19 +193,9 @@ async fn verify(
         return Err(incomplete_state(state));
     }
 
-    // The router can have changed the area during the repair.
+    // The router can have changed the area meanwhile.
     #[cfg(feature = "kafka")]
-    let route = if repairs {
-        checked_route(context, &state).await?
-    } else {
-        route
-    };
-    #[cfg(feature = "kafka")]
-    if let Some(route) = route
-        && let Some(notice) = route.lag_notice(&context.connection).await
-    {
-        context.notices.give(notice);
-    }
+    check_route(context, &state).await?;
 
     let behind = match context.bookmarks(&state).await? {
         Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
@@ -255,14 +248,11 @@ async fn verify(
     })
 }
 
-/// Returns the route of a regional topic. Refuses one whose state is not that of the source within the areas.
+/// Refuses a regional topic whose state is not that of the source within the areas.
 #[cfg(feature = "kafka")]
-async fn checked_route(
-    context: &CopyContext,
-    state: &CurrentState,
-) -> Result<Option<TopicRoute>, Fault> {
+async fn check_route(context: &CopyContext, state: &CurrentState) -> Result<(), Fault> {
     let Some(route) = TopicRoute::of(state).await? else {
-        return Ok(None);
+        return Ok(());
     };
     route.check("read", &context.selection.areas).await?;
     if let Some(cause) = route.retirement() {
@@ -271,8 +261,7 @@ async fn checked_route(
         return Err(Fault::new(FaultKind::Missing, detail));
     }
     route.check_resynced(&context.selection.areas).await?;
-    route.check_offsets(&state.span.ends(), "try again")?;
-    Ok(Some(route))
+    route.check_offsets(&state.span.ends(), "try again")
 }
 
 fn no_replica() -> Fault {

@@ -107,6 +107,15 @@ impl RegionalCopy {
         .map(drop)
     }
 
+    /// Forgets that the copy has missed records. It stays doubtful, so that a later state is compared with it.
+    pub(crate) async fn accept_gap(&self) -> Result<(), Fault> {
+        self.update(None, |status| {
+            std::mem::replace(&mut status.phase, CopyPhase::Doubtful) == CopyPhase::Incomplete
+        })
+        .await
+        .map(drop)
+    }
+
     /// Changes the stamp of the copy. Writes nothing if it stays the same.
     pub(crate) async fn restamp(&self, change: impl Fn(&mut CopyStamp)) -> Result<(), Fault> {
         self.update(None, |status| {

@@ -62,6 +62,15 @@ fn is_number(id: &str, member: Option<&[u8]>) -> bool {
     member == Some(id.as_bytes()) && id.parse::<f64>().is_ok()
 }
 
+/// Returns the fault of a feature that cannot be transformed, or whose temporary file cannot be written.
+pub(crate) fn conversion_fault(id: &str, error: &io::Error) -> Fault {
+    if error.kind() == io::ErrorKind::InvalidData {
+        return Fault::malformed(format!("cannot transform the feature {id:?}: {error}"));
+    }
+    Fault::configuration(format!("cannot keep a large feature in a file: {error}"))
+        .about(crate::Setting::SpoolDirectory)
+}
+
 impl RegionFeature {
     /// Converts a change that a [sink](crate::sink::Sink) gets. A large geometry is kept in a file of the spool.
     ///
@@ -70,7 +79,10 @@ impl RegionFeature {
     pub fn of_change(change: &Change, spool: &Spool) -> Result<Self, Fault> {
         let id = &change.feature_id;
         match &change.kind {
-            ChangeKind::Upsert(state) => Self::of_state(id, state, spool),
+            ChangeKind::Upsert(state) => {
+                // A removal cannot know the type of the id, so all changes have it as text.
+                Self::of_encoded(id, state, state.wkb(spool)).map(Self::with_text_id)
+            }
             ChangeKind::Leave => Ok(Self::bare(id.clone(), FeatureChange::Left)),
             ChangeKind::Delete => Ok(Self::bare(id.clone(), FeatureChange::Deleted)),
         }
@@ -90,13 +102,18 @@ impl RegionFeature {
         system: Option<geoclaim_geometry::geojson::Epsg>,
         spool: &Spool,
     ) -> Result<Self, Fault> {
-        let encoded = state.wkb_in(system, spool).map_err(|error| {
-            if error.kind() == io::ErrorKind::InvalidData {
-                return Fault::malformed(format!("cannot transform the feature {id:?}: {error}"));
-            }
-            Fault::configuration(format!("cannot keep a large geometry in a file: {error}"))
-                .about(crate::Setting::SpoolDirectory)
-        })?;
+        Ok(Self {
+            wgs84_bbox: system.and(state.extent.bbox).map(|bbox| bbox.to_array()),
+            ..Self::of_encoded(id, state, state.wkb_in(system, spool))?
+        })
+    }
+
+    fn of_encoded(
+        id: &str,
+        state: &FeatureState,
+        encoded: io::Result<Option<(Bytes, Option<[f64; 4]>)>>,
+    ) -> Result<Self, Fault> {
+        let encoded = encoded.map_err(|error| conversion_fault(id, &error))?;
         let (wkb, bounds) = encoded.unzip();
 
         let id_member = state
@@ -110,7 +127,7 @@ impl RegionFeature {
             properties: state.properties().map(str::to_owned),
             wkb,
             bounds: bounds.flatten(),
-            wgs84_bbox: system.and(state.extent.bbox).map(|bbox| bbox.to_array()),
+            wgs84_bbox: None,
             has_number_id: is_number(id, id_member),
         })
     }

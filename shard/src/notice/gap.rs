@@ -35,13 +35,17 @@ pub enum CopyGap {
     LostSnapshots,
     /// The consumer has missed deletions that the state no longer remembers.
     ForgottenDeletions,
-    /// Other members of the consumer group write their events to another sink.
+    /// Other members of the consumer group have other areas, or write their events to another sink.
     SharedGroup,
     /// The sink cannot be compared with the state, and its group has passed records that the topic lacks.
     LostRecords,
     /// The router of a regional topic has a smaller area than the consumer, no longer has that area, or
     /// has not yet sent all of its features.
     UnroutedArea,
+    /// The router of a regional topic has not passed on the changes that its source had 75 seconds ago.
+    RouterBehind,
+    /// The database refuses to add or to widen a column, so that lacks values.
+    UnfilledColumn,
     /// The group has changed between the topics of a router, so its sink can have features that
     /// this topic never removes.
     OtherTopic,
@@ -74,7 +78,9 @@ pub(crate) const RESYNCING: &str =
 impl fmt::Display for CopyGap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
-            Self::ExpiredRecords => format!("the topic has deleted events that this copy has not read, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again, and consume into a new sink"),
+            Self::ExpiredRecords => Setting::AcceptExpired.after(format!("the topic has deleted events that this sink has not got, and no state has them; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; or, as with a lifecycle rule on the bucket, publish all features again; hint: for a handler or lines, then also {BEGINNING_ANEW}; hint: if the sink needs only the events that are left, accept the loss")),
+            Self::RouterBehind => "the router has not read its source to the end, so the regional topic can lack the latest changes; hint: check that the router runs".to_owned(),
+            Self::UnfilledColumn => "a column lacks values, because the database refuses to add or to widen it; the log and geoclaim verify name it; hint: end long queries, or drop the view that needs its type, and the consumer fills it; hint: if the role does not own the table, run geoclaim verify --repair as its owner".to_owned(),
             Self::IncompleteState => format!("the topic was recreated, or has lost events that no snapshot has; hint: {COMPLETING}; hint: for a handler that has got features, then also {BEGINNING_ANEW}; hint: {REFILLING}"),
             Self::FailedFeatures => "features could not be applied, and the log has the reasons; hint: once that is removed, a running job applies them at its next retry, or the next run at once".to_owned(),
             Self::LostSnapshots => format!("the store has no snapshot of the topic, and its events alone are not enough; hint: check the address of the store; hint: if the snapshots are lost, write one (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"),
@@ -85,7 +91,7 @@ impl fmt::Display for CopyGap {
             Self::RequestsInDoubt => format!("a request that still runs can overwrite a change from the next job; hint: start that only after the timeout of the sink; hint: if it has begun earlier, and these features have changed meanwhile, {RESYNCING}"),
             Self::OtherTopic => format!("the group has read another topic of the same router or its source, so removals can be missing; hint: {BEGINNING_ANEW}"),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
-            Self::SharedGroup => Setting::Group.after("other consumers of the group have other areas, or write a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
+            Self::SharedGroup => Setting::Group.after("another member of the group has other areas, another filter or other clipping, or writes a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),
             Self::UnknownRows(rows) => format!("the topic does not know {rows} of its rows, which an earlier release wrote; hint: unless another topic fills this layer, remove them with a repair (geoclaim verify --repair, with the group and the other options of this consumer)"),
         })
     }

@@ -24,7 +24,7 @@ impl Notice {
             Self::AlreadyRead { .. } => "already_read",
             Self::EmptyTopic => "empty_topic",
             Self::ReadByOthers { .. } => "read_by_others",
-            Self::NothingInAreas { .. } => "nothing_in_areas",
+            Self::NothingInAreas { .. } | Self::NothingMatches => "nothing_in_areas",
             Self::DeletedEvents { .. } => "deleted_events",
             Self::EmptyOutput => "empty_output",
             Self::OldAreas => "new_areas",

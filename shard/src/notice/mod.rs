@@ -49,6 +49,8 @@ pub enum Notice {
         /// Number of areas.
         areas: usize,
     },
+    /// No feature in the areas matched the filter.
+    NothingMatches,
     /// Kafka has deleted events that the consumer needs.
     #[non_exhaustive]
     DeletedEvents {
@@ -302,8 +304,6 @@ pub enum Notice {
         /// Error of the store.
         cause: String,
     },
-    /// A sink of the caller gets every event, although the caller has not chosen that with `ConsumeJob::ordered`.
-    UnorderedSink,
     /// The group has had another selection, so its sink gets the features that enter and those that leave.
     SelectionMoved,
     /// The job cannot promise that its handler gets only winning changes, and all removals.
@@ -482,7 +482,7 @@ pub enum Notice {
     GapClosed,
     /// The router has the areas of a running consumer again, after a [gap](CopyGap::UnroutedArea).
     RoutedAgain,
-    /// The router of the regional topic has not read all of its source.
+    /// The router of the regional topic has not read all of its source, and the job waits for that.
     #[non_exhaustive]
     RouterBehind {
         /// Topic that the router reads.

@@ -42,6 +42,15 @@ impl Resumption {
         Self { next, has_gap }
     }
 
+    /// Returns the first offset of a partition that the run reads.
+    pub(crate) fn next(&self, id: i32) -> i64 {
+        super::offset_of(&self.next, id)
+    }
+
+    pub(crate) fn note_gap(&self) {
+        self.has_gap.send_replace(true);
+    }
+
     pub(crate) fn has_gap(&self) -> bool {
         *self.has_gap.borrow()
     }
@@ -86,7 +95,7 @@ impl PositionKeeper for AssignmentListener {
         let next = self
             .resumption
             .as_ref()
-            .map_or(0, |resumption| super::offset_of(&resumption.next, id));
+            .map_or(0, |resumption| resumption.next(id));
         let start = past.start_of(id, committed).max(next);
 
         // The label of a commit counts only if the Kafka group holds the position of the sink.
@@ -138,7 +147,7 @@ impl PositionKeeper for AssignmentListener {
     fn missed(&self) {
         match (self.prefilter.keeper(), &self.resumption) {
             (Some(bookmarks), _) => bookmarks.missed(),
-            (None, Some(resumption)) => drop(resumption.has_gap.send_replace(true)),
+            (None, Some(resumption)) => resumption.note_gap(),
             // No other run follows.
             (None, None) => return,
         }

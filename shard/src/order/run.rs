@@ -76,10 +76,9 @@ impl OrderedRun {
         let state = self.state.lock();
         if state.is_late() || self.checkpoints.has_unlisted_calls.load(Ordering::Relaxed) {
             Some(CopyGap::LateCalls)
-        } else if self.has_state {
-            state.gap()
         } else {
-            None
+            let shared_group = state.has_other_selection().then_some(CopyGap::SharedGroup);
+            state.gap().filter(|_| self.has_state).or(shared_group)
         }
     }
 

@@ -96,8 +96,10 @@ pub(super) struct OrderState {
     halt: Option<Halt>,
     /// Time since the job was stopped.
     stopped: Option<Stopwatch>,
-    /// Time since the last rebalance, until the selections of the members are compared.
+    /// Time since the last rebalance or comparison, until the selections of the members agree.
     rebalanced: Option<Stopwatch>,
+    /// Whether the last comparison has found a member with another selection.
+    has_other_selection: bool,
 }
 
 /// The constructor, queries, and the helpers of the events below.
@@ -133,6 +135,10 @@ impl OrderState {
 
     pub(super) fn since_stop(&self) -> Option<Duration> {
         self.stopped.as_ref().map(Stopwatch::elapsed)
+    }
+
+    pub(super) fn has_other_selection(&self) -> bool {
+        self.has_other_selection
     }
 
     pub(super) fn since_rebalance(&self) -> Option<Stopwatch> {
@@ -553,8 +559,9 @@ impl OrderState {
         self.standing.rebalance_checked(number);
     }
 
-    pub(super) fn selections_compared(&mut self) {
-        self.rebalanced = None;
+    pub(super) fn selections_compared(&mut self, do_differ: bool) {
+        self.has_other_selection = do_differ;
+        self.rebalanced = do_differ.then(Stopwatch::start);
     }
 }
 

@@ -5,7 +5,6 @@ use std::{convert::Infallible, time::Duration};
 use geoclaim_common::{Fault, telemetry};
 
 use super::{partition::OwnedPartition, run::OrderedRun, state::Halt};
-use crate::Notice;
 
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -14,6 +13,9 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Time after a rebalance in which the members of a group should have got the same selection.
 const DEPLOY_TIME: Duration = Duration::from_secs(20);
+
+/// Time between two comparisons of selections that differ.
+const RECHECK_TIME: Duration = Duration::from_secs(2);
 
 impl OrderedRun {
     pub(super) async fn keep_up(&self) -> Infallible {
@@ -78,15 +80,20 @@ impl OrderedRun {
         }
 
         let rebalanced = self.state.lock().since_rebalance();
-        if rebalanced.is_some_and(|since| since.elapsed() > DEPLOY_TIME) {
-            self.state.lock().selections_compared();
-            self.compare_selections().await?;
+        let patience = if self.state.lock().has_other_selection() {
+            RECHECK_TIME
+        } else {
+            DEPLOY_TIME
+        };
+        if rebalanced.is_some_and(|since| since.elapsed() > patience) {
+            let do_differ = self.finds_other_selection().await?;
+            self.state.lock().selections_compared(do_differ);
         }
         Ok(())
     }
 
-    /// Warns if another member has another selection. Each new selection comes with a rebalance.
-    async fn compare_selections(&self) -> Result<(), Fault> {
+    /// Returns whether another member has another selection. Each new selection comes with a rebalance.
+    async fn finds_other_selection(&self) -> Result<bool, Fault> {
         let partitions = self.state.lock().topic().partitions;
         for id in (0..).take(partitions) {
             let is_own = self.state.lock().partitions().contains_key(&id);
@@ -94,14 +101,9 @@ impl OrderedRun {
                 && let Some(other) = self.checkpoints.read(id).await?
                 && other.selection.current != self.selection
             {
-                let cause = format!(
-                    "another member of the group {} has other areas, another filter or other clipping; hint: give all members the same, or give each table its own group",
-                    self.checkpoints.group
-                );
-                self.context.notices.give(Notice::WeakOrdering { cause });
-                break;
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 }

@@ -19,7 +19,7 @@ use geoclaim_common::Fault;
 use geoclaim_consumer::sink::gpkg::GeoPackageSink;
 #[cfg(feature = "postgis")]
 use geoclaim_consumer::sink::postgis::PostgisSink;
-use geoclaim_consumer::sink::{DEFAULT_LAYER, LineSink, OnLeft, Sink};
+use geoclaim_consumer::sink::{DEFAULT_LAYER, LineForm, LineSink, OnLeft, Sink};
 
 use super::{SinkContext, SinkUrl};
 use crate::notice::{NoticeList, log};
@@ -32,11 +32,22 @@ pub(crate) struct SinkOptions {
     pub(crate) layer: Option<String>,
     /// Whether a GeoPackage or PostGIS is only compared, and must stay as it is.
     pub(crate) is_read_only: bool,
+    /// Whether a sink that writes GeoJSON leaves the coordinates as they were published.
+    pub(crate) keeps_crs: bool,
     pub(crate) http: super::HttpOptions,
     #[cfg(feature = "objects")]
     pub(crate) copies: super::CopyOptions,
     #[cfg(feature = "kafka")]
     pub(crate) output: super::OutputOptions,
+}
+
+impl SinkOptions {
+    pub(crate) fn line_form(&self, context: &SinkContext<'_>) -> LineForm {
+        LineForm {
+            keeps_crs: self.keeps_crs,
+            spool: context.spool.clone(),
+        }
+    }
 }
 
 /// Opens a sink from its [URL](SinkUrl), and creates it if it does not exist. `consumer` is the name
@@ -133,8 +144,11 @@ impl SinkUrl {
             #[cfg(feature = "objects")]
             Self::Objects(url) => Arc::new(options.copies.open(url, context).await?),
             #[cfg(feature = "kafka")]
-            Self::Topic(topic) => Arc::new(options.output.open(topic, context).await?),
-            Self::StandardOutput => Arc::new(LineSink::stdout()),
+            Self::Topic(topic) => {
+                let form = options.line_form(&context);
+                Arc::new(options.output.open(topic, form, context).await?)
+            }
+            Self::StandardOutput => Arc::new(LineSink::stdout().form(options.line_form(&context))),
             _ => {
                 return Err(self.refusal(
                     "cannot open the sink: it needs a job; hint: use `Connection::consume`",

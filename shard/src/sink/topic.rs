@@ -5,7 +5,7 @@ use geoclaim_common::{
     kafka::{DEFAULT_MESSAGE_BYTES, facts_of_existing},
 };
 use geoclaim_consumer::sink::{
-    Features,
+    Features, LineForm,
     kafka::{Emit, OutputTopic, TopicSink},
 };
 
@@ -42,6 +42,7 @@ impl OutputOptions {
     pub(super) async fn open(
         &self,
         name: &str,
+        form: LineForm,
         context: SinkContext<'_>,
     ) -> Result<TopicSink, Fault> {
         if self.regional_partitions.is_some() {
@@ -104,7 +105,7 @@ impl OutputOptions {
                 message_bytes: facts.max_message_bytes.unwrap_or(DEFAULT_MESSAGE_BYTES),
                 emit,
             };
-            let sink = TopicSink::open(&kafka, &output, input, &consumer, &id)?;
+            let sink = TopicSink::open(&kafka, &output, input, &consumer, &id)?.form(form);
             Ok(match facts.max_message_bytes {
                 Some(_) => sink,
                 None => sink.with_guessed_limit(&output.topic),
@@ -117,7 +118,7 @@ impl OutputOptions {
         };
         let store = output.readable_store().await?;
         let mut state = CurrentState::find(&output, &store).await?;
-        if create_topic && emit == Emit::Envelope && !CurrentState::has_lifecycle(&output).await {
+        if emit == Emit::Envelope && !CurrentState::has_lifecycle(&output).await {
             // The consumer may lack the permission to write to the store.
             match state.clone().begin().await {
                 Ok(new_state) => state = new_state,

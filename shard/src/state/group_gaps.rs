@@ -20,6 +20,9 @@ use crate::{parts::Snapshots, stored_json::FILE_BYTES};
 /// Name of the file with the mark.
 const MARK_FILE: &str = "gap";
 
+/// Name of the file that says whether the group has moved past expired records of a plain topic.
+const EXPIRED_FILE: &str = "expired";
+
 /// Returns the key of a file of a group. `folder` has the snapshots of its topic.
 pub(crate) fn group_file(folder: &str, group: &str, name: &str) -> Path {
     let names = format!("{folder}\n{group}\n\n{name}");
@@ -65,11 +68,26 @@ impl GroupGaps {
 
     /// Sets or resets the mark. Writes nothing for a group that has never had a gap.
     pub(crate) async fn mark(&self, is_incomplete: bool) -> Result<(), Fault> {
-        if is_incomplete || self.shows_gap(MARK_FILE).await? {
+        self.write(MARK_FILE, is_incomplete).await
+    }
+
+    /// Returns whether the group has moved past expired records. Stores that first, if it is given.
+    pub(crate) async fn expired(&self, has_missed: Option<bool>) -> Result<bool, Fault> {
+        match has_missed {
+            Some(has_missed) => self
+                .write(EXPIRED_FILE, has_missed)
+                .await
+                .map(|()| has_missed),
+            None => self.shows_gap(EXPIRED_FILE).await,
+        }
+    }
+
+    async fn write(&self, name: &str, is_incomplete: bool) -> Result<(), Fault> {
+        if is_incomplete || self.shows_gap(name).await? {
             let text = format!(r#"{{"is_incomplete":{is_incomplete}}}"#);
             self.snapshots
                 .store
-                .put(&self.key(MARK_FILE), text.into())
+                .put(&self.key(name), text.into())
                 .await?;
         }
         Ok(())

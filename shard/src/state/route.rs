@@ -5,25 +5,33 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
     Fault, FaultKind,
-    kafka::{CommitReader, KafkaSettings, group_progress},
+    clock::{Stopwatch, TEST_SPEED},
+    kafka::{CommitReader, GroupReader, KafkaSettings},
     retention::topics,
     store::{self, Store},
+    stream::{GroupPosition, GroupProgress},
 };
 use geoclaim_consumer::areas::{Area, AreaSet, first_outside};
 use object_store::{ObjectStoreExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Connection, Notice,
+    Connection, CopyGap, Notice,
     base::rings::{PolygonRings, polygon_of},
     parts::{Snapshots, TRANSFERS, snapshots::SnapshotList},
     state::CurrentState,
     stored_json::FILE_BYTES,
-    topics::{LogSpan, blocking},
+    topics::{
+        LogSpan, blocking,
+        transactions::{PATIENCE, SILENCE},
+    },
 };
 
-/// Time for which a job asks for the lag of the router, which it only mentions.
+/// Time after which the lag of the router counts as unknown.
 const LAG_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Pause between two looks at the offsets of a router for which a job waits.
+pub(crate) const LAG_PAUSE: Duration = Duration::from_millis(500);
 
 /// Content of `route.json` beside the snapshots of a regional topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -163,6 +171,12 @@ impl RouteRecord {
     /// Returns the number of records that the router has not read. That is unknown if the broker
     /// does not tell, if something else has set an offset of its group, or while the topic grows.
     pub async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
+        let progress = GroupProgress::of(self.positions(kafka).await?.values());
+        Some(progress.unread + progress.missed)
+    }
+
+    /// Returns the positions of the router in its source, if its [lag](Self::lag) is known.
+    async fn positions(&self, kafka: &KafkaSettings) -> Option<BTreeMap<i32, GroupPosition>> {
         if self.is_growing() {
             return None;
         }
@@ -172,10 +186,10 @@ impl RouteRecord {
         let group = self.group.clone();
         let label = offset_label(&self.pattern);
         blocking(move || {
-            let progress = group_progress(&kafka, &source, &group)?;
+            let positions = GroupReader::open(&kafka, &source, &group)?.positions()?;
             let offsets = CommitReader::new(&kafka, &source, &group)?.offsets()?;
             let is_known = offsets.values().all(|offset| offset.label == label);
-            Ok(is_known.then_some(progress.unread + progress.missed))
+            Ok(is_known.then_some(positions))
         })
         .await
         .ok()?
@@ -183,7 +197,7 @@ impl RouteRecord {
 }
 
 /// A regional topic with its record.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TopicRoute {
     topic: String,
     record: RouteRecord,
@@ -297,13 +311,64 @@ impl TopicRoute {
         })
     }
 
-    /// Returns a notice if the router is behind, and this client can find that out.
-    pub async fn lag_notice(&self, connection: &Connection) -> Option<Notice> {
-        let lag = self.record.lag(connection.place().kafka()?);
-        let records = tokio::time::timeout(LAG_PATIENCE, lag).await.ok()??;
-        let source = self.record.source.clone();
-        (records > 0).then_some(Notice::RouterBehind { source, records })
+    /// Waits until the router has passed the end that its source has now, and gives a notice if that takes a
+    /// while. Returns whether it has done so in time; `None` if this client cannot find that out.
+    pub(crate) async fn catch_up(
+        &self,
+        connection: &Connection,
+        pause: Duration,
+        notify: impl Fn(Notice),
+    ) -> Option<bool> {
+        let kafka = connection
+            .place()
+            .kafka()
+            .filter(|_| !self.record.is_retired)?;
+        let waiting = Stopwatch::start();
+        let mut first_ends = BTreeMap::new();
+        let mut is_explained = false;
+
+        loop {
+            let positions = self.record.positions(kafka);
+            let mut records = 0;
+            for (id, position) in tokio::time::timeout(LAG_PATIENCE, positions).await.ok()?? {
+                let end = *first_ends.entry(id).or_insert(position.end);
+                records += (end - position.next + position.missed)
+                    .max(0)
+                    .unsigned_abs();
+            }
+            if records == 0 || waiting.elapsed() > PATIENCE / *TEST_SPEED {
+                return Some(records == 0);
+            }
+
+            if waiting.elapsed() > SILENCE && !is_explained {
+                is_explained = true;
+                let source = self.record.source.clone();
+                notify(Notice::RouterBehind { source, records });
+            }
+            tokio::time::sleep(pause / *TEST_SPEED).await;
+        }
     }
+}
+
+/// Returns the state of a topic once its router, if it has one, has passed the present end of the source.
+///
+/// # Errors
+/// Fails if the router is known to stay behind.
+pub async fn routed_state(state: CurrentState) -> Result<CurrentState, Fault> {
+    let Some(route) = TopicRoute::of(&state).await? else {
+        return Ok(state);
+    };
+    let connection = &state.connection;
+    let notify = |notice| connection.notice_handler()(&notice);
+    if route.catch_up(connection, LAG_PAUSE, notify).await == Some(false) {
+        let detail = format!(
+            "cannot read topic {}: {}",
+            route.topic,
+            CopyGap::RouterBehind
+        );
+        return Err(Fault::unavailable(detail));
+    }
+    state.again().await
 }
 
 /// Refuses to consume areas for which a regional topic lacks features.

@@ -353,7 +353,7 @@ impl CurrentState {
     /// Lets a topic keep a state if nothing was ever written to it.
     pub async fn begin(mut self) -> Result<Self, Fault> {
         let is_new = self.span.offsets.values().all(|range| range.end == 0);
-        if is_new && self.span.is_kept_forever && !self.is_kept() {
+        if is_new && self.span.is_kept_forever && !self.span.is_compacted && !self.is_kept() {
             // If this fails, another publisher has begun the same state.
             self.snapshots.commit(&self.manifest).await?;
             self.list.numbers.push(self.manifest.number);

@@ -12,10 +12,10 @@ use super::blocking;
 use crate::{Notice, notice::NoticeList};
 
 /// Time after which the wait is explained. A running producer ends its transaction sooner.
-const SILENCE: Duration = Duration::from_secs(2);
+pub(crate) const SILENCE: Duration = Duration::from_secs(2);
 
 /// Maximum wait. By default, the broker aborts the transaction of a killed producer after 60 to 70 s.
-const PATIENCE: Duration = Duration::from_secs(75);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(75);
 
 /// Waits until the transactions have ended that are open now. Their first record is the end of the
 /// topic for a reader. Returns the error for the end of the job if they stay open.

@@ -29,6 +29,9 @@ use doubts::InputDoubts;
 /// can read a pipe for years.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Why a change with the version of the published feature is not sent.
+const CORRECTED: &str = "the topic has other values under the same version; hint: raise the version with each change, or publish once without versions";
+
 /// How the input differs from the state of the topic. Counts the first event of each feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -88,6 +91,8 @@ struct GateState {
     since_catch_up: Stopwatch,
     catch_up_interval: Duration,
     first_hidden: Option<String>,
+    /// Number of the features of a whole input that have other values under the same version, and the first one.
+    corrections: Option<(u64, String)>,
     event_ids: EventIds,
     /// Number of features that differ from the state under an event id that it knows, and the first one.
     reused_ids: Option<(u64, String)>,
@@ -117,6 +122,7 @@ impl ChangeGate {
                 since_catch_up: Stopwatch::start(),
                 catch_up_interval: CATCH_UP_INTERVAL,
                 first_hidden: None,
+                corrections: None,
                 event_ids: EventIds::default(),
                 reused_ids: None,
                 repeated_features: HashSet::new(),
@@ -185,6 +191,40 @@ impl ChangeGate {
             self.notices
                 .give(Notice::HiddenChanges { features, example });
         }
+    }
+
+    /// Fails if a whole input has changed features without raising their versions.
+    pub(super) async fn check_corrections(&self) -> Result<(), Fault> {
+        match &self.inner.lock().await.corrections {
+            Some((features, example)) => Err(Fault::malformed(format!(
+                "cannot publish {features} of the features, such as {example:?}: {CORRECTED}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes a change that is not sent because of its version. A lower version is meant to lose. The same
+    /// version leaves the topic unlike a source that claims to be the current one, so a follower rejects that row.
+    fn note_hidden(
+        &self,
+        inner: &mut GateState,
+        envelope: &Envelope,
+        entry: &StateEntry,
+    ) -> Result<(), Fault> {
+        let id = &envelope.feature_id;
+        let is_correction = envelope.version == entry.versions().highest && entry.content.is_some();
+        if is_correction && inner.losses.is_some() {
+            return Err(Fault::new(
+                FaultKind::Rejected,
+                format!("{id:?} has changed, but {CORRECTED}"),
+            ));
+        }
+        if is_correction && self.mode.is_whole {
+            inner.corrections.get_or_insert_with(|| (0, id.clone())).0 += 1;
+        }
+        self.counts.lock().hidden += 1;
+        inner.first_hidden.get_or_insert_with(|| id.clone());
+        Ok(())
     }
 
     /// Checks by count and checksum that the state has exactly the input, apart from the features that
@@ -360,12 +400,14 @@ impl ChangeGate {
             inner.features()?.meet(id, encounter.content)?;
         }
 
-        if !is_repeated {
+        if let Some(entry) = &entry
+            && is_hidden
+            && !is_repeated
+        {
+            self.note_hidden(inner, envelope, entry)?;
+        } else if !is_repeated {
             let mut counts = self.counts.lock();
-            if is_hidden {
-                counts.hidden += 1;
-                inner.first_hidden.get_or_insert_with(|| id.clone());
-            } else if is_same && !encounter.is_stale {
+            if is_same && !encounter.is_stale {
                 counts.unchanged += 1;
             } else if encounter.content.is_some() {
                 counts.changed += 1;

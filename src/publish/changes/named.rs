@@ -65,8 +65,7 @@ impl ChangeGate {
             || (encounter.content.is_some()
                 && inner.is_equal(&entry, envelope, stored_text).await?);
         if ruling == Ruling::Loses && !is_same {
-            self.counts.lock().hidden += 1;
-            inner.first_hidden.get_or_insert_with(|| id.clone());
+            self.note_hidden(inner, envelope, &entry)?;
             return Ok(false);
         }
 

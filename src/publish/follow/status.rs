@@ -22,7 +22,7 @@ pub struct Followed {
     pub deleted: u64,
     /// Number of rows that cannot be published as they are now.
     pub rejected: u64,
-    /// Whether the last round was complete, or the job was waiting for another follower.
+    /// Whether the last round was complete and has left no row rejected, or the job was waiting for another follower.
     pub complete: bool,
 }
 
@@ -62,7 +62,7 @@ impl FollowerStatus {
     pub(super) fn end_round(&mut self, rejected_rows: usize, refusal: Option<Fault>) {
         self.followed.rounds += 1;
         self.followed.rejected = rejected_rows as u64;
-        self.followed.complete = refusal.is_none();
+        self.followed.complete = refusal.is_none() && rejected_rows == 0;
         self.rejected_rows.set(rejected_rows as f64);
         if refusal.is_none() {
             *self.since_complete.lock() = Stopwatch::start();

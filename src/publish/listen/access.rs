@@ -43,6 +43,8 @@ impl ListenAccess {
     /// Returns the access for the first line of a text that is not empty, and that for each further one.
     pub(super) fn of_lines(text: &[u8]) -> Result<(Self, Vec<Self>), Fault> {
         let mut lines = text
+            .strip_prefix(b"\xef\xbb\xbf")
+            .unwrap_or(text)
             .split(|byte| *byte == b'\n')
             .filter(|line| !line.trim_ascii().is_empty());
         let first = Self::token(lines.next().unwrap_or_default())?;

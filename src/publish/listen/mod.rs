@@ -280,7 +280,10 @@ impl FeedService {
             let remaining = self.timeout.saturating_sub(arrived.elapsed());
             remaining.saturating_add(RESPONSE_TIME)
         };
-        let feed = self.feed.since(arrived);
+        // Hyper drops this with the request when the caller leaves.
+        let caller = Arc::new(());
+        let mut feed = self.feed.since(arrived);
+        feed.caller = Some(Arc::downgrade(&caller));
         let mut unqueued = UnqueuedEvent {
             log,
             event: Some(&event),

@@ -6,7 +6,10 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{
     Response, StatusCode,
-    header::{ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE},
+    header::{
+        ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
+        WWW_AUTHENTICATE,
+    },
 };
 
 /// Reason why a request has not been confirmed.
@@ -14,8 +17,8 @@ use hyper::{
 pub(super) struct RequestRefusal {
     pub(super) status: StatusCode,
     pub(super) detail: String,
-    /// Methods of the path, if the request has another one.
-    allowed: Option<&'static str>,
+    /// Header with the methods or the compressions that are accepted, if the request has another one.
+    allowed: Option<(HeaderName, &'static str)>,
 }
 
 impl RequestRefusal {
@@ -45,8 +48,16 @@ impl RequestRefusal {
     pub(super) fn wrong_method(allowed: &'static str) -> Self {
         let detail = format!("cannot use the method for this path; hint: use one of {allowed}");
         Self {
-            allowed: Some(allowed),
+            allowed: Some((ALLOW, allowed)),
             ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail)
+        }
+    }
+
+    pub(super) fn wrong_encoding() -> Self {
+        let detail = "cannot read the body: it has another compression than gzip; hint: send it with gzip, or uncompressed";
+        Self {
+            allowed: Some((ACCEPT_ENCODING, "gzip")),
+            ..Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail)
         }
     }
 
@@ -64,11 +75,11 @@ impl RequestRefusal {
             response.headers_mut().insert(name, value);
         };
         add(CONTENT_TYPE, "application/problem+json");
-        match (self.status, self.allowed) {
+        match (self.status, self.allowed.clone()) {
             // Our sink pauses all its calls for this time, and most of them may not need what is away.
             (StatusCode::SERVICE_UNAVAILABLE, _) => add(RETRY_AFTER, "1"),
             (StatusCode::UNAUTHORIZED, _) => add(WWW_AUTHENTICATE, "Bearer"),
-            (_, Some(methods)) => add(ALLOW, methods),
+            (_, Some((name, value))) => add(name, value),
             _ => {}
         }
         response

@@ -71,6 +71,12 @@ fn change_of_path(head: &Parts, id: &str) -> Result<(String, bool), RequestRefus
             "cannot use a URL with a query; hint: write a question mark in an id as %3F",
         ));
     }
+    // Clients that join URLs add such slashes, and the request would name another feature.
+    if id.starts_with('/') || id.ends_with('/') {
+        return Err(RequestRefusal::bad_request(
+            "cannot use the path: the id in it begins or ends with a slash; hint: remove the slash, or write it as %2F if it belongs to the id",
+        ));
+    }
     Ok((
         decoded("the path", id.as_bytes())?,
         head.method == Method::DELETE,
@@ -202,9 +208,10 @@ fn encoding_of_json(headers: &HeaderMap) -> Result<BodyEncoding, RequestRefusal>
     match &*encodings.join(&b',').to_ascii_lowercase() {
         b"" | b"identity" if is_json => Ok(BodyEncoding::Plain),
         b"gzip" | b"x-gzip" if is_json => Ok(BodyEncoding::Gzip),
+        _ if is_json => Err(RequestRefusal::wrong_encoding()),
         _ => Err(RequestRefusal::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "cannot read the body: it has another type than JSON, or another compression than gzip; hint: send GeoJSON with Content-Type: application/geo+json",
+            "cannot read the body: it has another type than JSON; hint: send GeoJSON with Content-Type: application/geo+json",
         )),
     }
 }
@@ -261,6 +268,8 @@ mod tests {
             ("DELETE /features", &[], 405),
             ("DELETE /features/", &[], 400),
             ("DELETE /features/a?b", &[], 400),
+            ("DELETE /features/a/", &[], 400),
+            ("PUT /features//a", &[], 400),
             ("DELETE /features/%FF", &[], 400),
             ("DELETE /features/a%00", &[], 400),
             ("POST /features", &[upsert], 400),

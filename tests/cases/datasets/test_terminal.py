@@ -76,7 +76,7 @@ def test_quiet_explains_a_failure_and_warns_of_exposed_data(dataset, file):
 def test_quiet_keeps_the_warnings_about_misplaced_features(program):
     line = {"type": "LineString", "coordinates": [[179, 0], [-179, 0]]}
     Path("a.geojson").write_text(json.dumps({"type": "Feature", "id": "a", "properties": {}, "geometry": line}))
-    program.run("publish", "a.geojson", *STREAM, "-q").says("--long-edges cross")
+    program.run("publish", "a.geojson", *STREAM, "--long-edges=suspect", "-q").says("--long-edges cross")
     program.run("consume", *STREAM, "--aoi=50,50,51,51", "--sink=a.gpkg", "--until-end", "-q").says("WEST,SOUTH,EAST,NORTH")
 
 

@@ -91,8 +91,8 @@ class Region(RoutedTopic):
         run = self.stack.enter_context(self.program.start(*args, "--metrics=0"))
         return Member(self, number, run, "readyz")
 
-    def handler(self, group):
-        return self.start("consume", f"--aoi={AREA}", "--sink=stdout:", f"--group={group}", *RARE_FETCHES)
+    def handler(self, group, *options):
+        return self.start("consume", f"--aoi={AREA}", "--sink=stdout:", f"--group={group}", *RARE_FETCHES, *options)
 
     def start_shard(self, number):
         sink = [f"--sink={self.database}", "--layer=west"]
@@ -278,7 +278,7 @@ def expired_records(region):
     region.send(*[upsert(f"lost-{number}", f"lost-{number}", HERE) for number in range(9)])
     region.delete_records([TopicPartition(region.name, number, OFFSET_END) for number in range(PARTITIONS)])
 
-    member = region.handler(region.group)
+    member = region.handler(region.group, "--accept-expired")
     region.prometheus.scrape(member.instance, None)
     wait_until(lambda: re.search(rb"\ngeoclaim_consumer_expired_total [1-9]", fetch(f"http://{member.address}/metrics")), 0.5)
     region.prometheus.scrape(member.instance, member.address)
@@ -379,7 +379,24 @@ def a_publisher_from_a_topic(region):
     region.wait_for_silence()
     # With this series at 0, a backlog of the source would fire `GeoclaimStuck`.
     assert publisher.values("geoclaim_consumer_events_total") == []
-    return set()
+
+    alerts = {"GeoclaimRecordsSkipped"}
+    region.send_bytes("wreck", "no feature", source)
+    region.wait_for_alerts(alerts)
+    wait_until(lambda: not region.firing(), INTERVAL)
+    return alerts
+
+
+def a_follower_with_a_row_that_it_rejects(region):
+    alerts = {"GeoclaimRowsRejected"}
+    zones = Zones()
+    zones.add(1, 2)
+    zones.execute("UPDATE zones SET geom = ST_Point(1, 947, 4326) WHERE id = 1")
+    region.start(*command(zones, "--create-topic"))
+    region.wait_for_alerts(alerts)
+    zones.execute("UPDATE zones SET geom = ST_Point(1, 1, 4326) WHERE id = 1")
+    wait_until(lambda: not region.firing(), INTERVAL)
+    return alerts
 
 
 def a_follower_whose_deletions_wait(region):
@@ -406,6 +423,7 @@ def a_follower_whose_deletions_wait(region):
 OF_BOTH = [an_outage_of_the_sink, bad_events, a_rolling_deploy]
 OF_THE_PROGRAM = [a_recreated_topic, expired_records, a_crash, a_member_that_keeps_restarting, a_pull_that_fails]
 OF_PUBLISHERS = [a_listener_without_its_store, a_publisher_from_a_topic, a_follower_whose_deletions_wait]
+OF_PUBLISHERS += [a_follower_with_a_row_that_it_rejects]
 CASES = {f"program-{case.__name__}": (case, Region) for case in OF_BOTH + OF_THE_PROGRAM}
 CASES |= {f"example-{case.__name__}": (case, EmbeddedRegion) for case in OF_BOTH}
 CASES |= {f"publisher-{case.__name__}": (case, PublishedRegion) for case in OF_PUBLISHERS}

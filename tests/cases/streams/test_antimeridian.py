@@ -185,7 +185,12 @@ def test_handlers_pulled_copies_and_unsettled_features_stay_as_written(program, 
         pulled = GeoPackage("pulled.gpkg").read("features").values("geom")
         assert all(list(shapely.get_parts(pulled[name])) == [written[name]] for name in pair)
 
-    program.run("publish", write("other.geojson", [feature("suspect", written["strait"]), feature("beyond", STRAIT)]), LOCAL)
+    program.run(
+        "publish",
+        write("other.geojson", [feature("suspect", written["strait"]), feature("beyond", STRAIT)]),
+        LOCAL,
+        "--long-edges=suspect",
+    )
     found = consume(program, file, WORLD)
     assert found["suspect"] == written["strait"]
     # A geography is published in this form, whose direction is not in doubt.

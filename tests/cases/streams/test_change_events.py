@@ -27,6 +27,7 @@ TABLES = {
     "places": ("region text, id int, geom geometry, PRIMARY KEY (region, id)", f"('s', 1, {POINT}), ('s', 2, {POINT})"),
     "flat": (f"{KEY}, type text, geom geometry", f"(1, 'well', {POINT})"),
     "ranches": (f"{KEY}, geom geometry", "(1, 'SRID=4267;POINT(-100 40)')"),
+    "meters": ("no numeric(10) PRIMARY KEY, tags jsonb, geom geometry", f"""(4711, '{{"a": [1, "b"]}}', {POINT})"""),
     "bends": (f"{KEY}, geom geometry", "(1, 'SRID=4326;CIRCULARSTRING M (0 0 1, 1 1 2, 2 0 3)')"),
 }
 FLATTENING = """transforms=flat transforms.flat.type=io.debezium.transforms.ExtractNewRecordState transforms.flat.predicate=flat
@@ -72,7 +73,7 @@ def test_events_without_their_generated_column_remove_nothing(relay, stops, form
 
 def test_a_running_publisher_reports_at_once(program, relay, stops):
     relay.send([*stops[1:3], ("a", json.dumps(feature("a", shapely.LineString([(178, 0), (-178, 0)]))))])
-    with program.start(*relay.command) as run:
+    with program.start(*relay.command, "--long-edges=suspect") as run:
         wait_until(lambda: all(words in run.output(1) for words in [ABSENT, "without a geometry", "--long-edges cross"]))
         run.process.terminate()
         assert run.end(1).said.count("without a geometry") == 1
@@ -197,3 +198,11 @@ def test_wrapped_features_and_flagged_tombstones_are_read(relay):
     wrapped = [{"schema": {"type": "string"}, "payload": json.dumps(text)}, {"schema": None, "payload": struct}]
     relay.publish([*((None, json.dumps(value)) for value in wrapped), ("\0gone", f"\0{json.dumps(gone)}"), ("\0gone", None)])
     assert relay.places() == {"text": [1, 2], "struct": [1, 2]}
+
+
+def test_a_decimal_key_and_a_column_of_jsonb_have_their_values(relay, connector):
+    relay.publish(connector.take("meters", 1))
+    assert {name: it["properties"] for name, it in relay.features().items()} == {"4711": {"no": 4711, "tags": {"a": [1, "b"]}}}
+    connector.execute("DELETE FROM meters")
+    relay.publish(connector.take("meters", 1))
+    assert relay.features() == {}

@@ -14,7 +14,7 @@ from shapely.affinity import affine_transform, rotate, translate
 from copies import GeoPackage
 from regional import feature
 
-LOCAL, CROSS = "--local=data", "--long-edges=cross"
+LOCAL, CROSS, AS_WRITTEN = "--local=data", "--long-edges=cross", "--long-edges=suspect"
 WORLD = "--aoi=-180,-90,180,90"
 # A batch of 200 events takes the bulk path of a sink.
 SMALL_BATCH = 70
@@ -176,8 +176,8 @@ def around_a_pole(random):
 
 # The options of `publish`, and functions that return a shape as it is written, and as a copy must have it.
 SPELLINGS = {
-    "beyond": ([], [lambda random: in_degrees_across(random, random.choice([180, -180, 540, 200])), around_the_earth]),
-    "wide": ([], [wider_than_the_earth]),
+    "beyond": ([AS_WRITTEN], [lambda random: in_degrees_across(random, random.choice([180, -180, 540, 200])), around_the_earth]),
+    "wide": ([AS_WRITTEN], [wider_than_the_earth]),
     "wrapped": ([CROSS], [wrapped_across, wrapped_across, wrapped_at_greenwich]),
     "projected": (["--crs=EPSG:3832"], [projected_across]),
     "polar": (["--crs=EPSG:3031"], [around_a_pole]),
@@ -247,7 +247,7 @@ TEXTS = {
 }
 
 
-@pytest.mark.parametrize("options", [[], [CROSS]], ids=["default", "cross"])
+@pytest.mark.parametrize("options", [[AS_WRITTEN], [CROSS]], ids=["suspect", "cross"])
 def test_each_shape_beyond_the_antimeridian_is_moved_or_cut(program, copy, options):
     shapes = {name: shapely.from_wkt(text) for name, text in TEXTS.items()}
     rounded = shapely.box(179, 60, 180.00005, 61)

@@ -146,10 +146,15 @@ def test_another_partitioner_gives_one_warning_and_no_resync(shard):
     assert (shard.rows(), len(shard.lines())) == (shard.expected(), 50)
 
 
-def test_members_that_keep_different_areas_warn(shard):
+def test_members_that_keep_different_areas_are_incomplete_until_one_has_left(shard):
     with shard.member() as west, shard.member(area="east") as east:
         for member in [west, east]:
             shard.world.wait_until_said(member, OTHER_AREAS)
+        east.process.terminate()
+        east.end(1)
+        shard.world.wait_until_said(west, "this consumer is no longer incomplete")
+        west.process.terminate()
+        west.end()
 
 
 def test_a_group_that_changes_its_topic_is_incomplete_until_it_begins_anew(shard):

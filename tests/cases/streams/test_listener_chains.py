@@ -16,6 +16,7 @@ from regional import feature
 pytestmark = pytest.mark.kafka
 
 WEST, EAST = (0, 40, 8, 50), (10, 40, 14, 50)
+SOURCE = "--to-crs=source"
 NAMED = ["--version-property=version", "--event-id-property=event"]
 
 
@@ -87,14 +88,14 @@ def test_a_projected_feature_keeps_its_crs_beside_others(program, second, size):
     first.publish([bern], "--crs=EPSG:2056")
     first.publish([point("degrees", 7, 46)])
     with listening(second.program) as listener:
-        program.run("consume", area_of(WEST), f"--sink={listener.url}", f"--group={first.group}", "--until-end")
+        program.run("consume", area_of(WEST), f"--sink={listener.url}", f"--group={first.group}", "--until-end", SOURCE)
 
     events = {it["feature_id"]: it for it in second.events()}
     position = Transformer.from_crs(2056, 4326, always_xy=True).transform(*bern["geometry"]["coordinates"])
     assert events["bern"]["crs"] == "EPSG:2056" and events["bern"]["bbox"] == pytest.approx(position * 2, abs=0.01)
     assert events["degrees"]["bbox"] == [7, 46, 7, 46]
-    table = table_of(second.program)
-    assert table == table_of(program) and table["bern"]["geometry"] == bern["geometry"]
+    table = table_of(second.program, SOURCE)
+    assert table == table_of(program, SOURCE) and table["bern"]["geometry"] == bern["geometry"]
 
 
 def test_our_sink_sees_the_413_and_needs_the_token(program, second):

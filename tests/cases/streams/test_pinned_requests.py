@@ -27,7 +27,16 @@ def by_feature(requests):
 
 
 def released(commit, group, place="posted"):
-    return by_feature(map(json.loads, (FIXTURES / commit / f"{place}-requests/{group}.jsonl").read_text().splitlines()))
+    lines = (FIXTURES / commit / f"{place}-requests/{group}.jsonl").read_text().splitlines()
+    return by_feature(with_text_id(json.loads(line)) for line in lines)
+
+
+def with_text_id(request):
+    """The releases have sent the one id that was published as a number in that form."""
+    body = request["body"].replace('"id":7,', '"id":"7",')
+    if body != request["body"]:
+        request["headers"]["content-length"] = str(len(body.encode()))
+    return request | {"body": body}
 
 
 def checkpoints(place="posted"):
@@ -43,7 +52,8 @@ def post(program, commit, group, *options, refused=(), code=0):
     """Returns the requests of a run."""
     with web_service() as service:
         service.answer = lambda request: 422 if request.id in refused else 204
-        program.run("consume", "--until-end", f"--sink={service.url}", f"--group={commit}.{group}", *options, code=code)
+        sink = [f"--sink={service.url}", "--to-crs=source"]
+        program.run("consume", "--until-end", *sink, f"--group={commit}.{group}", *options, code=code)
     return by_feature(map(described, service.requests))
 
 

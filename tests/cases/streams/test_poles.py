@@ -83,9 +83,9 @@ def test_a_ring_that_follows_the_remedy_has_no_warning_and_the_right_row(program
 def test_the_warning_about_long_edges_names_a_feature_that_its_advice_settles(program):
     file = write("input.geojson", {"scene": ROUND_SHAPES["scene"][0], "strait": STRAIT})
 
-    first = program.run("publish", file, LOCAL)
+    first = program.run("publish", file, LOCAL, "--long-edges=suspect")
     first.says('1 feature with edges over 180 degrees of longitude, such as "strait"', "--long-edges cross", '"scene"')
-    assert "warning" not in program.run("publish", file, LOCAL).said, "an unchanged input warns only once"
+    assert "warning" not in program.run("publish", file, LOCAL, "--long-edges=suspect").said, "an unchanged input warns only once"
 
     advised = program.run("publish", file, LOCAL, "--long-edges=cross").says(AROUND, '"scene"')
     assert "strait" not in advised.said

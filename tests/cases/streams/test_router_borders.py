@@ -261,12 +261,21 @@ def test_a_snapshot_of_a_smaller_area_is_refused(world):
     assert {it["id"] for it in features} == within(WIDE)
 
 
-def test_a_run_to_the_end_and_verify_mention_the_lag_of_the_router(world):
+def test_a_run_to_the_end_verify_and_export_wait_for_the_router_and_fail_without_it(world):
     verify = ["verify", "west.gpkg", f"--topic={world.topic_of('west')}", f"--group={world.name}-west"]
+    export = ["export", "west.geojson", verify[2]]
     world.send(*(upsert(name, "second", point) for name, point in SOURCE.items()))
-    lag = f"the router has yet to read {len(SOURCE)} records"
-    world.consume("west").says(lag)
-    world.program.run(*verify, "--aoi", world.file_of({"west": WIDE})).says(lag)
-    world.program.run("export", "west.geojson", verify[2]).says(lag)
-    world.route()
-    assert "yet to read" not in world.consume("west").said
+
+    with world.program.start(*export) as waiting:
+        world.wait_until_said(waiting, f"the router has yet to read {len(SOURCE)} records")
+        world.program.env["GEOCLAIM_TEST_SPEED"] = "1000"
+        behind = "the router has not read its source to the end"
+        world.consume("west", code=1).says(behind)
+        world.program.run(*verify, "--aoi", world.file_of({"west": WIDE}), code=1).says(behind)
+        world.program.run(*export, code=1).says(behind)
+        world.route()
+        waiting.end()
+
+    features = json.loads((world.program.folder / "west.geojson").read_text())["features"]
+    assert {it["properties"]["event"] for it in features} == {"second"}
+    assert set(world.copy_of("west").values()) == {"second"}

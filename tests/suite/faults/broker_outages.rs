@@ -312,7 +312,8 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
     assert_eq!((run.code(), later.code()), (1, 1));
     // Another group takes the same rows over, and their gap with them.
     assert_eq!(with(&["--group", "other"]).code(), 1);
-    let new = with(&["--group", "new", "--layer", "new"]);
+    assert_eq!(with(&["--group", "late", "--layer", "late"]).code(), 1);
+    let new = with(&["--group", "new", "--layer", "new", "--accept-expired"]);
     assert_eq!(notices(&new), serde_json::json!(["deleted_events"]));
     assert_eq!(new.code(), 0);
     assert!(

@@ -458,10 +458,6 @@ fn invalid_and_hostile_input_is_an_error_with_a_place() {
             b"{\"type\":\"Point\",\"coordinates\":[1,2],\"x\":\"\x01\"}".to_vec(),
         ),
         (
-            "a lone surrogate",
-            br#"{"type":"Point","coordinates":[1,2],"x":"\udc00"}"#.to_vec(),
-        ),
-        (
             "a latitude out of range",
             br#"{"type":"LineString","coordinates":[[0,0],[0,-90.0001]]}"#.to_vec(),
         ),

@@ -3,7 +3,7 @@
 use std::{fs, future::pending, sync::Arc};
 
 use geoclaim::{
-    Fault, Notice, async_trait,
+    Fault, async_trait,
     sink::{Change, Effect, Sink},
     stream::ReplayFrom,
 };
@@ -156,21 +156,14 @@ impl Sink for Surplus {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_keeps_late_events_until_it_chooses_and_is_told_so() {
+async fn a_sink_of_the_caller_gets_late_events_only_if_it_asks_for_them() {
     let site = Site::local();
     send(&site, "a9:1:9 a4:1:4").await;
     let job = |group| site.data.consume_into(Surplus(0)).group(group).until_end();
-    for (job, applied, has_notice) in [
-        (job("silent"), 2, true),
-        (job("archive").ordered(false), 2, false),
-        (job("table").ordered(true), 1, false),
-    ] {
+    for (job, applied) in [(job("table"), 1), (job("archive").ordered(false), 2)] {
         let consumed = job.await.unwrap();
         assert_eq!(consumed.report.applied, applied);
-        assert_eq!(
-            consumed.notices.contains(&Notice::UnorderedSink),
-            has_notice
-        );
+        assert_eq!(consumed.notices, []);
     }
 }
 

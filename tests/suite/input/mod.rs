@@ -98,13 +98,13 @@ fn copied(site: &Site) -> Vec<String> {
 fn published(site: &Site) -> Value {
     let run = site.run(
         0,
-        "consume --aoi=-180,-90,180,90 --sink stdout: --from-start",
+        "consume --aoi=-180,-90,180,90 --sink stdout: --from-start --to-crs source",
         "",
     );
-    let by_id = run.lines().into_iter().map(|feature| {
-        let id = &feature["id"];
-        (id.as_str().map_or(id.to_string(), str::to_owned), feature)
-    });
+    let by_id = run
+        .lines()
+        .into_iter()
+        .map(|feature| (feature["id"].as_str().unwrap().to_owned(), feature));
     Value::Object(by_id.collect())
 }
 

@@ -71,7 +71,7 @@ async fn a_sink_of_the_caller_is_filled_again_only_if_it_keeps_bookmarks() {
     data.publish(points(&[("a", 1), ("b", 20)])).await.unwrap();
     let list = IdList::default();
     for (areas, expected) in [("0,0,10,2", &["a@1"][..]), ("0,0,30,2", &["a@1", "b@20"])] {
-        let job = data.consume_into(list.clone()).group("list");
+        let job = data.consume_into(list.clone()).ordered(false).group("list");
         _ = job.areas(areas.parse().unwrap()).until_end().await.unwrap();
         assert_eq!(*list.0.lock().unwrap(), ["a"]);
         let job = data.consume_into(GeoPackageSink::open(&file, "own").unwrap());

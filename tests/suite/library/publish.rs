@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use geoclaim::{
-    Compression, Connection, Consumer, FaultKind, Notice, PublishSettings, Publisher, Setting,
-    Source, sink, store, stream::MemoryTopic,
+    Compression, Connection, Consumer, FaultKind, PublishSettings, Publisher, Setting, Source,
+    sink, store, stream::MemoryTopic,
 };
 use geoclaim_tests::sample::{large, point};
 

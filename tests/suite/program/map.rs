@@ -132,7 +132,8 @@ fn the_live_map_counts_all_envelopes_and_draws_their_bodies() {
     ));
     features.push(feature("stored", &large_square(10.0, 50.0)));
     features.push(feature("not-needed", &large_square(-100.0, 40.0)));
-    let published = run(&["publish", "-"], &lines(&features));
+    let publish = ["publish", "-", "--long-edges", "suspect"];
+    let published = run(&publish, &lines(&features));
     assert_eq!(published.code(), 0, "{}", published.stderr);
     write_broken(real.kafka.bootstrap(), &place.name);
     let consume = [

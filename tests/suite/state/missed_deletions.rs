@@ -42,7 +42,7 @@ fn group(site: &Site, name: &str) -> String {
 
 impl IdSet {
     async fn consume(&self, site: &Site, name: &str) -> Consumed {
-        let job = site.data.consume_into(self.clone());
+        let job = site.data.consume_into(self.clone()).ordered(false);
         let job = job.areas(area(WEST).parse().unwrap());
         job.group(group(site, name)).until_end().await.unwrap()
     }

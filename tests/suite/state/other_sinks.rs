@@ -91,7 +91,11 @@ async fn a_sink_of_the_caller_gets_missed_changes_once() {
     for site in Site::local_and_kafka("state-own-sink") {
         let consume = async || {
             let journal = Journal::default();
-            let job = site.data.consume_into(journal.clone()).group("own-sink");
+            let job = site
+                .data
+                .consume_into(journal.clone())
+                .ordered(false)
+                .group("own-sink");
             let job = job.areas(area(WEST).parse().unwrap()).until_end();
             assert!(job.await.unwrap().is_complete());
             journal.take()

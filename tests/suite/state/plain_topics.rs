@@ -47,13 +47,11 @@ async fn an_existing_topic_gets_all_features_until_a_snapshot_and_keeps_its_rete
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_may_begin_in_the_middle_of_a_plain_topic_but_not_skip_a_part() {
+async fn a_copy_that_has_skipped_a_part_of_a_plain_topic_is_incomplete_until_a_state_repairs_it() {
     let Some(site) = existing("state-middle") else {
         return;
     };
     let first = Release::of(10);
-    site.publish(&first).await;
-    site.expire();
     site.publish(&first).await;
     _ = site.assert_copies(&first).await;
     let second = first.without([0, 2]);

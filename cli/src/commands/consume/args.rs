@@ -75,6 +75,14 @@ pub(crate) struct ConsumeArgs {
     /// the areas is downloaded
     #[arg(long, env = "GEOCLAIM_CLIP")]
     pub(super) clip: bool,
+    /// CRS of the features for stdout:, http://… and --emit feature. With source, a feature that is not
+    /// clipped keeps its coordinates, and names their CRS in the field crs
+    #[arg(long, value_name = "CRS", value_parser = ["EPSG:4326", "source"], default_value = "EPSG:4326")]
+    pub(super) to_crs: String,
+    /// Accept that a plain topic has deleted records before the sink got them. By default, the sink is
+    /// then incomplete
+    #[arg(long)]
+    pub(super) accept_expired: bool,
     /// What to do with a feature that leaves all areas
     #[arg(long, value_name = "HOW", default_value = "remove")]
     pub(super) on_left: OnLeft,

@@ -142,6 +142,8 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
             ConsumeJob::replay,
         )
         .when(args.clip, ConsumeJob::clip)
+        .when(args.to_crs == "source", ConsumeJob::keep_crs)
+        .when(args.accept_expired, ConsumeJob::accept_expired)
         .on_left(args.on_left)
         .given(args.layer.as_ref(), ConsumeJob::layer)
         .http(args.http.options())

@@ -55,7 +55,10 @@ impl ReplayArgs {
                     file.display()
                 ))
             })?;
-            return Ok(Some(ReplayFrom::read_offsets(&text, topic)?));
+            return Ok(Some(ReplayFrom::read_offsets(
+                text.trim_start_matches('\u{feff}'),
+                topic,
+            )?));
         }
         if let Some(time) = self.from {
             return Ok(Some(ReplayFrom::Time(time)));

@@ -68,6 +68,7 @@ pub(super) fn follows_report(notice: &Notice) -> bool {
             | Notice::EmptyTopic
             | Notice::ReadByOthers { .. }
             | Notice::NothingInAreas { .. }
+            | Notice::NothingMatches
     )
 }
 

@@ -350,6 +350,12 @@ fn describe(flaw: &ColumnFlaw) -> String {
         return format!("the column {name} is no longer in the release");
     }
 
+    if flaw.lacks_values {
+        return format!(
+            "the column {name} lacks values: it has the type {has}, and they need {needs}; end long queries, or drop the view that needs its type"
+        );
+    }
+
     let mut faults = Vec::new();
     if has != needs {
         faults.push(format!(

@@ -13,7 +13,7 @@ use geoclaim::{
         },
     },
     geometry::{
-        extent::MeasureOptions,
+        extent::{LongEdges, MeasureOptions},
         geojson::{BodyCrs, ScanOptions},
     },
     producer::{IdRule, PublishReport, PublishSettings, Source},
@@ -53,7 +53,7 @@ pub(super) async fn publish_all(
             measure: MeasureOptions {
                 scan: ScanOptions::for_crs(crs),
                 cover_bytes: geoclaim::common::limits::COVER_BYTES,
-                ..MeasureOptions::default()
+                long_edges: LongEdges::Suspect,
             },
             ..PublishSettings::default()
         })

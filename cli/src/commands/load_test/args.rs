@@ -18,7 +18,7 @@ pub(crate) struct LoadTestArgs {
     /// Events per second, or "max" for as many as possible
     #[arg(long, value_name = "N|max", default_value = "100", value_parser = rate)]
     pub(super) rate: EventRate,
-    /// How long events are sent
+    /// Time in which events are due. All of them are sent, so a rate that the publisher cannot reach takes longer
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "30s")]
     pub(super) duration: Duration,
     /// Order in which the events are sent, as for publish
@@ -91,8 +91,8 @@ fn rate(text: &str) -> Result<EventRate, String> {
         return Ok(EventRate(None));
     }
     match text.parse::<f64>() {
-        Ok(rate) if rate > 0.0 && rate.is_finite() => Ok(EventRate(Some(rate))),
-        _ => Err("expected a number above 0, or max".to_owned()),
+        Ok(rate) if rate >= 0.001 && rate.is_finite() => Ok(EventRate(Some(rate))),
+        _ => Err("expected a number from 0.001 on, or max".to_owned()),
     }
 }
 
@@ -100,8 +100,8 @@ fn rate(text: &str) -> Result<EventRate, String> {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Synthetic events")]
 pub(super) struct MixArgs {
-    /// Number of different features
-    #[arg(long, value_name = "N", default_value_t = 10_000)]
+    /// Number of different features, up to 10000000
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     features: u32,
     /// Median size of the GeoJSON
     #[arg(long, value_name = "BYTES", default_value = "3.8 KiB")]

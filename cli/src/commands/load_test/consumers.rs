@@ -190,7 +190,8 @@ impl ConsumerProcess {
         command
             .args(["consume", "--report", "json", "--status", "0"])
             // With a name of its own, it may add its rows beside those of an earlier test.
-            .args(["--group", &copy.group, "--consumer", &copy.group])
+            .arg(format!("--group={}", copy.group))
+            .arg(format!("--consumer={}", copy.group))
             .arg(format!("--aoi={}", copy.aoi))
             .args(args.regions.is_some().then_some("--metrics=127.0.0.1:0"))
             .env("GEOCLAIM_SINK", &copy.sink)

@@ -42,7 +42,12 @@ pub(super) async fn run(
             output::counted(followed.rounds, "round", "rounds"),
         ));
     }
-    if !followed.complete {
+    if !followed.complete && followed.rejected > 0 {
+        let rows = output::counted(followed.rejected, "row", "rows");
+        output::warning(&format!(
+            "the topic differs from the table in {rows} that cannot be published; the log has the reasons"
+        ));
+    } else if !followed.complete {
         output::warning(
             "stopped without a complete last round, so the topic may differ from the table",
         );

@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 use geoclaim_common::{Fault, FeatureFilter, limits, not_geojson, telemetry};
 use geoclaim_geometry::{
     Bbox,
-    geojson::{BodyCrs, Mending, crs_name, member, scalar_text},
+    geojson::{BodyCrs, Epsg, Mending, crs_name, member, scalar_text},
     reproject,
     system::{NO_CODE, ReferenceSystem},
 };
@@ -210,7 +210,10 @@ impl Nesting<'_> {
 
     /// Takes the system of a `crs` member, if there is one.
     fn with_crs(self, label: &str, member: Option<&[u8]>) -> Result<Self, AreaError> {
-        let Some(name) = member.and_then(crs_name) else {
+        // JTS writes the code 0 for a geometry without an SRID. `SRID=0` has a meaning of its own.
+        let names_system =
+            |name: &String| name.parse() != Ok(Epsg(0)) || name.eq_ignore_ascii_case("SRID=0");
+        let Some(name) = member.and_then(crs_name).filter(names_system) else {
             return Ok(self);
         };
 

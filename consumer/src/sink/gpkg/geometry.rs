@@ -48,6 +48,7 @@ pub fn gpkg_geometry(
         areas_digest: Default::default(),
         area_set: Default::default(),
         clipped_to: None,
+        is_cut: false,
         crs: BodyCrs::IgnoredMember,
         body: crate::resolve::BodyBytes::Inline(bytes::Bytes::copy_from_slice(body)),
         extent,

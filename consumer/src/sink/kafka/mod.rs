@@ -63,7 +63,7 @@ use geoclaim_common::{
 use parking_lot::{Mutex, MutexGuard};
 
 pub use super::Emit;
-use super::{Change, Effect, Features, MatchedEnvelope, Sink};
+use super::{Change, Effect, Features, LineForm, MatchedEnvelope, Sink};
 use ledger::{Ledger, LedgerDraft};
 use record::RecordWriter;
 
@@ -164,6 +164,7 @@ impl TopicSink {
         let writer = RecordWriter {
             consumer: consumer.to_owned(),
             emit: output.emit,
+            form: LineForm::default(),
             max_bytes: output.message_bytes,
         };
         let state = TopicState {
@@ -183,6 +184,16 @@ impl TopicSink {
                 state: Mutex::new(state),
             }),
         })
+    }
+
+    /// Sets the form of the records of [`Emit::Feature`]. Default: WGS 84.
+    #[must_use]
+    pub fn form(mut self, form: LineForm) -> Self {
+        // Only a running request shares the state.
+        if let Some(inner) = Arc::get_mut(&mut self.inner) {
+            inner.writer.form = form;
+        }
+        self
     }
 
     /// Names the features that the output topic holds, also if it has deleted their records. Without

@@ -1,6 +1,6 @@
 //! Builds the output record of a change.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, io};
 
 use geoclaim_common::{
     Envelope,
@@ -21,7 +21,7 @@ use crate::{
     resolve::BodyBytes,
     sink::{
         Change, ChangeKind, FeatureState,
-        lines::{exit_line, line_of, unchanged_line},
+        line_form::{LineForm, exit_line},
     },
 };
 
@@ -44,6 +44,7 @@ enum RecordError {
 pub(super) struct RecordWriter {
     pub(super) consumer: String,
     pub(super) emit: Emit,
+    pub(super) form: LineForm,
     pub(super) max_bytes: usize,
 }
 
@@ -85,7 +86,8 @@ impl RecordWriter {
                 if length > self.max_bytes as u64 {
                     return Err(RecordError::TooLarge { bytes: length });
                 }
-                feature(change)
+                feature(change, &self.form)
+                    .map_err(|error| RecordError::Invalid(error.to_string()))?
             }
         };
 
@@ -165,17 +167,20 @@ fn json<'a>(value: &impl Serialize, buffer: &'a mut Vec<u8>) -> &'a [u8] {
     buffer
 }
 
-fn feature(change: &Change) -> Cow<'_, [u8]> {
-    let mut line = match &change.kind {
-        ChangeKind::Upsert(state) => match unchanged_line(&change.feature_id, state) {
-            Some(body) => return body.into(),
-            None => line_of(&change.feature_id, state),
-        },
-        ChangeKind::Leave => exit_line(&change.feature_id, "left"),
-        ChangeKind::Delete => exit_line(&change.feature_id, "deleted"),
+fn feature<'a>(change: &'a Change, form: &LineForm) -> io::Result<Cow<'a, [u8]>> {
+    let line = match &change.kind {
+        ChangeKind::Upsert(state) => {
+            let text = form.text(&change.feature_id, state)?;
+            // Most bodies are their own line, and need no copy.
+            if text.as_ptr_range() == state.body.bytes().as_ptr_range() {
+                return Ok(Cow::Borrowed(state.body.bytes()));
+            }
+            text
+        }
+        ChangeKind::Leave => exit_line(&change.feature_id, "left").into(),
+        ChangeKind::Delete => exit_line(&change.feature_id, "deleted").into(),
     };
-    line.truncate(line.trim_ascii_end().len());
-    line.into()
+    Ok(line.trim_ascii_end().to_vec().into())
 }
 
 /// Returns the output envelope of a change. A feature that has left becomes a deletion. A stored

@@ -11,6 +11,7 @@ use super::{
     columns::{self, literal, type_of},
     dependents::{BlockedChange, change_type},
     index,
+    refill::{count_of_gaps, unfilled_columns},
     rows::storable_properties,
 };
 use crate::{
@@ -73,8 +74,41 @@ impl LayerCheck for PostgisSink {
             .map_err(|error| cannot("restore the SRID of the layer", &error))
     }
 
+    async fn has_unfilled_column(&self) -> Result<bool, Fault> {
+        let client = &mut self.lock_connected().await?.client;
+        if count_of_gaps(client, &self.tables)
+            .await
+            .map_err(fault_of)?
+            == 0
+        {
+            return Ok(false);
+        }
+        let unfilled = unfilled_columns(client, &self.tables)
+            .await
+            .map_err(fault_of)?;
+        Ok(!unfilled.is_empty())
+    }
+
     async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
         let client = &mut self.lock_connected().await?.client;
+        let mut flaws = self.needlessly_wide_columns(client, repairs).await?;
+        flaws.extend(
+            unfilled_columns(client, &self.tables)
+                .await
+                .map_err(fault_of)?,
+        );
+        Ok(flaws)
+    }
+}
+
+impl PostgisSink {
+    /// Returns the columns that have their type or their name from rows that are gone. With `repairs`, changes
+    /// them, and returns only those that the server refuses.
+    async fn needlessly_wide_columns(
+        &self,
+        client: &mut TransactionClient,
+        repairs: bool,
+    ) -> Result<Vec<ColumnFlaw>, Fault> {
         let find = async {
             let transaction = client.transaction().await?;
             self.due_repairs(&transaction).await
@@ -95,9 +129,7 @@ impl LayerCheck for PostgisSink {
             repaired => repaired.map_err(fault_of),
         }
     }
-}
 
-impl PostgisSink {
     /// Reads the properties of all rows, and returns the repairs that would lose no value.
     async fn due_repairs(&self, transaction: &Transaction<'_>) -> Result<Vec<ColumnRepair>, Error> {
         let tables = &self.tables;

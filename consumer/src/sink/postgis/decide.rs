@@ -256,6 +256,7 @@ mod tests {
             areas_digest: Default::default(),
             area_set: Default::default(),
             clipped_to: None,
+            is_cut: false,
             crs,
             body,
             extent,

@@ -4,7 +4,7 @@
 //! query. It counts itself in `geoclaim_schema.unfilled` instead. A task repeats the change until it
 //! succeeds, fills the gaps, and resets the count. After a kill, the next consumer does that.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, plumbing::TransactionClient, telemetry};
 use parking_lot::Mutex;
@@ -15,7 +15,8 @@ use super::columns::{self, ColumnAttempt, MAX_COLUMNS, RefusedChanges};
 use crate::{
     postgres::{Database, fault_of},
     sink::{
-        attributes::{AttributeColumns, attributes, quoted},
+        ColumnFlaw,
+        attributes::{AttributeColumn, AttributeColumns, AttributeType, attributes, quoted},
         tables::LayerTables,
     },
 };
@@ -146,18 +147,8 @@ async fn refill(
     tables: &LayerTables,
     attempt: &mut ColumnAttempt,
 ) -> Result<(), Fault> {
-    let sql = tables.sql("SELECT unfilled FROM {geoclaim_schema}");
-    let transaction = client.transaction().await.map_err(fault_of)?;
-    let unfilled: i64 = transaction
-        .query_one(&*sql, &[])
-        .await
-        .map_err(fault_of)?
-        .get(0);
-    let is_due = unfilled != 0
-        && columns::may_add(&transaction, tables)
-            .await
-            .map_err(fault_of)?;
-    transaction.commit().await.map_err(fault_of)?;
+    let unfilled = count_of_gaps(client, tables).await.map_err(fault_of)?;
+    let is_due = unfilled != 0 && may_add(client, tables).await.map_err(fault_of)?;
     if !is_due {
         attempt.refused.clear();
         return Ok(());
@@ -207,6 +198,56 @@ async fn refill(
             .map_err(fault_of)?;
     }
     Ok(())
+}
+
+/// Returns the number of transactions that have left gaps since the last complete refill.
+pub(super) async fn count_of_gaps(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<i64, Error> {
+    let sql = tables.sql("SELECT unfilled FROM {geoclaim_schema}");
+    client.query_one(&sql, &[]).await?.try_get(0)
+}
+
+async fn may_add(client: &mut TransactionClient, tables: &LayerTables) -> Result<bool, Error> {
+    let transaction = client.transaction().await?;
+    let may_add = columns::may_add(&transaction, tables).await?;
+    transaction.commit().await.map(|()| may_add)
+}
+
+/// Returns the columns that cannot hold some values of their property. A missing column counts only for a role
+/// that may add it; for another, the property is meant to be only in `properties`.
+pub(super) async fn unfilled_columns(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<Vec<ColumnFlaw>, Error> {
+    let may_add = may_add(client, tables).await?;
+    let mut columns = columns::load_alone(client, tables).await?;
+    let query = gaps_query(tables, &columns);
+
+    let mut flaws = BTreeMap::new();
+    let mut last_fid = i64::MIN;
+    loop {
+        let page = client.query(&query, &[&last_fid, &PAGE_ROWS]).await?;
+        if page.is_empty() {
+            return Ok(flaws.into_values().collect());
+        }
+        for row in page {
+            last_fid = row.try_get(0)?;
+            for change in columns.changes(&attributes(row.try_get(1)?), MAX_COLUMNS) {
+                let AttributeColumn { name, kind } = &change.column;
+                if *kind != AttributeType::Null && (may_add || change.before.is_some()) {
+                    let [has, needs] =
+                        [change.before, Some(*kind)].map(|kind| Some(kind?.name().to_owned()));
+                    flaws.entry(name.clone()).or_insert_with(|| ColumnFlaw {
+                        lacks_values: true,
+                        ..ColumnFlaw::of_table(name.clone(), has, needs)
+                    });
+                }
+                columns.refuse(change);
+            }
+        }
+    }
 }
 
 /// Row of a feature with properties that no column has.

@@ -212,6 +212,7 @@ impl TopicRun {
         ] {
             counter!(metrics::PUBLISHED, "outcome" => outcome).increment(count as u64);
         }
+        counter!(metrics::SKIPPED).increment(problems.len() as u64);
 
         for mut problem in problems {
             add(&counters.rejected, 1);

@@ -117,6 +117,8 @@ impl Publisher {
         if let Some(topic) = &self.listed_as {
             add_topic(&self.store, topic).await?;
         }
+        // An alert sees only the increase of a series that exists.
+        metrics::counter!(telemetry::metrics::SKIPPED).increment(0);
         let putter = Putter::new(Arc::clone(&self.store), self.settings.put());
         let (stop, is_stopping) = watch::channel(false);
         let mut run = TopicRun {

@@ -123,7 +123,7 @@ fn a_copy_that_lacks_records_notes_that_before_it_moves_on() {
     assert_eq!(begin(StateKind::Incomplete, new), incomplete);
     assert_eq!(begin(StateKind::Lost, new), incomplete);
     assert_eq!(begin(StateKind::Plain, CopyPosition::InLog), incomplete);
-    assert_eq!(begin(StateKind::Plain, new), None);
+    assert_eq!(begin(StateKind::Plain, new), incomplete);
 }
 
 #[test]

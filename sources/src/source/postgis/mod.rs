@@ -402,11 +402,11 @@ impl DatabaseRows {
             ));
         }
 
-        // GeoJSON has no curves, so PostGIS converts them to lines, unless the rows go into batches
-        // that need no GeoJSON.
+        // PostGIS takes an arc of a few metres in degrees for a straight line, so geoclaim straightens curves
+        // itself. Only the digests of some datasets depend on the lines that PostGIS makes.
         let straightens_curves = writer
             .builder()
-            .is_none_or(|builder| builder.request.needs_stream_geojson());
+            .is_some_and(|builder| builder.request.needs_stream_geojson());
         let statement = self
             .query
             .statement(self.is_transformed, straightens_curves);
