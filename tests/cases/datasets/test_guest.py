@@ -69,7 +69,7 @@ def test_a_policy_stops_only_a_publisher_that_deletes(program, source):
     source.execute("ALTER TABLE parcels ENABLE ROW LEVEL SECURITY; CREATE POLICY some_rows ON parcels USING (id % 4 > 0)")
     program.run(*publish)
     program.run(*publish, "--delete-missing", code=1).says("--accept-row-security")
-    assert program.run(*publish, "--delete-missing", "--accept-row-security").reports[-1]["deleted"] == 25
+    assert program.run(*publish, "--delete-missing", "--accept-row-security", "--max-delete=25").reports[-1]["deleted"] == 25
 
 
 def test_a_role_needs_the_right_only_for_the_columns_that_it_takes(program, source, file):

@@ -104,7 +104,7 @@ def test_a_job_opens_new_clients_without_its_bootstrap_address(program):
     port = int(os.environ["TEST_BROKERS"].rpartition(":")[2])
     with Gate(port) as bootstrap, Gate(port) as broker:
         bootstrap.announces = {port: broker.port}
-        with following(program, zones, bootstrap.option) as follower:
+        with following(program, zones, bootstrap.option, "--max-delete=100%") as follower:
             follower.wait_for_log("compared the whole table")
             # A failed round discards the client with which the follower asks for offsets.
             bootstrap.is_down = broker.is_down = True

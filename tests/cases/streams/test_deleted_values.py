@@ -1,5 +1,6 @@
 """A deleted value leaves the topic and the store with a daily sweep, and `redrive` does not bring it back."""
 
+import hashlib
 import json
 import os
 
@@ -35,8 +36,10 @@ def places_with_the_value(topic):
 def sweep_after(topic, days):
     for path in topic.store.glob("state/*/*.json"):
         manifest = json.loads(path.read_text())
+        manifest["snapshot"]["written_ms"] -= days * DAY * 1000
+        manifest["sha256"] = hashlib.sha256(json.dumps(manifest["snapshot"]).encode()).hexdigest()
         modified = path.stat().st_mtime
-        path.write_text(json.dumps(manifest | {"written_ms": manifest["written_ms"] - days * DAY * 1000}))
+        path.write_text(json.dumps(manifest))
         os.utime(path, (modified, modified))
     for path in [*topic.store.glob("state/**/*"), *topic.store.glob("geom/*/*")]:
         os.utime(path, (path.stat().st_mtime - days * DAY,) * 2)

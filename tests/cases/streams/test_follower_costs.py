@@ -38,7 +38,7 @@ def test_an_edit_reads_one_geometry_and_an_idle_job_sends_and_opens_nothing(prog
         CountingLine(program) as store,
         CountingLine(program, zones) as database,
         BrokerLine(topic.brokers) as broker,
-        following(store.program, database.url, broker.option) as follower,
+        following(store.program, database.url, broker.option, "--max-delete=100%") as follower,
     ):
         follower.wait_for_log(WHOLE_ROUND)
         before = database.bytes_out
@@ -73,7 +73,7 @@ def holds_lock(zones):
 def test_a_stalled_round_lets_the_ddl_of_users_pass(program):
     Stream(program, has_bucket=True)
     zones = large_zones(1)
-    options = ["--memory-budget=4MiB", "--max-body=1MiB", "--inline-limit=2048"]
+    options = ["--memory-budget=4MiB", "--max-body=1MiB", "--inline-limit=2048", "--max-delete=100%"]
     with LineWithoutBodies(program) as store, following(store.program, zones, *options) as follower:
         follower.wait_for_log(WHOLE_ROUND)
         store.is_open = False
@@ -130,7 +130,7 @@ def test_a_recreated_topic_is_filled_again(program):
     topic = Stream(program)
     zones = Zones()
     zones.add(1, 2, 3)
-    with following(program, zones) as follower:
+    with following(program, zones, "--max-delete=100%") as follower:
         follower.wait_for_log(WHOLE_ROUND)
         topic.recreate_topic(topic.name)
         follower.wait_for_log(WHOLE_ROUND, 2)

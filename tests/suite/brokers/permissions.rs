@@ -190,7 +190,8 @@ fn run_every_command(topic: &str, before: &str) {
         &lines(&features),
     );
     let user = tenant.be(row("publish"), "");
-    user.passes(0, "publish - --delete-missing", &lines(&features[..2]));
+    let whole = "publish - --delete-missing --writer changes";
+    user.passes(0, whole, &lines(&features[..2]));
     let user = tenant.be(row("publish --from SOURCE"), "");
     user.passes(0, "publish --from SOURCE -e", "");
 

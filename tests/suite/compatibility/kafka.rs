@@ -71,7 +71,9 @@ fn restore(kafka: &Kafka, topic: &Value) -> [u128; 2] {
 
 /// Returns the content of each note in the store.
 fn notes(folder: &Folder) -> BTreeMap<PathBuf, String> {
-    let files = files_below(&folder.join("store/topics/state")).into_iter();
+    let state = folder.join("store/topics/state");
+    let is_note = |file: &PathBuf| !file.starts_with(state.join("writers"));
+    let files = files_below(&state).into_iter().filter(is_note);
     let read = |file: PathBuf| (file.clone(), fs::read_to_string(file).unwrap());
     files.map(read).collect()
 }

@@ -67,7 +67,7 @@ fn a_missing_feature_is_deleted_after_its_records_have_expired() {
     };
     // The topic has the name of the one that the release published to, and no records.
     let folder = with_topic(kafka, &format!("nightly-{PLAIN_RELEASE}"));
-    let report = folder.publish("third", "--run nightly --delete-missing");
+    let report = folder.publish("third", "--run nightly --delete-missing --max-delete 1");
     assert_eq!(report["deleted"], 1, "{report}");
     assert_eq!(folder.report("inspect --feature road")["deleted"], 1);
 }
