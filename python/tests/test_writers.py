@@ -11,7 +11,7 @@ def test_a_cut_frame_changes_nothing(place: dict[str, str], parcels: geopandas.G
     topic = geoclaim.connect(**place)
     topic.publish(parcels, id="parcel_id", delete_missing=True)
 
-    with pytest.raises(geoclaim.InputError, match="lacks 7 of 12.*nothing was sent.*max_delete="):
+    with pytest.raises(geoclaim.InputError, match=r"lacks 7 of 12.*nothing was sent.*max_delete="):
         topic.publish(parcels[:5].assign(owner="other"), id="parcel_id", delete_missing=True)
 
     assert sorted(topic.read().to_geopandas().owner) == sorted(parcels.owner)
@@ -28,7 +28,7 @@ def test_a_feed_needs_the_name_of_the_writer_or_a_hand_over(place: dict[str, str
     topic = geoclaim.connect(**place)
     topic.publish(parcels, id="parcel_id", delete_missing=True)
 
-    with pytest.raises(geoclaim.ConfigurationError, match='belongs to the writer "files".*writer='), topic.feed():
+    with pytest.raises(geoclaim.ConfigurationError, match=r'belongs to the writer "files".*writer='), topic.feed():
         pass
     with topic.feed(writer="files"):
         pass

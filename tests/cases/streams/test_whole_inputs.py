@@ -96,9 +96,11 @@ def test_a_pipe_that_ends_early_changes_nothing(local):
     local.whole(points(range(600), night=1))
     before = local.written()
 
-    with subprocess.Popen(["head", "-n240", local.file(points(range(600), night=2))], stdout=subprocess.PIPE) as pipe:
-        with local.program.start("publish", "-", "--delete-missing", stdin=pipe.stdout) as run:
-            run.end(1).says("lacks 360 of 600")
+    with (
+        subprocess.Popen(["head", "-n240", local.file(points(range(600), night=2))], stdout=subprocess.PIPE) as pipe,
+        local.program.start("publish", "-", "--delete-missing", stdin=pipe.stdout) as run,
+    ):
+        run.end(1).says("lacks 360 of 600")
 
     assert local.written() == before
 
