@@ -25,6 +25,8 @@ pub mod body;
 pub mod budget;
 pub mod chunk_table;
 pub mod clock;
+#[doc(hidden)]
+pub mod columns;
 pub mod digest;
 pub mod encoding;
 pub mod envelope;

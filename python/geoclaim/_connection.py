@@ -123,6 +123,10 @@ def _event_options(
     return {**properties, "patches": bool(patches), "long_edges": edges}
 
 
+def _column_options(columns: Columns | None, drop_columns: Columns, *, all_columns: bool) -> dict[str, object]:
+    return {"columns": _chosen(columns), "drop_columns": _names_of(drop_columns), "all_columns": bool(all_columns)}
+
+
 def _names_of(names: Columns) -> list[str]:
     if isinstance(names, Mapping):
         return [f"{table}.{name}" for table, own in names.items() for name in _names_of(own)]
@@ -690,6 +694,7 @@ class Connection:
         dry_run: bool = False,
         columns: Iterable[str] | None = None,
         drop_columns: Iterable[str] = (),
+        all_columns: bool = False,
         input_layer: str | None = None,
         sql: str | None = None,
         geometry_columns: Iterable[str] = (),
@@ -724,8 +729,10 @@ class Connection:
             partitions: Number of partitions of such a topic.
             resend: Also send unchanged features.
             dry_run: Only count the changes.
-            columns: Keep only these properties, and the one that `id` names.
-            drop_columns: Leave out these properties.
+            columns: Keep only these properties, and the one that `id` names. The topic remembers the list.
+            drop_columns: Leave out these properties, in later calls too. After the first call with `delete_missing`, a new
+                property is left out as well, with a warning.
+            all_columns: Forget the `columns` and `drop_columns` of earlier calls.
             input_layer: Layer of a file that has several, or `SCHEMA.TABLE` of a database.
             sql: Query whose rows are read from a database, instead of a table.
             geometry_columns: Longitude and latitude columns of a CSV file, or its WKT column; or the geometry column of a
@@ -763,8 +770,8 @@ class Connection:
             "dry_run": dry_run,
             "accept_row_security": accept_row_security,
             **_input_options(
-                columns,
-                drop_columns,
+                None,
+                (),
                 input_layer,
                 sql,
                 geometry_columns,
@@ -776,6 +783,7 @@ class Connection:
             ),
         }
         events = _event_options(event_id_property, version_property, time_property, long_edges, patches=patches)
+        events |= _column_options(columns, drop_columns, all_columns=all_columns)
         return self._run(self._topic.publish(source, arguments, order, events), Published)
 
     def feed(
@@ -790,6 +798,9 @@ class Connection:
         time_property: str | None = None,
         patches: bool = False,
         long_edges: Literal["reject", "suspect", "cross"] = "reject",
+        columns: Iterable[str] | None = None,
+        drop_columns: Iterable[str] = (),
+        all_columns: bool = False,
         independent: bool = False,
         timeout: float | None = None,
         writer: str | None = None,
@@ -815,7 +826,8 @@ class Connection:
             "independent": bool(independent),
             "timeout": timeout,
             "writer": writer,
-            "events": _event_options(event_id_property, version_property, time_property, long_edges, patches=patches),
+            "events": _event_options(event_id_property, version_property, time_property, long_edges, patches=patches)
+            | _column_options(columns, drop_columns, all_columns=all_columns),
         }
         return Feed(*self._topic.feed(arguments))
 

@@ -19,6 +19,9 @@ pub(crate) struct EventArguments {
     time: Option<String>,
     patches: bool,
     long_edges: String,
+    columns: Option<Vec<String>>,
+    drop_columns: Vec<String>,
+    all_columns: bool,
 }
 
 impl EventArguments {
@@ -30,6 +33,9 @@ impl EventArguments {
         settings.measure.long_edges = long_edges(&self.long_edges)?;
         Ok(job
             .settings(settings)
+            .when(self.all_columns, PublishJob::all_columns)
+            .given(self.columns, PublishJob::columns)
+            .drop_columns(self.drop_columns)
             .when(self.patches, PublishJob::patches)
             .given(self.event_id, PublishJob::event_id_property)
             .given(self.version, PublishJob::version_property)

@@ -210,10 +210,6 @@ pub(crate) fn start(
             control,
         );
         let (sources, _file) = control.run(opening).await?;
-        let sources: Vec<_> = sources
-            .into_iter()
-            .map(|source| arguments.with_chosen_columns(source))
-            .collect();
 
         let job = connection
             .publish(sources)

@@ -115,3 +115,21 @@ def test_columns_are_chosen_and_a_wrong_name_is_refused(topic, parcels):
             topic.publish(data, id="parcel_id", drop_columns="ownr")
     topic.publish(parcels, id="parcel_id", drop_columns=["owner"])
     assert {tuple(it["properties"]) for it in topic.read()} == {("parcel_id",)}
+
+
+def test_a_topic_remembers_what_it_withholds_until_all_columns(tmp_path, parcels):
+    topic = geoclaim.connect(local=tmp_path / "private")
+    parcels = parcels.assign(owner="T0PSECRET")
+    with topic.feed(drop_columns=["owner"]) as feed:
+        point = {"type": "Point", "coordinates": [8, 47]}
+        feed.send({"type": "Feature", "id": "a", "properties": {"owner": "T0PSECRET"}, "geometry": point})
+    whole = {"id": "parcel_id", "delete_missing": True, "max_delete": 1, "writer": "changes"}
+    topic.publish(parcels, **whole)
+
+    topic.publish(parcels.assign(owner_mail="T0PSECRET"), **whole)
+
+    files = [path for path in (tmp_path / "private").rglob("*") if path.is_file()]
+    assert files
+    assert not any(b"T0PSECRET" in path.read_bytes() for path in files)
+    topic.publish(parcels.assign(owner="Ann"), all_columns=True, **whole)
+    assert {feature["properties"]["owner"] for feature in topic.read()} == {"Ann"}

@@ -5,6 +5,7 @@
 
 use geoclaim_common::{
     Fault, Setting,
+    columns::ColumnChoice,
     message::MessageParts,
     platform::shell_word,
     retention::writer_key,
@@ -26,6 +27,8 @@ pub struct WriterEntry {
     pub held: Option<HeldDeletions>,
     /// [Digest](HeldDeletions::digest) of those that a person has confirmed, until the follower has sent them.
     pub confirmed: Option<String>,
+    /// Which columns are public.
+    pub columns: ColumnChoice,
 }
 
 /// Deletions that wait for their rows to return, or for a confirmation.

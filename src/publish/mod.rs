@@ -2,6 +2,7 @@
 
 mod bases;
 mod changes;
+mod columns;
 mod deletions;
 mod feed;
 #[cfg(feature = "kafka")]
@@ -22,7 +23,7 @@ pub(crate) mod writer;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, columns::ColumnChoice};
 use geoclaim_producer::{
     EventMetadata, EventOrder, EventProperties, IdRule, Problem, PublishSettings, Source,
     publish::feed::FeedEvent, read::CrsRule,
@@ -108,6 +109,9 @@ pub struct PublishJob {
     writer: Option<String>,
     /// `SCHEMA.TABLE`, if the only source is a whole table.
     table_name: Option<String>,
+    /// The choice for a feed or a topic. Sources have their own.
+    columns: ColumnChoice,
+    forgets_columns: bool,
     makes_patches: bool,
     resends: bool,
     is_dry_run: bool,
@@ -159,6 +163,8 @@ impl PublishJob {
             delete_limit: DeleteLimit::default(),
             writer: None,
             table_name: None,
+            columns: ColumnChoice::default(),
+            forgets_columns: false,
             makes_patches: false,
             resends: false,
             is_dry_run: false,

@@ -21,6 +21,7 @@ use super::{
     Compression, JobInput, OpenPublish, PublishJob, SourceList,
     bases::StateBases,
     changes::{ChangeGate, GateMode},
+    columns::TopicColumns,
     deletions::Deletions,
     plain::{self, SentFeatures},
     run::{PublishParts, PublishWork},
@@ -154,6 +155,9 @@ impl PublishJob {
             // topic.
             let state = if uses_state { state } else { None };
 
+            // A whole input stores its choice only when it is accepted.
+            let stores_early = !self.deletes_missing && !self.is_dry_run;
+            let columns = TopicColumns::new(&self, &topic_writer, &entry, stores_early);
             let work = match self.input {
                 JobInput::Sources(sources)
                     if self.deletes_missing && !self.accepts_row_security =>
@@ -210,6 +214,7 @@ impl PublishJob {
                 .event_properties(self.event_properties)
                 .crs_rule(self.crs_rule)
                 .history(history)
+                .columns(columns.ledger.clone())
                 .without_registration();
             if let Some(gate) = &gate {
                 publisher = publisher.gate(Arc::clone(gate) as _);
@@ -218,7 +223,11 @@ impl PublishJob {
             if self.deletes_missing
                 && let Some(gate) = &gate
             {
-                let judge = Arc::new(WholeInput::new(Arc::clone(gate), Arc::clone(&deletions)));
+                let judge = Arc::new(WholeInput::new(
+                    Arc::clone(gate),
+                    Arc::clone(&deletions),
+                    columns.clone(),
+                ));
                 publisher = publisher.judge(Arc::clone(&judge) as _);
                 whole_input = Some(judge);
             }
@@ -230,12 +239,18 @@ impl PublishJob {
                 deletions,
                 gate,
                 whole_input,
+                columns: columns.clone(),
                 compared_state,
                 state,
                 takes_turn: self.deletes_missing && !self.is_dry_run,
                 progress,
             };
-            OpenPublish::new(publisher, work, parts, self.on_problem)
+            let is_endless = !matches!(work, PublishWork::Sources(_));
+            let opened = OpenPublish::new(publisher, work, parts, self.on_problem)?;
+            if is_endless {
+                columns.store().await?;
+            }
+            Ok(opened)
         })
     }
 

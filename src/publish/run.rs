@@ -29,6 +29,7 @@ use super::{
     ChangeCounts, SourceList,
     bases::BaseFinder,
     changes::ChangeGate,
+    columns::TopicColumns,
     deletions::{DeletionTally, Deletions},
     upkeep::{confirm, keep_regularly},
     whole::WholeInput,
@@ -53,6 +54,7 @@ pub(super) struct PublishParts {
     pub(super) gate: Option<Arc<ChangeGate>>,
     /// `None` unless the job deletes missing features.
     pub(super) whole_input: Option<Arc<WholeInput>>,
+    pub(super) columns: TopicColumns,
     /// What the gate reads. For a plain topic, its records stand in for a state.
     pub(super) compared_state: Option<CurrentState>,
     /// `None` if the job makes no patches.
@@ -367,9 +369,11 @@ impl OpenPublish {
             report = publishing => report,
             never = snapshots => match never {},
             never = status.give_new_notes(), if is_live => match never {},
+            never = parts.report_new_columns(), if parts.whole_input.is_none() => match never {},
             refusal = parts.deletions.topic_writer.replaced() => Err(refusal),
         };
         drop(finder_task);
+        parts.columns.report(&status.notices);
 
         let report = status.end_input(report)?;
         let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
@@ -449,6 +453,14 @@ impl OpenPublish {
 }
 
 impl PublishParts {
+    /// Names each undecided column of an input that may never end, when it first comes.
+    async fn report_new_columns(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(NOTE_INTERVAL).await;
+            self.columns.report(&self.deletions.notices);
+        }
+    }
+
     /// Lets the gate read the state. Returns `false` if it compares with an incomplete one.
     async fn open_gate(&self) -> Result<bool, Fault> {
         let Some(gate) = &self.gate else {

@@ -20,6 +20,7 @@ use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
 
 use super::{
     changes::ChangeGate,
+    columns::TopicColumns,
     deletions::{BATCH, DeletionTally, Deletions},
     plain,
 };
@@ -31,6 +32,7 @@ const NAMED: usize = 3;
 pub(super) struct WholeInput {
     gate: Arc<ChangeGate>,
     deletions: Arc<Deletions>,
+    columns: TopicColumns,
     /// Whether the store has a list of the features of the topic.
     has_list: AtomicBool,
     /// Is set if the input is refused.
@@ -38,10 +40,15 @@ pub(super) struct WholeInput {
 }
 
 impl WholeInput {
-    pub(super) fn new(gate: Arc<ChangeGate>, deletions: Arc<Deletions>) -> Self {
+    pub(super) fn new(
+        gate: Arc<ChangeGate>,
+        deletions: Arc<Deletions>,
+        columns: TopicColumns,
+    ) -> Self {
         Self {
             gate,
             deletions,
+            columns,
             has_list: AtomicBool::new(false),
             refusal: OnceLock::new(),
         }
@@ -58,6 +65,11 @@ impl WholeInput {
                 "cannot publish the input: {cause}; {NOTHING_SENT}; hint: {hint}"
             ))
         };
+        if let Some(problem) = self.columns.ledger.refusal() {
+            let problem = problem.replacen("; hint: ", &format!("; {NOTHING_SENT}; hint: "), 1);
+            return Ok(Some(Fault::malformed(format!("cannot publish {problem}"))));
+        }
+
         let (lost_geometries, ambiguous_id) = self.gate.doubts().await;
         let missing_pages = notes.missing_pages(report.repeated_ids);
         if let Some(id) = ambiguous_id {
@@ -199,6 +211,7 @@ impl InputJudge for WholeInput {
             // Only now, because a wrong command must not take the topic from a writer that has no name there yet.
             if report.read > report.rejected + report.failed && !self.deletions.is_dry_run {
                 self.deletions.topic_writer.enter().await?;
+                self.columns.store().await?;
             }
             Ok(true)
         })

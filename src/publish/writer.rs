@@ -50,6 +50,11 @@ impl TopicWriter {
         Ok((writer, entry))
     }
 
+    /// Returns whether the job enters a name. Otherwise it is a guest in the topic.
+    pub(super) const fn has_name(&self) -> bool {
+        self.name.is_some()
+    }
+
     /// Returns the writer whose features this job may only correct, if there is one.
     pub(super) fn owner(&self, entry: &WriterEntry) -> Option<String> {
         match (&self.name, &entry.name) {

@@ -40,13 +40,14 @@ pub(crate) struct InputArgs {
     /// Read the result of this query from the database, instead of a table
     #[arg(long, value_name = "QUERY")]
     sql: Option<String>,
-    /// Keep only these properties, and those that hold the id, the version and the event time. For a nested
-    /// path, list its outer property
+    /// Keep only these properties, and those that other options name for the id, the version or the event.
+    /// A key such as id or fid stays the id, but is a property only if you list it. For a nested path, list
+    /// its outer property
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
-    columns: Vec<String>,
+    pub(crate) columns: Vec<String>,
     /// Leave out these properties
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
-    drop_columns: Vec<String>,
+    pub(crate) drop_columns: Vec<String>,
     /// Longitude and latitude columns of a CSV file or a change event, or its column with WKT or GeoJSON;
     /// or the geometry column of a database table [default: in CSV, detected by name; in a database, the first]
     #[arg(long, value_name = "LON,LAT|NAME", value_delimiter = ',')]

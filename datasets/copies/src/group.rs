@@ -32,10 +32,12 @@ pub struct GroupChange<'a> {
 pub struct GroupOutcome {
     /// For each change, how its layer has differed.
     pub differences: Vec<TableDifferences>,
-    /// A sentence for each foreign key of the user that is not as it was.
+    /// A sentence for each foreign key of the user that is not as it was, and for removed values that remain in the file.
     pub remarks: Vec<String>,
     /// For each dropped layer, the number of the user's values that it has set aside.
     pub set_aside: Vec<u64>,
+    /// Whether a GeoPackage has lost a column or a layer, which the dataset may withhold now.
+    pub has_lost_columns: bool,
 }
 
 impl GroupChange<'_> {

@@ -5,7 +5,12 @@ use std::sync::Arc;
 use geoclaim_common::{
     Clock, Fault, clock::SystemClock, retention::listed_name, store::Store, stream::EnvelopeWriter,
 };
-use geoclaim_sources::{EventProperties, read::CrsRule};
+use geoclaim_sources::{
+    EventProperties,
+    plumbing::{ColumnFilter, ColumnLedger},
+    read::CrsRule,
+};
+use parking_lot::Mutex;
 
 use super::{
     EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishSettings, Publisher,
@@ -32,6 +37,8 @@ impl PublisherBuilder {
             order: EventOrder::default(),
             event_properties: EventProperties::default(),
             crs_rule: None,
+            columns: ColumnLedger::default(),
+            filter: None,
             history: None,
             gate: None,
             judge: None,
@@ -79,6 +86,13 @@ impl PublisherBuilder {
     #[doc(hidden)]
     pub fn crs_rule(mut self, rule: Option<CrsRule>) -> Self {
         self.publisher.crs_rule = rule;
+        self
+    }
+
+    /// Sets the choice of columns that the topic remembers. The ledger records the columns of the input.
+    #[doc(hidden)]
+    pub fn columns(mut self, columns: ColumnLedger) -> Self {
+        self.publisher.columns = columns;
         self
     }
 
@@ -151,6 +165,12 @@ impl PublisherBuilder {
     /// settings of the topic.
     pub fn build(self) -> Result<Publisher, Fault> {
         let mut publisher = self.publisher;
+        let unit = publisher.settings.event_unit;
+        let filter = ColumnFilter::of(&publisher.input_run(), Default::default(), unit).map_err(
+            |problem| Fault::configuration(format!("cannot withhold columns: {problem}")),
+        )?;
+        publisher.filter = filter.map(|filter| Arc::new(Mutex::new(filter)));
+
         let settings = &mut publisher.settings;
         let topic = publisher.writer.topic();
         settings.topic_retention = settings.topic_retention.or(topic.retention);

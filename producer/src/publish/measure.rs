@@ -184,6 +184,13 @@ impl Publisher {
             Some(metadata) => trace::plumbing::publish_in_trace(&source, trace_headers(metadata)),
             None => trace::publish(&source),
         };
+        if let Some(metadata) = &sender_metadata
+            && let Err(problem) =
+                self.withhold(&mut body, metadata.feature_id.as_deref().as_slice())
+        {
+            return Err(UnpublishedEvent::of_body(&source, &span, problem, false));
+        }
+
         let place = body.raw.place;
         let origin = EventOrigin {
             now: self.clock.now(),

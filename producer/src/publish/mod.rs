@@ -57,10 +57,12 @@ use geoclaim_common::{
 use geoclaim_sources::{
     EventProperties,
     identity::is_named,
-    read::{CrsRule, InputNotes},
+    plumbing::{ColumnFilter, ColumnLedger},
+    read::{CrsRule, InputBody, InputNotes, ReadProblem},
     source::InputRun,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::history::RunHistory;
@@ -108,6 +110,10 @@ pub struct Publisher {
     event_properties: EventProperties,
     /// How the `crs` members in a feed are treated, if the settings alone do not say.
     crs_rule: Option<CrsRule>,
+    /// The choice of columns, and the columns of the input.
+    columns: ColumnLedger,
+    /// Applies that choice to a feed or a topic, if it withholds anything. A source has its own filter.
+    filter: Option<Arc<Mutex<ColumnFilter>>>,
     /// Name of the topic, if the writer knows it.
     topic: Option<String>,
     /// Name under which the topic is registered in the store. `None` if it is not registered.
@@ -158,6 +164,26 @@ impl Publisher {
         self.notes.clone()
     }
 
+    /// Returns the settings that decide how the input is read.
+    fn input_run(&self) -> InputRun {
+        let mut run = InputRun::new(
+            self.settings.id_rule.clone(),
+            self.settings.version_property.clone(),
+        );
+        run.is_stream = true;
+        run.event_properties = self.event_properties.clone();
+        run.columns = self.columns.clone();
+        run
+    }
+
+    /// Lets a feature of a feed or a topic lose what is withheld, as [`ColumnFilter::apply`] does.
+    fn withhold(&self, body: &mut InputBody, own_ids: &[&str]) -> Result<(), ReadProblem> {
+        match &self.filter {
+            Some(filter) => filter.lock().apply(body, own_ids),
+            None => Ok(()),
+        }
+    }
+
     /// Counts an event whose long edges have an unknown direction.
     fn note_long_edges(&self, envelope: &geoclaim_common::Envelope) {
         if envelope.suspect {
@@ -200,12 +226,7 @@ impl Publisher {
     where
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
-        let mut run = InputRun::new(
-            self.settings.id_rule.clone(),
-            self.settings.version_property.clone(),
-        );
-        run.is_stream = true;
-        run.event_properties = self.event_properties.clone();
+        let run = self.input_run();
         let input = RunInput::Sources(Box::new(
             sources
                 .into_iter()

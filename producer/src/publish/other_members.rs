@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use geoclaim_common::values::members;
+use geoclaim_common::{columns::USUAL_MEMBERS, values::members};
 use geoclaim_geometry::geojson::{GeoJsonType, MemberRanges};
-use geoclaim_sources::read::{InputNotes, NoteKind, USUAL_MEMBERS};
+use geoclaim_sources::read::{InputNotes, NoteKind};
 use serde_json::value::RawValue;
 
 /// Returns a valid feature with null in place of some values; `None` if its only other member is `type`.

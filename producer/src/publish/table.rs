@@ -9,8 +9,9 @@ use bytes::Bytes;
 use geoclaim_common::{Body, Envelope, Fault, Timestamp, schema::Schema, values::Spelling};
 use geoclaim_geometry::geojson::{BodyCrs, MemberRanges};
 use geoclaim_sources::{
+    plumbing::ColumnLedger,
     read::{InputBody, InputNote, InputNotes, NoteKind, RawBody, ReadProblem, SourceLocation},
-    source::{EarlierData, InputRun, SourceBodies},
+    source::{DecimalMark, EarlierData, InputRun, SourceBodies},
 };
 use geoclaim_table::{Rows, description::TableDescription};
 
@@ -22,7 +23,7 @@ use super::{
     prepare::{prepare_in, record_of},
 };
 use crate::IdRule;
-pub use geoclaim_sources::table::{GeometryFacts, SourceKey, unfit_problem};
+pub use geoclaim_sources::table::{DatabaseInput, GeometryFacts, SourceKey, unfit_problem};
 
 /// Maximum number of bodies in a batch of GeoJSON.
 const BATCH_BODIES: usize = 4_096;
@@ -61,6 +62,10 @@ pub struct SourceFacts {
     pub id_copies: OnceLock<Vec<String>>,
     /// Columns of a CSV file that the options declare as text.
     pub text_columns: Vec<String>,
+    /// Decimal mark of a CSV file that the options or the dataset declare.
+    pub decimal_mark: Option<DecimalMark>,
+    /// `None` for a file.
+    pub database_input: Option<DatabaseInput>,
 }
 
 impl SourceFacts {
@@ -122,10 +127,8 @@ impl TableReader {
         notes
     }
 
-    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. Blocks.
-    ///
-    /// Returns the columns that an [earlier choice](Source::with_earlier_choice) drops, and that a source lacks,
-    /// each with whether all sources do.
+    /// Passes at least one batch of each source to `visit`, with the source's own coordinates. `columns` has the
+    /// choice of columns, and records those of the sources. Blocks.
     ///
     /// # Errors
     /// Returns the first error of `visit`.
@@ -133,11 +136,13 @@ impl TableReader {
         &self,
         sources: Vec<Source>,
         earlier: EarlierData,
+        columns: &ColumnLedger,
         mut visit: impl FnMut(InputBatch) -> Result<(), Fault>,
-    ) -> Result<BTreeMap<String, bool>, Fault> {
+    ) -> Result<(), Fault> {
         let mut run = InputRun::new(self.settings.id_rule.clone(), None);
         run.wants_batches = true;
         run.takes_any_system = true;
+        run.columns = columns.clone();
         run.earlier = Arc::new(earlier);
 
         for source in sources {
@@ -164,6 +169,8 @@ impl TableReader {
                 facts.widths.clone_from(&table.widths);
                 facts.description.clone_from(&table.description);
                 facts.schema = Some(schema);
+                facts.decimal_mark = table.decimal_mark;
+                facts.database_input = table.database_input;
                 facts.has_types = has_types;
                 facts.guessed_columns.clone_from(&table.guessed_columns);
                 facts.crs = table.crs;
@@ -173,7 +180,7 @@ impl TableReader {
 
             each_batch(bodies, &Arc::new(facts), &mut visit)?;
         }
-        Ok(run.gone_columns())
+        Ok(())
     }
 
     /// Returns the settings.
@@ -292,7 +299,7 @@ fn each_batch(
         }
     }
 
-    source.id_copies.get_or_init(|| bodies.id_copies.names());
+    source.id_copies.get_or_init(|| bodies.copied_properties());
     visit(batch)
 }
 

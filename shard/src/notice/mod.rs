@@ -514,12 +514,14 @@ pub enum Notice {
         /// Which column, and how.
         change: String,
     },
-    /// A table that has withheld columns gets further public ones.
-    ColumnsReleased {
+    /// A table that withholds columns has new ones. They are withheld too, until the user decides.
+    UndecidedColumns {
+        /// Name of the table; empty for the only one.
+        table: String,
         /// Their names.
         columns: Vec<String>,
-        /// Value of `--drop-columns` that withholds them.
-        option: String,
+        /// The public columns.
+        public: Vec<String>,
     },
     /// Later pushes withhold columns that the job has not named.
     ColumnsWithheld {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use geoclaim_common::{
     Setting,
+    columns::column_option,
     message::{unmarked, without_advice},
     text::{counted, ranges},
 };
@@ -89,7 +90,7 @@ impl fmt::Display for Notice {
             Self::StaleSource { offered, held } => format!("the source offers release {offered}, which is older than release {held} of the copy, so the copy stays; check its cache"),
             Self::StillInOlderReleases { names, releases } => format!("older releases still have {}, and each reader of the store can get them from release {}; to erase all older releases, sweep this dataset with --keep-releases 1 --delete", names.join(", "), ranges(releases)),
             Self::ColumnChanged { change } => change.clone(),
-            Self::ColumnsReleased { columns, option } => format!("the columns {columns:?} are new and become public, in a table that has withheld some; if they are private, drop them in later commands too, and push again with these options added:\n  --drop-columns {option} --allow-schema-change"),
+            Self::UndecidedColumns { table, columns, public } => format!("the columns {columns:?} are withheld, because they are new in a table that withholds others; if they are private, give --drop-columns {}; to publish them, run once with this choice of columns:\n  --columns {}", column_option(table, columns), column_option(table, &[&public[..], columns].concat())),
             Self::ColumnsWithheld { advice } => format!("this release and later ones withhold columns that the command does not name; {advice}"),
             Self::NotRestored { cause } => format!("the rollback does not restore {cause}"),
             Self::NoLongerWithheld { release, names } => format!("the dataset shows {}, which release {release} withheld; if that is a mistake, leave them out again, and erase the older releases", names.join(", ")),

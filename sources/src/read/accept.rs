@@ -8,10 +8,7 @@ use geoclaim_geometry::{
     system::ReferenceSystem,
 };
 
-use super::{
-    ColumnChoice, InputNotes, ObjectIds, RawBody, ReadProblem, USUAL_MEMBERS, crs::CrsRule,
-    with_row_id,
-};
+use super::{FeatureCut, InputNotes, ObjectIds, RawBody, ReadProblem, crs::CrsRule, with_row_id};
 use crate::{identity::id_of_properties, metadata::EventMetadata};
 
 /// Body of a [`Source`](crate::source::Source), with its reference system.
@@ -28,7 +25,8 @@ pub struct InputBody {
     #[doc(hidden)]
     pub metadata: Option<Box<EventMetadata>>,
     rule: CrsRule,
-    choice: Option<Arc<ColumnChoice>>,
+    /// What [`Self::accept`] removes.
+    pub(crate) cut: Option<FeatureCut>,
     /// The columns that the user has named for the ids, if there are any.
     pub(crate) id_columns: Option<Arc<[String]>>,
     pub(crate) object_ids: Option<Arc<ObjectIds>>,
@@ -43,26 +41,18 @@ impl InputBody {
             wkb: None,
             metadata: None,
             rule,
-            choice: None,
+            cut: None,
             id_columns: None,
             object_ids: None,
         }
     }
 
-    /// Lets [`Self::accept`] leave out the properties that are not chosen.
-    pub(crate) fn with_choice(self, choice: Option<Arc<ColumnChoice>>) -> Self {
-        Self { choice, ..self }
-    }
-
-    /// Returns whether a push stores a member of the feature. A list of columns to keep drops all
-    /// foreign members.
+    /// Returns whether a push stores a member of the feature.
     #[doc(hidden)]
     pub fn keeps_member(&self, name: &str) -> bool {
-        USUAL_MEMBERS.contains(&name)
-            || self
-                .choice
-                .as_deref()
-                .is_none_or(|choice| choice.kept.is_none() && choice.has(name))
+        self.cut
+            .as_ref()
+            .is_none_or(|cut| cut.choice.has_member(name))
     }
 
     /// Removes the properties that are not chosen from the body, and calls `measure` with the result.
@@ -71,10 +61,10 @@ impl InputBody {
         &mut self,
         measure: &mut impl FnMut(&RawBody, BodyCrs) -> Result<T, ReadProblem>,
     ) -> Result<T, ReadProblem> {
-        let Some(choice) = &self.choice else {
+        let Some(cut) = &self.cut else {
             return measure(&self.raw, self.crs);
         };
-        let Some(bytes) = choice.apply(&self.raw.bytes) else {
+        let Some(bytes) = cut.apply(&self.raw.bytes) else {
             let problem = "the name of a member is no valid text; hint: correct it";
             // A syntax error that `measure` finds is the better message, so it comes first.
             return measure(&self.raw, self.crs)

@@ -18,9 +18,9 @@ mod answers;
 mod brackets;
 mod buffer;
 mod collection;
-mod columns;
 mod context;
 mod crs;
+mod cut;
 #[doc(hidden)]
 pub mod degrees;
 mod format;
@@ -38,6 +38,8 @@ use geoclaim_common::{Setting, Spool, limits, not_geojson};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError, member};
 
 pub use accept::InputBody;
+#[doc(hidden)]
+pub use crs::CrsRule;
 pub use crs::with_conversion;
 pub use geoclaim_common::{InputNote, NoteKind};
 pub use notes::InputNotes;
@@ -48,13 +50,11 @@ pub(crate) use other_formats::{has_json_below_title, without_bom};
 pub use reader::Reader;
 pub(crate) use {
     answers::ResponsePage,
-    columns::ColumnChoice,
     context::{ReadContext, Reopen, reopen_bytes},
+    cut::FeatureCut,
     object_ids::ObjectIds,
     other_formats::{GZIP, OtherFormat, Remedy, START_BYTES, ZSTD},
 };
-#[doc(hidden)]
-pub use {columns::USUAL_MEMBERS, crs::CrsRule};
 
 /// Text of a table without rows. Empty input would be an error.
 pub(crate) const NO_FEATURES: &[u8] = br#"{"type":"FeatureCollection","features":[]}"#;

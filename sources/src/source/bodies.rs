@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, Setting, limits};
+use geoclaim_common::{Fault, FaultKind, limits};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
@@ -17,19 +17,15 @@ use geoclaim_geometry::{
 use geoclaim_table::{HeadBuilder, RowHead, Rows};
 use memchr::memmem::Finder;
 
-use super::{
-    InputRun, OpenedText, Opening, Source,
-    columns::UnseenColumns,
-    id_copies::{IdCopies, LOOK_AHEAD},
-};
+use super::{InputRun, OpenedText, Opening, Source, column_filter::ColumnFilter};
 use crate::{
     identity::{IdRule, number_id},
     read::{
-        ColumnChoice, CrsRule, DAMAGED, EventUnit, InputBody, InputNotes, NoteKind, RawBody,
-        ReadContext, ReadOptions, ReadProblem, Reader, Reopen, SourceLocation, UNREADABLE_ROW,
-        degrees, first_unreadable_row, with_conversion,
+        CrsRule, DAMAGED, InputBody, InputNotes, NoteKind, RawBody, ReadContext, ReadOptions,
+        ReadProblem, Reader, Reopen, SourceLocation, UNREADABLE_ROW, degrees, first_unreadable_row,
+        with_conversion,
     },
-    table::{SourceKey, TableFacts, TypedBatch, TypedBatches},
+    table::{TableFacts, TypedBatch, TypedBatches},
 };
 
 /// Member that every GeoJSON object has.
@@ -54,13 +50,8 @@ pub struct SourceBodies {
     table: Option<TableFacts>,
     /// The columns that the user has named for the ids, if there are any.
     id_columns: Option<Arc<[String]>>,
-    choice: Option<Arc<ColumnChoice>>,
-    /// Chosen columns that no feature has had so far.
-    unseen: Option<UnseenColumns>,
-    /// Columns that an earlier run has dropped, and that no feature has had so far.
-    unseen_earlier: Option<UnseenColumns>,
-    #[doc(hidden)]
-    pub id_copies: IdCopies,
+    /// `None` if nothing is withheld.
+    filter: Option<ColumnFilter>,
     /// Number of items since the last one that can be GeoJSON.
     invalid_in_a_row: u64,
     /// CRS in which a feature had coordinates that cannot be degrees. Later features in it are not
@@ -101,6 +92,7 @@ impl Source {
                     .so_far()
                     .unreadable_source
                     .get_or_insert(bodies.name.clone());
+                self.run.columns.state().is_partial = true;
                 let problem = format!("cannot open the source: {error}");
                 bodies.final_problem = Some(ReadProblem {
                     is_failure: fault_kind(&error) == Some(FaultKind::Unavailable),
@@ -137,7 +129,7 @@ impl Iterator for SourceBodies {
 
         let crs = self.table.as_ref().map_or(reader.crs(), |table| table.crs);
         let Some(mut item) = item else {
-            self.report_unseen_columns();
+            self.check_columns_at_end();
             return None;
         };
 
@@ -164,10 +156,7 @@ impl SourceBodies {
             is_beside_layers: source.is_beside_layers,
             table: None,
             id_columns: (!id_columns.is_empty()).then(|| id_columns.into()),
-            choice: None,
-            unseen: None,
-            unseen_earlier: None,
-            id_copies: IdCopies::default(),
+            filter: None,
             invalid_in_a_row: 0,
             plausible_crs: None,
         }
@@ -188,34 +177,54 @@ impl SourceBodies {
             reproject::named(&epsg.to_string())
                 .map_err(|cause| io::Error::other(with_conversion(&cause)))?;
         }
-        if let Some(choice) = source.choice.take() {
-            let choice = choice
-                .with_required_columns(&self.run)
-                .map_err(io::Error::other)?;
-            self.choice = Some(Arc::new(choice));
-        }
-        opening.choice.clone_from(&self.choice);
+        let given = source.choice.take().unwrap_or_default();
+        let mut filter =
+            ColumnFilter::of(&self.run, *given, options.event_unit).map_err(io::Error::other)?;
+        opening.choice = filter.as_ref().map(|filter| Arc::clone(&filter.choice));
 
         let mut opened = (source.open)(opening)?;
-        self.withhold_key(&mut opened);
-        self.check_columns(&opened, source.is_file, options)?;
-        if source.is_file {
-            self.look_for_id_copies(&opened, options)?;
+        if let Some(filter) = &mut filter {
+            let checked = match (&mut opened.table, &opened.reopen) {
+                (Some(table), _) => filter.check_table(table),
+                (None, Some(reopen)) if source.is_file => {
+                    filter.check_file(self.read_again(reopen, options)?.flatten())
+                }
+                // A feed or a pipe cannot be read twice, so it is checked at its end.
+                _ => Ok(()),
+            };
+            checked.map_err(io::Error::other)?;
         }
+        self.filter = filter;
+        self.run
+            .columns
+            .adopt(opening.choice.as_deref())
+            .map_err(io::Error::other)?;
         Ok(opened)
     }
 
-    /// At the end of a text, warns of the chosen columns that no feature has had.
-    fn report_unseen_columns(&mut self) {
-        if let Some(unseen) = self.unseen_earlier.take() {
-            unseen.record_missing();
+    /// At the end of a text, warns of a named column that no feature has had. That refuses a whole
+    /// input, and so do ids that repeat a withheld property.
+    fn check_columns_at_end(&self) {
+        let Some(filter) = &self.filter else {
+            return;
+        };
+        let in_source = |problem| format!("{}: {problem}", self.name);
+        let names = filter.check_names().map_err(in_source);
+        if let Err(problem) = &names {
+            self.notes.add(NoteKind::UnknownColumn, problem);
         }
-        if let Some(problem) = self.unseen.take().and_then(|unseen| unseen.problem()) {
-            self.notes.add(
-                NoteKind::UnknownColumn,
-                format_args!("{}: {problem}", self.name),
-            );
+        if let Err(problem) = names.and(filter.check_ids().map_err(in_source)) {
+            self.run.columns.state().refusal = Some(problem);
         }
+    }
+
+    /// Returns the withheld properties that the members `id` of the features so far repeat.
+    #[doc(hidden)]
+    pub fn copied_properties(&self) -> Vec<String> {
+        self.filter
+            .as_ref()
+            .map(ColumnFilter::copied_properties)
+            .unwrap_or_default()
     }
 
     /// Returns a reader for a further pass over a text. That pass adds no notes.
@@ -239,16 +248,15 @@ impl SourceBodies {
         if self.run.id_rule == IdRule::Index {
             raw.place.index = self.run.so_far().index_of(&self.name, raw.place.index);
         }
-        for unseen in self.unseen.iter_mut().chain(&mut self.unseen_earlier) {
-            if !unseen.is_empty() {
-                unseen.observe_feature(&raw.bytes);
-            }
-        }
         self.check_id(&raw)?;
         let degrees_check = self.check_degrees(&raw, crs);
 
-        let choice = self.choice_for(&raw);
-        let mut body = InputBody::new(raw, crs, self.rule).with_choice(choice);
+        let mut body = InputBody::new(raw, crs, self.rule);
+        match &mut self.filter {
+            Some(filter) if self.table.is_some() => body.cut = Some(filter.cut()),
+            Some(filter) => filter.apply(&mut body, &[])?,
+            None => {}
+        }
         body.wkb = wkb;
         body.id_columns.clone_from(&self.id_columns);
         body.object_ids = self
@@ -261,40 +269,6 @@ impl SourceBodies {
             ..problem
         })?;
         Ok(body)
-    }
-
-    /// Returns the choice of columns for a feature. In a push of GeoJSON whose ids do not come from
-    /// the member `id`, it also drops that member if it repeats a dropped property.
-    fn choice_for(&mut self, raw: &RawBody) -> Option<Arc<ColumnChoice>> {
-        let mut choice = self.choice.clone()?;
-        if self.table.is_none() && self.run.wants_batches {
-            let is_copy = self.id_copies.observe(&raw.bytes, &choice);
-            if is_copy && self.has_other_ids() {
-                Arc::make_mut(&mut choice).drops_id = true;
-            }
-        }
-        Some(choice)
-    }
-
-    /// Returns whether the ids do not come from the member `id`.
-    fn has_other_ids(&self) -> bool {
-        !matches!(self.run.id_rule, IdRule::Member | IdRule::Content)
-    }
-
-    /// Compares the ids with the dropped properties at the start of a file, so that the first
-    /// features lose a member `id` that repeats one, even if they lack that property.
-    fn look_for_id_copies(&mut self, opened: &OpenedText, options: &ReadOptions) -> io::Result<()> {
-        if opened.table.is_none()
-            && self.run.wants_batches
-            && self.has_other_ids()
-            && let Some(choice) = &self.choice
-            && let Some(reopen) = &opened.reopen
-        {
-            for raw in self.read_again(reopen, options)?.take(LOOK_AHEAD).flatten() {
-                self.id_copies.observe(&raw.bytes, choice);
-            }
-        }
-        Ok(())
     }
 
     /// Returns the next rows of a table that gives batches, and the bodies of those rows that had to
@@ -390,93 +364,12 @@ impl SourceBodies {
     pub fn declared(&self) -> Option<(geoclaim_common::schema::Schema, bool)> {
         let table = self.table.as_ref()?;
         let mut schema = table.schema.clone();
-        if let Some(choice) = &self.choice {
-            schema.columns.retain(|column| choice.has(&column.name));
+        if let Some(filter) = &self.filter {
+            schema
+                .columns
+                .retain(|column| filter.choice.has(&column.name));
         }
         Some((schema, table.has_types))
-    }
-
-    /// If the key column is dropped and the ids come from the content, also drops the member `id`,
-    /// which would publish the values of that column.
-    fn withhold_key(&mut self, opened: &mut OpenedText) {
-        if !self.run.wants_batches {
-            return;
-        }
-        let (Some(table), Some(choice)) = (&mut opened.table, &mut self.choice) else {
-            return;
-        };
-
-        table.key.apply(choice, &table.schema);
-        // With any other rule, typed rows keep no member `id`.
-        let hides_key = self.run.id_rule == IdRule::Content && self.run.earlier.hides_key;
-        if hides_key && !table.key.withheld.is_empty() {
-            Arc::make_mut(choice).drops_id = true;
-            table.key = SourceKey {
-                object_ids: table.key.object_ids.take(),
-                is_frame: table.key.is_frame,
-                ..SourceKey::default()
-            };
-        }
-    }
-
-    /// Checks that a table or a file has the chosen columns, before any of its features is returned.
-    fn check_columns(
-        &mut self,
-        opened: &OpenedText,
-        is_file: bool,
-        options: &ReadOptions,
-    ) -> io::Result<()> {
-        let Some(choice) = &self.choice else {
-            return Ok(());
-        };
-
-        let mut dropped_earlier = UnseenColumns::of_dropped(choice, &self.run);
-        match &opened.table {
-            Some(table) => {
-                for name in table.property_names() {
-                    dropped_earlier.observe(name);
-                }
-                dropped_earlier.record_missing();
-            }
-            None => self.unseen_earlier = Some(dropped_earlier),
-        }
-
-        // An earlier run has found these names, so a missing one is no typing error.
-        if choice.is_checked {
-            return Ok(());
-        }
-        if options.event_unit == EventUnit::Body {
-            let problem = "a whole document keeps its bytes; hint: publish its features, or all their columns";
-            return Err(io::Error::other(Setting::Columns.after(problem)));
-        }
-
-        let mut unseen = UnseenColumns::of(choice, &self.run);
-        if let Some(table) = &opened.table {
-            // The list of kept columns may also name one that is no property, such as the geometry.
-            let others = table
-                .other_columns
-                .iter()
-                .filter(|name| choice.kept.as_ref().is_some_and(|kept| kept.contains(name)));
-            for name in table.property_names().chain(others) {
-                unseen.observe(name);
-            }
-        } else if is_file && let Some(reopen) = &opened.reopen {
-            let mut features = self.read_again(reopen, options)?.flatten();
-            while !unseen.is_empty()
-                && let Some(raw) = features.next()
-            {
-                unseen.observe_feature(&raw.bytes);
-            }
-        } else {
-            // A feed or a pipe cannot be read twice, so it is checked at its end.
-            self.unseen = Some(unseen);
-            return Ok(());
-        }
-
-        match unseen.problem() {
-            Some(problem) => Err(io::Error::other(problem)),
-            None => Ok(()),
-        }
     }
 
     /// Checks that the id of a feature is not the row number of one in an earlier source.
@@ -492,7 +385,7 @@ impl SourceBodies {
     /// if such a collision is possible.
     fn add_id(&self, id: impl FnOnce() -> Option<String>) -> Result<(), String> {
         let is_numbered = self.table.as_ref().is_some_and(|table| table.is_numbered);
-        if !self.is_beside_layers || is_numbered || self.has_other_ids() {
+        if !self.is_beside_layers || is_numbered || self.run.has_other_ids() {
             return Ok(());
         }
         id().map_or(Ok(()), |id| self.run.so_far().add_id(&id))

@@ -2,13 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_geometry::geojson::{member, scalar_text};
-
-use super::columns::{each_property, repair_json};
-use crate::read::ColumnChoice;
-
-/// Number of features at the start of a file that are compared before the first one is returned.
-pub(super) const LOOK_AHEAD: usize = 1000;
+use geoclaim_geometry::geojson::scalar_text;
 
 /// How often the values of a property have equalled the ids.
 #[derive(Debug, Default)]
@@ -29,67 +23,68 @@ impl Matches {
 
 /// Compares the left-out properties of a source with its ids.
 #[derive(Debug, Default)]
-pub struct IdCopies {
+pub(super) struct IdCopies {
     properties: BTreeMap<String, Matches>,
     /// Number of those that count as copies so far.
     copies: usize,
 }
 
+/// What one value says about the id of its feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IdMatch {
+    Different,
+    /// They are equal, which can be a coincidence.
+    Equal,
+    /// They are equal, as too many before them.
+    Copied,
+}
+
 impl IdCopies {
     /// Returns the properties that the ids repeat. The order of the features does not matter.
-    #[doc(hidden)]
-    pub fn names(&self) -> Vec<String> {
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.properties
             .iter()
             .filter(|(_, matches)| matches.is_copy())
-            .map(|(name, _)| name.clone())
-            .collect()
+            .map(|(name, _)| name)
     }
 
-    /// Compares the id of a feature with its dropped properties, and updates their counts. Returns
-    /// whether the id can repeat a dropped value. A missing value is not counted.
-    pub(super) fn observe(&mut self, body: &[u8], choice: &ColumnChoice) -> bool {
-        if choice.kept.is_none() && choice.dropped.is_empty() {
-            return false;
-        }
-        let body = repair_json(body);
-        let Some(id) =
-            member(&body, 0..body.len(), "id").and_then(|range| comparable_text(&body[range]))
-        else {
-            return false;
-        };
+    /// Returns whether the ids repeat any property so far.
+    pub(super) const fn has_copies(&self) -> bool {
+        self.copies > 0
+    }
 
+    /// Compares the JSON of a left-out property with the ids of its feature. A missing value is not counted.
+    pub(super) fn compare(&mut self, name: &str, json: &str, ids: &[String]) -> IdMatch {
+        let Some(value) = comparable_text(json.as_bytes()) else {
+            return IdMatch::Different;
+        };
+        let is_equal = ids.contains(&value);
         // An integer below 100 can equal a property by chance.
-        let is_distinctive = !id
+        let is_distinctive = !value
             .parse::<i8>()
             .is_ok_and(|number| number.unsigned_abs() < 100);
-        let mut is_repeated = false;
-        each_property(&body, |name, value| {
-            if choice.has(name) {
-                return;
-            }
-            let Some(value) = comparable_text(value.as_bytes()) else {
-                return;
-            };
 
-            let matches = self.properties.entry(name.to_owned()).or_default();
-            // The count follows the verdict on this property: the old one is removed here, and the
-            // new one is added below.
-            self.copies -= usize::from(matches.is_copy());
-            matches.compared += 1;
-            if value == id {
-                matches.equal += 1;
-                matches.distinctive += u64::from(is_distinctive);
-                is_repeated |= is_distinctive || matches.equal == matches.compared;
-            }
-            self.copies += usize::from(matches.is_copy());
-        });
-        is_repeated || self.copies > 0
+        let matches = self.properties.entry(name.to_owned()).or_default();
+        // The count follows the verdict on this property: the old one is removed here, and the
+        // new one is added below.
+        self.copies -= usize::from(matches.is_copy());
+        matches.compared += 1;
+        matches.equal += u64::from(is_equal);
+        matches.distinctive += u64::from(is_equal && is_distinctive);
+        self.copies += usize::from(matches.is_copy());
+
+        if is_equal && matches.is_copy() {
+            IdMatch::Copied
+        } else if is_equal && (is_distinctive || matches.equal == matches.compared) {
+            IdMatch::Equal
+        } else {
+            IdMatch::Different
+        }
     }
 }
 
 /// Returns a number or a string as text, unless it is empty. Data frames write `7.0` in a column of integers with nulls.
-fn comparable_text(json: &[u8]) -> Option<String> {
+pub(super) fn comparable_text(json: &[u8]) -> Option<String> {
     scalar_text(json.strip_suffix(b".0").unwrap_or(json)).filter(|text| !text.is_empty())
 }
 
@@ -99,16 +94,11 @@ mod tests {
 
     /// Returns whether a dropped property with these values repeats the ids that count up from `first`.
     fn is_copy(first: u32, values: &str) -> bool {
-        let choice = ColumnChoice {
-            dropped: vec!["ssn".into()],
-            ..ColumnChoice::default()
-        };
         let mut copies = IdCopies::default();
         for (value, id) in values.split(' ').zip(first..) {
-            let feature = format!(r#"{{"id":{id},"properties":{{"ssn":{value},"nr":{id}}}}}"#);
-            copies.observe(feature.as_bytes(), &choice);
+            copies.compare("ssn", value, &[id.to_string()]);
         }
-        !copies.names().is_empty()
+        copies.has_copies()
     }
 
     #[test]

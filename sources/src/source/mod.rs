@@ -4,7 +4,8 @@ mod addresses;
 mod again;
 mod blank;
 mod bodies;
-mod columns;
+pub(crate) mod column_filter;
+pub(crate) mod column_ledger;
 mod csv;
 mod database;
 mod decode;
@@ -23,6 +24,7 @@ mod names;
 mod parquet;
 #[cfg(feature = "postgis")]
 pub(crate) mod postgis;
+mod renamed_columns;
 mod run;
 mod schema;
 mod size;
@@ -35,7 +37,7 @@ mod zip;
 use std::{io, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, Spool, limits};
+use geoclaim_common::{Fault, Setting, Spool, columns::ColumnChoice, limits};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
 use geoclaim_table::description::TableDescription;
 use parking_lot::Mutex;
@@ -44,7 +46,7 @@ pub use crate::read::is_compressed;
 use crate::{
     identity::IdRule,
     path_columns::PathColumns,
-    read::{ColumnChoice, CrsRule, InputNotes, NoteKind, Remedy, Reopen},
+    read::{CrsRule, InputNotes, NoteKind, Remedy, Reopen},
     table::{BatchRequest, GeometryFacts, TableFacts, TableOutput, TypedBatches},
 };
 pub use bodies::SourceBodies;
@@ -54,8 +56,6 @@ pub use csv::wkb_of_cells;
 pub use database::is_database;
 #[doc(hidden)]
 pub use file_ids::{FileIds, IdPlace};
-#[doc(hidden)]
-pub use id_copies::IdCopies;
 #[doc(hidden)]
 pub use id_values::{IdColumns, IdSpelling};
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
@@ -431,7 +431,7 @@ impl Source {
 
     /// Keeps only these properties of each feature, and those that the settings name for its id and its version. The others are
     /// neither compared nor sent. A file or table that lacks one of the names is refused, unless an earlier
-    /// source of the run has had it.
+    /// source of the run has had it. The topic or the dataset remembers the choice.
     #[must_use]
     pub fn with_columns(mut self, names: impl IntoIterator<Item: Into<String>>) -> Self {
         self.choice.get_or_insert_default().kept =
@@ -439,7 +439,8 @@ impl Source {
         self
     }
 
-    /// Leaves out these properties of each feature, as [`Source::with_columns`] does with the others.
+    /// Leaves out these properties of each feature, as [`Source::with_columns`] does with the others. After the
+    /// first whole input, a new column is withheld too, with a notice.
     #[must_use]
     pub fn without_columns(mut self, names: impl IntoIterator<Item: Into<String>>) -> Self {
         let names = names.into_iter().map(Into::into);
@@ -447,40 +448,18 @@ impl Source {
         self
     }
 
-    /// Returns the properties that are kept, if not all, and those that are left out.
-    #[doc(hidden)]
-    pub fn column_choice(&self) -> Option<(Option<Vec<String>>, Vec<String>)> {
-        self.choice
-            .as_ref()
-            .map(|choice| (choice.kept.clone(), choice.dropped.clone()))
-    }
-
-    /// Repeats the [choice](Self::column_choice) of an earlier run, which includes the source's present
-    /// choice. Only the columns of the present choice must exist, unless the earlier run has dropped
-    /// them too, which makes them `known`.
+    /// Adds a choice of columns to its own.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_earlier_choice(
-        mut self,
-        kept: Option<Vec<String>>,
-        dropped: Vec<String>,
-        known: &[String],
-    ) -> Self {
-        let present = self.choice.take();
-        let mut inherited = dropped.clone();
-        if let Some(present) = &present {
-            inherited.retain(|name| known.contains(name) || !present.dropped.contains(name));
-        }
-
-        self.choice = Some(Box::new(ColumnChoice {
-            kept,
-            dropped,
-            is_checked: present.is_none(),
-            inherited,
-            inherits_kept: present.is_none_or(|choice| choice.kept.is_none()),
-            drops_id: false,
-        }));
+    pub fn with_choice(mut self, choice: &ColumnChoice) -> Self {
+        self.choice.get_or_insert_default().add(choice);
         self
+    }
+
+    /// Returns the choice of columns that the user has given.
+    #[doc(hidden)]
+    pub fn column_choice(&self) -> Option<&ColumnChoice> {
+        self.choice.as_deref()
     }
 
     /// Declares that a row that the source lacks counts as deleted. A table is then refused if row-level

@@ -53,7 +53,8 @@ pub struct FileOptions {
 }
 
 /// Sign between the integer part of a number and its decimals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum DecimalMark {
     /// As in 1,234.5.

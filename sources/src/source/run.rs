@@ -1,13 +1,11 @@
 //! What the sources of one run share, so that they do not replace each other's features.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::schema::{ColumnType, SchemaColumn};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::{column_ledger::ColumnLedger, names::DecimalMark};
 use crate::{identity::IdRule, metadata::EventProperties};
 
 /// Run that reads a source. Clones share what its sources have had.
@@ -28,6 +26,9 @@ pub struct InputRun {
     pub is_stream: bool,
     #[doc(hidden)]
     pub earlier: Arc<EarlierData>,
+    /// The choice of columns, and the columns of the sources.
+    #[doc(hidden)]
+    pub columns: ColumnLedger,
     so_far: Arc<Mutex<EarlierSources>>,
 }
 
@@ -50,6 +51,8 @@ pub struct EarlierData {
     pub descriptions: DescriptionNeed,
     /// Columns of a CSV file that the publisher has declared as text. They stay so, unless the options name others.
     pub declared_texts: Vec<String>,
+    /// The decimal mark that the publisher has declared for CSV files.
+    pub decimal_mark: Option<DecimalMark>,
     /// The type of each of its columns, also if the types are inferred anew.
     pub former_types: BTreeMap<String, ColumnType>,
     /// Columns that the publisher has named for the geometry.
@@ -128,10 +131,6 @@ pub(super) struct EarlierSources {
     indexed: IndexedSource,
     /// First source that could not be read to its end, so that its numbers are unknown.
     pub(super) unreadable_source: Option<String>,
-    /// Chosen columns that a source has had.
-    pub(super) columns: BTreeSet<String>,
-    /// Columns that an earlier run has dropped, and that a source lacks.
-    gone_columns: BTreeSet<String>,
 }
 
 /// The indices that a source has in its run.
@@ -159,19 +158,9 @@ impl InputRun {
         self.id_rule == IdRule::Content || self.earlier.has_geojson
     }
 
-    pub(super) fn add_gone_columns(&self, names: &[String]) {
-        self.so_far().gone_columns.extend(names.iter().cloned());
-    }
-
-    /// Returns each dropped column that a source lacks, and whether all sources do.
-    #[doc(hidden)]
-    pub fn gone_columns(&self) -> BTreeMap<String, bool> {
-        let so_far = self.so_far();
-        so_far
-            .gone_columns
-            .iter()
-            .map(|name| (name.clone(), !so_far.columns.contains(name)))
-            .collect()
+    /// Returns whether the ids do not come from the member `id`.
+    pub(super) fn has_other_ids(&self) -> bool {
+        !matches!(self.id_rule, IdRule::Member | IdRule::Content)
     }
 
     pub(super) fn so_far(&self) -> MutexGuard<'_, EarlierSources> {

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::schema::{ColumnType, Schema};
+use geoclaim_common::{
+    columns::{ColumnChoice, has_name},
+    schema::{ColumnType, Schema},
+};
 
 use crate::{
     identity::IdRule,
-    read::{ColumnChoice, ObjectIds, SourceLocation},
+    read::{ObjectIds, SourceLocation},
 };
 
 /// Usual names of a key that says nothing about its row.
@@ -60,15 +63,19 @@ impl SourceKey {
             .any(|surrogate| surrogate.eq_ignore_ascii_case(name))
     }
 
-    /// Notes the columns that a choice withholds. A list of the kept columns need not name a surrogate key.
+    /// Notes the columns that a choice withholds. A surrogate key need not be public to stay the id.
     pub(crate) fn apply(&mut self, choice: &ColumnChoice, schema: &Schema) {
+        let is_withheld = |name: &String| {
+            // The primary key of a GeoPackage is no property, so it is never among the published ones.
+            let is_property = schema.columns.iter().any(|column| column.name == *name);
+            let is_harmless =
+                self.is_surrogate_column(name, schema) || !(is_property || choice.kept.is_some());
+            !choice.has(name) && (has_name(&choice.dropped, name) || !is_harmless)
+        };
         self.withheld = self
             .columns
             .iter()
-            .filter(|name| {
-                choice.dropped.contains(name)
-                    || !(choice.has(name) || self.is_surrogate_column(name, schema))
-            })
+            .filter(|name| is_withheld(name))
             .cloned()
             .collect();
     }

@@ -46,8 +46,21 @@ pub struct TableFacts {
     pub widths: BTreeMap<String, u32>,
     /// Columns of a CSV file that the options declare as text.
     pub text_columns: Vec<String>,
+    /// Decimal mark of a CSV file that the options or the dataset declare.
+    pub decimal_mark: Option<crate::source::DecimalMark>,
+    /// `None` for a file.
+    pub database_input: Option<DatabaseInput>,
     /// Empty unless a push wants it.
     pub description: TableDescription,
+}
+
+/// What is read of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatabaseInput {
+    /// A whole table or view.
+    Relation,
+    /// The result of the user's query.
+    Query,
 }
 
 /// What a table says about its geometries, beyond what GeoJSON can hold.

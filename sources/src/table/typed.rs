@@ -11,6 +11,7 @@ use std::{borrow::Cow, io, sync::Arc};
 use bytes::Bytes;
 use geoclaim_common::{
     Setting,
+    columns::ColumnChoice,
     envelope::check_id,
     limits,
     values::{Cell, CellType, Column, JsonWriter, Spelling},
@@ -23,7 +24,6 @@ use geoclaim_table::{ColumnBuilder, HeadBuilder, RowHead, Rows, Unfit, arrow_arr
 
 use crate::{
     identity::{IdRule, number_id},
-    read::ColumnChoice,
     source::InputRun,
 };
 

@@ -20,7 +20,7 @@ use geoclaim_common::{Fault, FaultKind, Setting, telemetry::metrics};
 use geoclaim_producer::{PublishSettings, plumbing::FollowedTable};
 use geoclaim_shard::plumbing::{CurrentState, Shutdown, Turn, run_until_refused};
 
-use super::{PublishJob, deletions::Deletions};
+use super::{PublishJob, columns::TopicColumns, deletions::Deletions};
 use crate::{JobFuture, Notice};
 use hold::DeletionHold;
 use rejected::RejectedRows;
@@ -55,6 +55,8 @@ pub struct TableFollower {
     /// Number of records that the topic has ever had, if no other publisher has added one.
     expected_records: u64,
     rejected: RejectedRows,
+    /// The columns since the last comparison of the whole table.
+    columns: TopicColumns,
     /// `None` while no deletions wait.
     hold: Option<DeletionHold>,
     /// Ids of the rows that have lost their geometry, which counts as a deletion.

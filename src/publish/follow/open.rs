@@ -16,7 +16,9 @@ use geoclaim_shard::{
 use super::{FollowerStatus, RejectedRows, TableFollower};
 use crate::{
     JobFuture, StateProgress,
-    publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
+    publish::{
+        JobInput, PublishJob, columns::TopicColumns, deletions::Deletions, plain::SentFeatures,
+    },
 };
 
 impl PublishJob {
@@ -60,6 +62,13 @@ impl PublishJob {
             Ok(TableFollower {
                 status: FollowerStatus::new(self.connection.topic_name()),
                 rejected: RejectedRows::default(),
+                // The first round replaces these with what the topic remembers.
+                columns: TopicColumns::new(
+                    &self,
+                    &deletions.topic_writer,
+                    &Default::default(),
+                    false,
+                ),
                 hold: None,
                 lost_geometries: HashSet::new(),
                 released_geometries: HashSet::new(),

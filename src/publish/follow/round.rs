@@ -23,6 +23,7 @@ use super::{
 use crate::publish::{
     bases::StateBases,
     changes::{ChangeGate, GateMode, GeometryLosses},
+    columns::TopicColumns,
     deletions::{BATCH, DeletionTally},
     upkeep::{confirm, keep_regularly},
 };
@@ -68,8 +69,14 @@ impl TableFollower {
     /// Compares all rows with the state. Returns their list, unless that is outdated already.
     async fn whole_round(&mut self, upkeep: &Upkeep) -> Result<Option<RowList>, Fault> {
         let _round = Arc::clone(&self.round_lock).lock_owned().await;
+        let topic_writer = &self.deletions.topic_writer;
+        let entry = topic_writer.enter().await?;
+        let stores_early = true;
+        // A request for all columns holds for those of the first reading, and not for later ones.
+        self.job.forgets_columns &= !self.columns.is_stored();
+        self.columns = TopicColumns::new(&self.job, topic_writer, &entry, stores_early);
         // The deletions that another follower has held back, or this one before a restart, keep waiting.
-        if let Some(held) = self.deletions.topic_writer.enter().await?.held {
+        if let Some(held) = entry.held {
             self.hold
                 .get_or_insert_with(|| DeletionHold::new(held.existing));
         }
@@ -227,6 +234,7 @@ impl TableFollower {
             .settings(self.settings.clone())
             .order(self.job.order)
             .event_properties(self.job.event_properties.clone())
+            .columns(self.columns.ledger.clone())
             .without_registration()
             .gate(Arc::clone(&gate) as _)
             .on_problem(move |problem| found.lock().push(problem.clone()));
@@ -254,6 +262,7 @@ impl TableFollower {
         );
         InputSameness::default()
             .give_notes(notes.all(), &self.deletions.notices.without_repetitions());
+        self.columns.report(&self.deletions.notices);
 
         let problems = std::mem::take(&mut *problems.lock());
         let ids = reading.take_ids();

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::telemetry::metrics::PUBLISHED;
+use geoclaim_common::{columns::PRIVATE_IDS, telemetry::metrics::PUBLISHED};
 
 use super::{refusal::RequestRefusal, request::RequestedEvent};
 
@@ -35,9 +35,10 @@ impl RefusalLog {
     pub(super) fn log(&self, refusal: &RequestRefusal, event: Option<&RequestedEvent>) {
         let (_, count) = self.count_of(refusal.status.is_server_error());
         let status = refusal.status.as_u16();
+        let detail = &refusal.detail;
+        let event = event.filter(|_| !detail.contains(PRIVATE_IDS));
         let feature_id = event.map(|event| &event.feature_id);
         let event_id = event.and_then(|event| event.metadata.id.as_ref());
-        let detail = &refusal.detail;
         if count.fetch_add(1, Ordering::Relaxed) < WARNINGS {
             tracing::warn!(target: TARGET, status, feature_id, event_id, "{detail}");
         } else {

@@ -41,23 +41,25 @@ def stored():
     return str([pyarrow.parquet.read_table(it).to_pydict() for it in FOLDER.rglob("*.parquet")])
 
 
-def test_a_column_that_slips_in_is_named_until_it_is_erased(farms):
+def test_a_column_that_was_released_by_mistake_can_be_erased(farms):
     farms.write("name,owner").push("--drop-columns=owner", "-q").says("created the dataset town")
-    slipped = farms.write("name,owner,e mail").push("-q").says("warning", '"e mail"', "become public")
+    farms.follow(farms.write("name,owner,e mail").push("-q"))
     farms.push("--resend")
     farms.run("pull", "copy.gpkg")
     farms.run("rollback", 1).says('the column "e mail" is gone')
     farms.run("pull", "copy.gpkg").says('the column "e mail" is gone')
-    withheld = farms.follow(slipped, "-q").says('still have the column "e mail"', "from release 2 to 3;")
+    withheld = farms.push("--drop-columns=e mail", ALLOW, "-q").says('still have the column "e mail"', "from release 2 to 3;")
     assert farms.public() == {"name"} and "a e mail" in stored()
     [erasure] = advice.described_commands(withheld.said)
     farms.run(*erasure)
     assert "a e mail" not in stored() and farms.push("-q").said == ""
 
 
-def test_a_first_push_warns_of_a_dropped_name_in_another_case(farms):
-    farms.follow(farms.write("name,owner,Owner").push("--drop-columns=owner", "-q").says('["Owner"]', "become public"))
-    assert farms.public() == {"name"}
+def test_a_first_push_withholds_a_dropped_name_in_another_case(farms):
+    first = farms.write("name,owner,Owner").push("--drop-columns=owner", "-q").says('["Owner"] are withheld')
+    assert farms.public() == {"name"} and "a Owner" not in stored()
+    farms.follow(first)
+    assert farms.public() == {"name", "Owner"}
 
 
 def test_a_new_column_of_an_open_table_is_only_a_note(farms):
@@ -112,24 +114,25 @@ def test_a_private_column_can_leave_the_source_and_return(farms):
     nightly = "--drop-columns=owner,holder", "-q"
     farms.write("name,owner,holder").push(*nightly)
     assert farms.write("name,holder").push(*nightly).said == ""
-    farms.write("name,holder,colour").push("--all-columns", *nightly, ALLOW, code=1).says("could have their values")
-    farms.follow(farms.push(*nightly, code=1))
-    farms.write("name,holder,colour,size").push(*nightly).says('"size"')
-    assert farms.write("name,owner,holder,colour,size").push("-q").said == ""
-    assert farms.public() == {"name", "colour", "size"}
+    farms.write("name,holder,colour").push("--all-columns", *nightly, code=1).says('no column "owner"')
+    farms.follow(farms.push(*nightly))
+    assert farms.write("name,owner,holder,colour").push("-q").said == ""
+    assert farms.public() == {"name", "colour"}
 
 
 def test_advice_keeps_a_column_private_that_only_some_files_have(farms):
     farms.write("name,owner").write("name,owner", "more.csv").push("more.csv", "--drop-columns=owner")
-    farms.follow(farms.write("name,colour").push("more.csv", code=1), "more.csv")
+    farms.follow(farms.write("name,colour").push("more.csv"), "more.csv")
     assert farms.public() == {"name", "colour"}
 
 
-def test_an_ignored_column_of_changes_does_not_stop_a_new_one(farms):
+def test_all_columns_ends_the_withholding_of_a_column_that_only_changes_have_had(farms):
     farms.write("name").push()
     farms.write("name,op").push("--changes", "--drop-columns=op")
-    farms.write("name,colour").push()
-    assert farms.public() == {"name", "colour"}
+    farms.write("name,colour").push().says('["colour"] are withheld')
+    farms.push("--all-columns")
+    farms.write("name,colour,size").push()
+    assert farms.public() == {"name", "colour", "size"}
 
 
 def test_advice_for_one_table_releases_nothing_of_another(program):
@@ -137,7 +140,7 @@ def test_advice_for_one_table_releases_nothing_of_another(program):
     register.execute("UPDATE parcels SET owner = 'SECRET'; UPDATE roads SET name = 'SECRET'")
     register.push(ALL, "--drop-columns=parcels.owner,parcels.phone,roads.name")
     register.execute("ALTER TABLE parcels RENAME phone TO office")
-    [choice] = advice.column_choices(register.push(code=1).said)
+    [choice] = advice.column_choices(register.push().said)
     register.push(*choice)
     register.execute("CREATE TABLE staff AS SELECT 'SECRET' AS name")
     register.push("-q").says("staff", "name the public tables", "--tables")
@@ -155,7 +158,7 @@ def test_foreign_members_follow_the_choice_also_in_a_rollback(program, choice):
     register.push(choice, ALLOW)
     register.run("rollback", 1)
     register.run("sweep", "--keep-releases=1", "--delete")
-    assert "Annabel" not in stored() and ("a link" in stored()) == ("drop" in choice)
+    assert "Annabel" not in stored() and "a link" not in stored()
     register.push().says("no changes")
 
 
@@ -190,4 +193,4 @@ def test_the_example_of_the_manual_ends_with_its_public_columns(program):
     for text in blocks(page, "text"):
         assert " ".join(text.split()) in " ".join(printed.split())
     [row] = json.loads(Path("public.geojson").read_text())["features"]
-    assert set(row["properties"]) == {"id", "name", "phone"}
+    assert set(row["properties"]) == {"id", "name", "phone", "colour"}

@@ -205,11 +205,8 @@ def test_a_dropped_column_is_not_published_under_another_name(dataset, file, nam
         return dataset.program.push(path, *dataset.place.writing, *options)
 
     push(write(owner="Secret"), "--drop-columns=owner")
-    # Each of the two changes is harmless alone.
-    push(write())
-    push(write(owner="Secret", colour="red"))
-    renamed = write(colour="red", **{name: "Secret"})
-    dataset.refuses("--allow-schema-change", file=renamed).says('"owner"', f'"{name}"', "--drop-columns")
+    renamed = write(**{name: "Secret"})
+    dataset.program.run("push", renamed, *dataset.place.writing).says(f'"{name}"', "are withheld", "--drop-columns")
     push(renamed, "--drop-columns", name)
     dataset.pull(file)
     assert b"Secret" not in file.path.read_bytes()

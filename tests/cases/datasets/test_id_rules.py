@@ -167,7 +167,7 @@ def test_surrogates_and_coincidences_need_not_be_listed(program: Program) -> Non
     assert "leaves out" not in register.push("--columns=nr").said
 
 
-def test_an_earlier_dataset_keeps_the_ids_that_repeat_an_unlisted_property(program: Program) -> None:
+def test_an_earlier_dataset_whose_ids_repeat_an_unlisted_property_must_list_it(program: Program) -> None:
     register = people(program, {it: {"code": it} for it in "abc"})
     register.push("--columns=nr,code")
     register.push("--columns=nr", ALLOW, code=1).says("code")
@@ -175,8 +175,8 @@ def test_an_earlier_dataset_keeps_the_ids_that_repeat_an_unlisted_property(progr
     manifest["tables"][0]["rules"]["kept"] = ["nr"]
     (FOLDER / "1.json").write_text(json.dumps(manifest))
     register.age()
-    for options in [["--columns=nr", ALLOW], ["--columns=nr"], []]:
-        register.push(*options).says("code", "each reader gets them")
+    register.push(ALLOW, code=1).says("code", "take other ids")
+    register.push("--columns=nr,code")
 
 
 def test_a_requested_change_of_ids_is_only_told_of_the_limit(program: Program) -> None:

@@ -53,12 +53,11 @@ def test_dropped_columns_add_up_until_one_is_asked_for(register: Register) -> No
     register.push("--all-columns", "--drop-columns=parcels.owner")
     assert register.columns()["parcels"] == ["nr", "phone", "later"]
     register.execute("ALTER TABLE parcels RENAME owner TO holder")
-    register.push("--drop-columns=parcels.phone", ALLOW, code=1).says("owner", "holder")
-    register.push("--drop-columns=parcels.holder")
-    register.execute("ALTER TABLE parcels ADD colour TEXT")
-    register.push()
+    register.push("--drop-columns=parcels.phone", ALLOW).says('["holder"] are withheld', "--drop-columns parcels.holder")
+    assert "withheld" not in register.push("--drop-columns=parcels.holder").said
     register.execute("ALTER TABLE parcels ADD OWNER TEXT DEFAULT 'SECRET'")
-    register.push(ALLOW, code=1).says("OWNER", "withholds")
+    register.push(ALLOW).says('["OWNER"] are withheld')
+    assert register.columns()["parcels"] == ["nr", "later"]
 
 
 @pytest.mark.parametrize("choice", ["--drop-columns=parcels.owner", "--columns=parcels.nr,parcels.phone"])

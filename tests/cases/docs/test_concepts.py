@@ -6,7 +6,7 @@ import pytest
 
 from guides import ROOT, blocks, shell
 
-CONCEPTS = ["streams", "event-ids", "handlers", "state", "patches", "selection", "geometries", "copies"]
+CONCEPTS = ["streams", "event-ids", "handlers", "state", "patches", "selection", "geometries", "copies", "private-columns"]
 DATASETS = ["push-and-pull", "databases", "changes", "history", "damage", "geometries"]
 
 

@@ -305,7 +305,7 @@ def test_an_edit_of_a_large_feature_gets_a_patch(program):
 
 def test_an_option_that_cannot_hold_is_refused(program):
     Path("input.geojson").write_text(json.dumps(point("a")))
-    options = """input.geojson - --from=other --id=index --id-property=a --id-columns=a,b --as=body --columns=a --drop-columns=a
+    options = """input.geojson - --from=other --id=index --id-property=a --id-columns=a,b --as=body
         --bbox=0,0,1,1 --run=a --resend --dry-run --delete=a --delete-missing --delete-version=1 --delete-event-id=a
         --delete-time=2024-05-06T07:08:09Z --order=input"""
     for option in options.split():

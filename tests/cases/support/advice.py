@@ -4,7 +4,7 @@ import re
 import shlex
 
 VERBS = "push|pull|rollback|sweep|verify|status|diff|export"
-CHOICE = re.compile(r"(?:choice of columns|these options added):\n  (--.*)")
+CHOICE = re.compile(r"choice of columns:\n  (--.*)")
 
 
 def whole_commands(message):

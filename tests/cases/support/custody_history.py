@@ -180,7 +180,7 @@ class CustodyHistory(Custody):
         name, sheet = self.any_public()
         column = self.new_name("mail")
         sheet.texts.append(column)
-        if sheet.is_listed:
+        if sheet.is_listed or sheet.withheld:
             sheet.withheld.add(column)
         self.release(*self.random.choice([[], [f"--drop-columns={name}.{column}"]]))
 

@@ -221,7 +221,7 @@ fn a_broken_connection_deletes_nothing() {
     let proxy = Proxy::before(origin.postgres.port()).unwrap();
     proxy.set(ProxyMode::CutAfter(5 << 20));
     let line = format!(
-        "publish {} --delete-missing --drop-columns filler",
+        "publish {} --delete-missing --all-columns",
         origin.url(proxy.port())
     );
     let broken = origin.site.run(1, &line, "");

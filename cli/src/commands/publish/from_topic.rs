@@ -15,7 +15,7 @@ pub(super) struct FromTopicArgs {
     /// Topic with features to publish, instead of files: GeoJSON, CloudEvents, Debezium change
     /// events, WIS2 notifications, or claim checks of other libraries. Each record is published
     /// exactly once
-    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["files", "delete", "delete_missing", "run", "columns", "drop_columns", "sql"])]
+    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["files", "delete", "delete_missing", "run", "sql"])]
     from: Option<String>,
     /// Consumer group that reads the topic of --from [default: geoclaim-publish.TARGET, where
     /// TARGET is the value of --topic]

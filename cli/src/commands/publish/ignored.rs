@@ -48,7 +48,7 @@ pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure
                 (names.clone().any(is_address), "a URL as the input")
             }
             "--sql" | "--accept-row-security" => (has_database, "a database as the input"),
-            "--bbox" | "--resend" | "--max-delete" | "--columns" | "--drop-columns" => {
+            "--bbox" | "--resend" | "--max-delete" => {
                 (!sources.is_empty(), "a file or a table as the input")
             }
             "--from-group"
@@ -64,6 +64,9 @@ pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure
             | "--id"
             | "--id-property"
             | "--id-columns"
+            | "--columns"
+            | "--drop-columns"
+            | "--all-columns"
             | "--as"
             | "--crs"
             | "--ignore-crs"

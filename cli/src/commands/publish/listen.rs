@@ -24,7 +24,7 @@ pub(super) struct ListenArgs {
     #[arg(long, value_name = "[IP:]PORT", value_parser = monitoring::address, conflicts_with_all = [
         "files", "from", "bbox", "run", "resend", "dry_run", "delete", "delete_missing",
         "delete_version", "delete_event_id", "delete_time",
-        "unit", "id", "id_property", "id_columns", "columns", "drop_columns",
+        "unit", "id", "id_property", "id_columns",
     ])]
     listen: Option<SocketAddr>,
     /// Time for a request, with its upload and all waits. It then gets 503, or 408 if its body has not arrived

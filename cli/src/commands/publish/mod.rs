@@ -51,6 +51,10 @@ pub(crate) struct PublishArgs {
     /// Read only the features in this bounding box. For GeoParquet input only
     #[arg(long, value_name = "WEST,SOUTH,EAST,NORTH", value_parser = parse_box, allow_hyphen_values = true)]
     bbox: Option<Bbox>,
+    /// Publish all columns, except those that this command drops. By default, the topic remembers
+    /// --columns and --drop-columns, and withholds new columns too
+    #[arg(long, conflicts_with = "columns")]
+    all_columns: bool,
     #[command(flatten)]
     events: EventArgs,
     #[command(flatten)]
@@ -260,6 +264,11 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     let settings = settings(&args)?;
     let job = with_event_options(job.settings(settings.clone()), &args.events)
         .given(args.writer.as_ref(), PublishJob::writer)
+        .when(args.all_columns, PublishJob::all_columns)
+        .when(!args.input.columns.is_empty(), |job| {
+            job.columns(&args.input.columns)
+        })
+        .drop_columns(&args.input.drop_columns)
         .given(
             args.create_topic.then_some(args.partitions),
             PublishJob::create_topic,

@@ -437,9 +437,46 @@ pub(crate) fn set_aside(path: &Path, request: AsideRequest<'_>) -> Result<Vec<As
 
 /// Applies a change. Returns `None` if another writer has changed a layer since it was made.
 pub(crate) fn apply(path: &Path, group: &GroupChange<'_>) -> Result<Option<GroupOutcome>, Fault> {
-    in_transaction(path, |file| {
+    let mut outcome = in_transaction(path, |file| {
         write_all(file, group).map_err(|failure| failure.in_file(path))
-    })
+    })?;
+    if let Some(outcome) = &mut outcome
+        && outcome.has_lost_columns
+        && let Err(fault) = erase_free_space(path)
+    {
+        outcome.remarks.push(format!(
+            "the bytes of the file can still have the removed columns, until you run VACUUM: {}",
+            fault.one_line()
+        ));
+    }
+    Ok(outcome)
+}
+
+/// Writes the file anew, because its free space has the values that were ever removed. That moves
+/// the tables, so each layer that was intact gets its new identity.
+fn erase_free_space(path: &Path) -> Result<(), Fault> {
+    let mut intact = statuses(path, None)?;
+    intact.retain(|status| status.is_intact);
+    let file = sqlite::open_copy(path, |_| Ok(true), |file| prepare(file))?;
+    file.execute_batch("VACUUM")
+        .map_err(|error| sqlite::fault_of(path, &error))?;
+    drop(file);
+
+    let renew = |file: &Connection| -> Result<(), RowFailure> {
+        for status in &intact {
+            let tables = &tables_of(file, &status.layer)?;
+            let connection = LayerConnection { file, tables };
+            let update = "UPDATE {geoclaim_pull} SET status = json_set(CAST(status AS TEXT), '$.identity', ?1)";
+            connection.execute(update, [identity(connection)?])?;
+        }
+        Ok(())
+    };
+    in_transaction(path, |file| {
+        renew(file)
+            .map(Some)
+            .map_err(|failure| failure.in_file(path))
+    })?;
+    Ok(())
 }
 
 /// Renames, drops and writes the layers of a group, and then restores the user's values. Returns
@@ -471,7 +508,18 @@ fn write_all(
     }
 
     let peers: Arc<[_]> = group.peers(&before, Dialect::Sqlite).into();
-    let mut outcome = GroupOutcome::default();
+    let has_lost_columns = group
+        .changes
+        .iter()
+        .zip(&before)
+        .any(|((_, change), status)| {
+            let mut columns = status.iter().flat_map(|status| &status.shape.columns);
+            columns.any(|column| change.shape.column(&column.name).is_none())
+        });
+    let mut outcome = GroupOutcome {
+        has_lost_columns: has_lost_columns || !group.dropped.is_empty(),
+        ..GroupOutcome::default()
+    };
     for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
         if status_of(file, &dropped.layer)?.is_none_or(|status| status.note != dropped.note) {
             return Ok(None);

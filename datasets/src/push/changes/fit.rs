@@ -147,8 +147,11 @@ fn check_columns(
         [] => &source.key.columns[..],
         names => names,
     };
+    // A new column can mark deletions, so it is not merely withheld.
+    let undecided = upserts.facts.columns.undecided();
     let unknown: Vec<_> = source_columns
         .iter()
+        .chain(&undecided)
         .filter(|&name| {
             columns.iter().all(|column| column.name != *name) && !id_columns.contains(name)
         })

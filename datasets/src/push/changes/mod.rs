@@ -336,15 +336,13 @@ fn chosen_rules(old: &ReleasedTable, input: &InputTable) -> Result<InputRules, F
     }
     let mut rules = old.rules.clone();
     input.choose_columns(&mut rules);
-    // The whole table will lack these, which is no sign of a renaming.
-    let newly_dropped = rules.dropped.iter().skip(old.rules.dropped.len());
-    rules.superseded.extend(newly_dropped.cloned());
 
     if let Some(name) = old
         .rules
+        .columns
         .dropped
         .iter()
-        .find(|name| !rules.dropped.contains(name))
+        .find(|name| !rules.columns.dropped.contains(name))
     {
         let cause = format!("they cannot release the withheld column {name:?}");
         return Err(needs_whole_table(&cause));

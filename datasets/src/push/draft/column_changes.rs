@@ -1,6 +1,6 @@
 //! Tells what a release makes public and what it removes, and gives the options that undo this.
 
-use geoclaim_common::{Fault, Setting, message::HINT_LINE, platform::shell_word};
+use geoclaim_common::{Fault, Setting, columns::column_option, message::HINT_LINE};
 use geoclaim_shard::plumbing::NoticeList;
 
 use super::release::ReleaseDraft;
@@ -9,36 +9,20 @@ use crate::{
     base::selection::listed,
     column_changes::column_changes,
     push::guards::refusals::of_table,
-    release::{InputRules, Release, ReleaseFiles, ReleasedTable, add_names, has_name},
+    release::{Release, ReleaseFiles, ReleasedTable, add_names, has_name},
 };
 
-/// Returns some columns of a table as the value of an option.
-fn option_value(table: &str, columns: &[String]) -> String {
-    let dot = if table.is_empty() { "" } else { "." };
-    let names: Vec<_> = columns
-        .iter()
-        .map(|name| format!("{table}{dot}{name}"))
-        .collect();
-    shell_word(&names.join(","))
-}
-
-/// Returns advice that releases some columns, and nothing else that the rules withhold.
-pub(super) fn advice_to_release(table: &str, mut rules: InputRules, columns: &[String]) -> String {
-    rules.dropped.retain(|name| !columns.contains(name));
-    let mut options = match rules.kept {
-        Some(mut kept) => {
-            kept.retain(|name| !rules.dropped.contains(name));
-            add_names(&mut kept, columns);
-            format!("--columns {}", option_value(table, &kept))
-        }
-        None if table.is_empty() => "--all-columns".to_owned(),
-        None => format!("--columns {}", shell_word(&format!("{table}.*"))),
-    };
-    if !rules.dropped.is_empty() {
-        options += &format!(" --drop-columns {}", option_value(table, &rules.dropped));
-    }
-    let names = listed(columns);
-    format!("to release {names}, push once with this choice of columns:\n  {options}")
+/// Returns advice that releases some columns beside the public ones of a table, and nothing else.
+pub(super) fn advice_to_release(table: &ReleasedTable, columns: &[String]) -> String {
+    let choice = &table.rules.columns;
+    let mut public = choice.kept.clone().unwrap_or_else(|| table.column_names());
+    public.retain(|name| choice.has(name));
+    add_names(&mut public, columns);
+    format!(
+        "to release {}, push once with this choice of columns:\n  --columns {}",
+        listed(columns),
+        column_option(&table.name, &public)
+    )
 }
 
 /// Returns the columns of a table that another one lacks.
@@ -47,13 +31,6 @@ fn only_in(table: &ReleasedTable, other: Option<&ReleasedTable>) -> Vec<String> 
     let mut names = table.column_names();
     names.retain(|name| !others.contains(name));
     names
-}
-
-fn warn_of_released(table: &str, columns: Vec<String>, notices: &NoticeList) {
-    if !columns.is_empty() {
-        let option = option_value(table, &columns);
-        notices.give(Notice::ColumnsReleased { columns, option });
-    }
 }
 
 impl ReleaseDraft {
@@ -73,20 +50,14 @@ impl ReleaseDraft {
         let mut lost = only_in(old, Some(table));
         lost.retain(|name| table.rules.withholds(name));
 
-        let mut rules = table.rules.clone();
-        rules.kept.clone_from(&old.rules.kept);
         // A rollback has no request, so each column that it loses is a side effect.
         if let Some(request) = self.requests.get(&table.name) {
-            let gained = only_in(table, Some(old));
-            if gained.is_empty() {
+            if only_in(table, Some(old)).is_empty() {
                 return None;
             }
-            lost.retain(|name| !has_name(&request.dropped, name));
-            if let Some(kept) = &mut rules.kept {
-                add_names(kept, &gained);
-            }
+            lost.retain(|name| !has_name(&request.given.dropped, name));
         }
-        (!lost.is_empty()).then(|| advice_to_release(&table.name, rules, &lost))
+        (!lost.is_empty()).then(|| advice_to_release(table, &lost))
     }
 
     /// Adds to the refusal of a changed schema how to keep the columns that would be lost.
@@ -99,25 +70,10 @@ impl ReleaseDraft {
         refusal.advising(&hints.join(HINT_LINE))
     }
 
-    /// Warns of the columns of a first release that have a dropped name in another case. That is no
-    /// refusal, because dropping one of two such columns is also how a table gets rid of the clash.
-    pub(super) fn warn_of_dropped_names_in_other_case(&self, notices: &NoticeList) {
-        for table in self.tables.iter().map(|examined| &examined.table) {
-            let mut columns = table.column_names();
-            columns.retain(|name| has_name(&table.rules.dropped, name));
-            warn_of_released(&table.name, columns, notices);
-        }
-    }
-
-    /// Tells of each changed column, and warns of new ones in a table that withholds some.
+    /// Tells of each changed column, and warns of those that are lost as a side effect.
     pub(super) fn report_column_changes(&self, latest: &Release, notices: &NoticeList) {
         for table in self.tables.iter().map(|examined| &examined.table) {
             let old = latest.table(&table.name);
-            let rules = latest.rules_of(&table.name);
-            if rules.is_some_and(|rules| rules.is_limited() || table.rules.is_limited()) {
-                warn_of_released(&table.name, only_in(table, old), notices);
-            }
-
             let before = old.map_or(&[][..], |old| &old.schema.columns);
             let is_exact = !old.is_some_and(ReleasedTable::has_values_of_format_1);
             for change in column_changes(before, &table.schema.columns, is_exact) {
@@ -142,7 +98,7 @@ pub(super) async fn warning_of_older_releases(
     let has_same_columns = next.tables.iter().all(|table| {
         latest
             .rules_of(&table.name)
-            .is_some_and(|old| old.kept == table.rules.kept && old.dropped == table.rules.dropped)
+            .is_some_and(|old| old.has_same_choice(&table.rules))
     });
     if is_same && has_same_columns {
         return Ok(None);
@@ -160,23 +116,4 @@ pub(super) async fn warning_of_older_releases(
         }
     }
     Ok((!names.is_empty()).then_some(Notice::StillInOlderReleases { names, releases }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_keeps_the_other_columns_private() {
-        let mut rules = InputRules {
-            dropped: vec!["owner".to_owned(), "phone".to_owned()],
-            ..InputRules::default()
-        };
-        let phone = ["phone".to_owned()];
-        let advice = advice_to_release("", rules.clone(), &phone);
-        assert!(advice.ends_with("  --all-columns --drop-columns owner"));
-        rules.kept = Some(vec!["name".to_owned(), "owner".to_owned()]);
-        let advice = advice_to_release("a", rules, &phone);
-        assert!(advice.ends_with("  --columns a.name,a.phone --drop-columns a.owner"));
-    }
 }

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
-use geoclaim_common::{Fault, values::Spelling};
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker};
+use geoclaim_common::{Fault, columns::ColumnChoice, values::Spelling};
+use geoclaim_shard::plumbing::{CurrentState, NoticeList, Worker, WriterFile};
 
 use super::{
     column_changes::warning_of_older_releases,
@@ -126,7 +126,15 @@ impl PushJob {
                     .await?,
             );
         }
+        let mut topic_columns = ColumnChoice::default();
+        if before.is_none() && !topic_location.is_nowhere() {
+            topic_columns = WriterFile::new(&files.0.store, dataset)
+                .read()
+                .await?
+                .columns;
+        }
         let mut before = Predecessor {
+            topic_columns,
             files: files.clone(),
             release: before.cloned(),
             topic,
@@ -217,8 +225,11 @@ impl PushJob {
         worker: &Worker,
     ) -> Result<(), Fault> {
         let Some(latest) = &before.release else {
-            draft.warn_of_dropped_names_in_other_case(notices);
-            draft.refusal = self.refusal(draft);
+            let refusal = worker.wait(withhold::refusal_by_neighbours(
+                draft,
+                &before.files.0.store,
+            ))?;
+            draft.refusal = refusal.or_else(|| self.refusal(draft));
             return Ok(());
         };
 
@@ -352,6 +363,16 @@ impl PushJob {
             return Ok(ControlFlow::Continue(()));
         }
 
+        let columns = staged.facts.columns.undecided();
+        if !columns.is_empty() {
+            let table = name.clone();
+            let public = staged.table.column_names();
+            notices.give(Notice::UndecidedColumns {
+                table,
+                columns,
+                public,
+            });
+        }
         request.add_facts(&staged.facts);
         draft.requests.insert(name.clone(), request);
         let mut id_check = ids.check_key(&staged.table, &staged.facts, notices);

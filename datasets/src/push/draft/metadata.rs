@@ -61,7 +61,7 @@ impl SourceDescription {
         let left_out = facts.sources.iter().flat_map(|source| &source.left_out);
         Self {
             description: description.cloned().unwrap_or_default(),
-            left_out: left_out.chain(&rules.dropped).cloned().collect(),
+            left_out: left_out.chain(&rules.columns.dropped).cloned().collect(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, columns::ColumnChoice};
 use geoclaim_producer::read::InputNote;
 use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::description::About;
@@ -12,13 +12,13 @@ use super::{
     table::ExaminedTable,
 };
 use crate::{
-    Notice, Source,
+    Notice,
     push::{
         guards::refusals::Refusals,
         input::{read::InputFacts, tables::InputTable},
         schema::ids::with_id_source,
     },
-    release::{DatasetRules, InputRules, Release, ReleasedTable, add_names, token_of},
+    release::{DatasetRules, InputRules, Release, ReleasedTable, token_of},
 };
 
 /// An input that was compared with the release before.
@@ -46,43 +46,25 @@ pub(crate) struct ReleaseDraft {
 #[derive(Default)]
 pub(crate) struct ColumnRequest {
     pub(super) takes_all: bool,
-    pub(crate) kept: Vec<String>,
-    pub(crate) dropped: Vec<String>,
-    pub(crate) names_geometry: bool,
-    /// The withheld columns that the input has; `None` if it has no list of columns.
-    pub(crate) left_out: Option<Vec<String>>,
-    /// The dropped columns that a source lacks, each with whether all do.
-    pub(crate) gone: BTreeMap<String, bool>,
+    pub(super) given: ColumnChoice,
+    pub(super) names_geometry: bool,
+    /// The withheld columns that the input has.
+    pub(super) left_out: Vec<String>,
 }
 
 impl ColumnRequest {
     pub(crate) fn of(input: &InputTable) -> Self {
-        let mut request = Self {
+        Self {
             takes_all: input.forgets_columns,
+            given: input.given_choice(),
             ..Self::default()
-        };
-        for (kept, dropped) in input.sources.iter().filter_map(Source::column_choice) {
-            request.kept.extend(kept.into_iter().flatten());
-            request.dropped.extend(dropped);
         }
-        request
     }
 
     /// Adds what shows only when the input is read.
     pub(crate) fn add_facts(&mut self, facts: &InputFacts) {
         self.names_geometry = facts.names_geometry();
-        self.gone.clone_from(&facts.gone_columns);
-        let sources = facts.sources.iter();
-        let is_declared = sources.clone().all(|source| source.schema.is_some());
-        self.left_out =
-            is_declared.then(|| sources.flat_map(|source| source.left_out.clone()).collect());
-    }
-
-    /// Returns whether it drops a column that some rules do not drop yet.
-    pub(super) fn drops_more_than(&self, rules: &InputRules) -> bool {
-        self.dropped
-            .iter()
-            .any(|name| !rules.dropped.contains(name))
+        self.left_out = facts.columns.withheld();
     }
 }
 
@@ -138,8 +120,7 @@ impl ReleaseDraft {
     }
 
     /// Finds the tables that only the release `before` has, and keeps their rules in case they
-    /// return. If the job drops further columns of a table, the dropped ones that its input lacks
-    /// count as superseded.
+    /// return.
     pub(super) fn record_lost_tables(&mut self, before: &Release) {
         self.lost = before
             .tables
@@ -159,15 +140,8 @@ impl ReleaseDraft {
             self.rules.gone.insert(token_of(&table.name), rules);
         }
 
-        for ExaminedTable { table, .. } in &mut self.tables {
+        for ExaminedTable { table, .. } in &self.tables {
             self.rules.gone.remove(&token_of(&table.name));
-            if let Some(request) = self.requests.get(&table.name)
-                && let Some(old_rules) = before.rules_of(&table.name)
-                && request.drops_more_than(old_rules)
-            {
-                let gone: Vec<_> = request.gone.keys().cloned().collect();
-                add_names(&mut table.rules.superseded, &gone);
-            }
         }
     }
 

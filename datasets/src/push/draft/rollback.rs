@@ -75,7 +75,7 @@ impl PushJob {
                 ..table.clone()
             };
             if !exposure.columns.is_empty() {
-                let advice = advice_to_release(&table.name, table.rules.clone(), &exposure.columns);
+                let advice = advice_to_release(&table, &exposure.columns);
                 let present = latest.table(&table.name);
                 if !has_values(&table) && present.is_some_and(has_values) {
                     let detail = format!(
@@ -179,19 +179,21 @@ fn dataset_rules(latest: &Release, restored: &Release) -> DatasetRules {
 /// `limits`, do.
 fn table_rules(table: &ReleasedTable, limits: InputRules) -> InputRules {
     let mut rules = table.rules.clone();
-    if let Some(mut kept) = limits.kept {
+    if let Some(mut kept) = limits.columns.kept {
         kept.retain(|name| {
             rules
+                .columns
                 .kept
                 .as_ref()
                 .is_none_or(|names| has_name(names, name))
         });
-        rules.kept = Some(kept);
+        rules.columns.kept = Some(kept);
     }
-    rules.dropped = limits.dropped;
-    add_names(&mut rules.dropped, &table.rules.dropped);
-    add_names(&mut rules.superseded, &limits.superseded);
-    add_names(&mut rules.repeated, &limits.repeated);
+    rules.columns.dropped = limits.columns.dropped;
+    add_names(&mut rules.columns.dropped, &table.rules.columns.dropped);
+    rules.columns.published = rules.columns.published.or(limits.columns.published);
+    rules.is_query |= limits.is_query;
+    rules.decimal_mark = limits.decimal_mark.or(rules.decimal_mark);
     add_names(&mut rules.text_columns, &limits.text_columns);
     if limits.names_geometry
         && (rules.geometry_columns.is_empty() || rules.geometry_columns == limits.geometry_columns)

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
+use geoclaim_common::{Fault, FaultKind, Setting, columns::ColumnChoice, schema::ColumnType};
 use geoclaim_geometry::{
     Bbox,
     system::{ReferenceSystem, WGS_84},
 };
 use geoclaim_producer::{
-    publish::table::TableReader,
+    plumbing::ColumnLedger,
+    publish::table::{DatabaseInput, TableReader},
     read::{InputNote, InputNotes},
     source::{DescriptionNeed, EarlierData, InputRole},
 };
@@ -29,14 +30,13 @@ use crate::{
         schema::{
             exported::own_layer,
             geometries::{keep_derived_schema, type_rule},
-            ids::IdPlan,
+            ids::{IdPlan, rejected},
             shape::{SchemaFacts, breaks},
         },
     },
     release::{
         Comparer, DatasetRules, DigestScheme, HAS_GEOMETRY, InputRules, Release, ReleaseFiles,
         ReleasedTable, RowProblem, StagedTable, Staging, TableComparison, digest_of_entry,
-        token_of,
     },
 };
 
@@ -76,6 +76,8 @@ pub(crate) struct Predecessor {
     pub(crate) release: Option<Release>,
     /// The topic of a dataset without a release.
     pub(super) topic: Option<CurrentState>,
+    /// The choice of columns that this topic has had as a stream.
+    pub(super) topic_columns: ColumnChoice,
     /// Whether the release is damaged, so that none of its files may be used.
     pub(super) is_damaged: bool,
 }
@@ -273,8 +275,19 @@ impl PushJob {
             .as_ref()
             .and_then(|latest| latest.rules_of(&input.name));
         let mut rules = remembered.cloned().unwrap_or_default();
-        let dropped_before = rules.dropped.clone();
+        if remembered.is_none() {
+            rules.columns.clone_from(&before.topic_columns);
+        }
+        let mut choice_before =
+            earlier.map_or_else(|| rules.columns.clone(), ReleasedTable::column_choice);
         input.choose_columns(&mut rules);
+        if input.forgets_columns {
+            rules.is_query = false;
+            choice_before = ColumnChoice::default();
+        } else if let Some(table) = earlier {
+            rules.columns.add_published(table.column_names());
+        }
+        let columns = ColumnLedger::new(rules.columns.clone(), &choice_before);
         let ids = IdPlan::of(
             &input,
             &rules,
@@ -284,8 +297,7 @@ impl PushJob {
         );
         rules.set_id_rule(&ids.rule);
         let name = input.name;
-        let (reader, sources) =
-            self.configure_sources(input.sources, &mut rules, &dropped_before)?;
+        let (reader, sources) = self.configure_sources(input.sources, &mut rules)?;
 
         // Rows are compared in the form of the earlier state. What that cannot record is no change.
         let scheme = match earlier {
@@ -306,9 +318,12 @@ impl PushJob {
             earlier_data.own_layer = Some(own_layer(self.connection.topic_name(), table));
         }
 
-        let read = self
-            .input(scheme, earlier, before, worker)
-            .read(&reader, sources, earlier_data);
+        let read = self.input(scheme, earlier, before, worker).read(
+            &reader,
+            sources,
+            earlier_data,
+            columns,
+        );
         let mut notes = reader.input_notes();
         // The notes can explain the failure. Otherwise, the caller knows which ones are new.
         let (rows, facts) = read.inspect_err(|_| {
@@ -318,8 +333,10 @@ impl PushJob {
         // An export says nothing about how the real sources are read, so those rules stay.
         let is_export = facts.is_export() && earlier.is_some();
         if !is_export {
+            self.check_query(&rules, &facts)?;
             facts.record_in(&mut rules);
         }
+        rules.columns.published = facts.columns.choice(true).published;
         rules.id_source = Some(ids.source_in(&facts));
         let schema_facts = SchemaFacts {
             sources: &facts.sources,
@@ -332,10 +349,6 @@ impl PushJob {
         let mut table = ReleasedTable::new(schema_facts.shape(&type_notes)?, rules);
         notes.extend(type_notes.all());
         table.name = name;
-        // Even with all columns, a dropped one that the input lacks stays withheld.
-        if input.forgets_columns {
-            table.keep_dropping(dropped_before);
-        }
         if self.has_topic() {
             check_for_topic(&table)?;
         }
@@ -359,6 +372,25 @@ impl PushJob {
             note.table = Some(staged.table.name.clone()).filter(|name| !name.is_empty());
         }
         Ok((staged, ids))
+    }
+
+    /// Refuses an input without a query for a table that has come from one, which can have left out
+    /// columns and rows. Changes can come in files.
+    fn check_query(&self, rules: &InputRules, facts: &InputFacts) -> Result<(), Fault> {
+        let lacks_query = facts
+            .sources
+            .iter()
+            .any(|source| match source.database_input {
+                Some(input) => input != DatabaseInput::Query,
+                None => self.changes.is_none(),
+            });
+        if !(rules.is_query && lacks_query) {
+            return Ok(());
+        }
+        let fault = rejected(
+            "the dataset comes from a query, which can have left out columns and rows, and this input has none; nothing was sent; hint: give the query again, or, if all rows of this input are public, take all columns and drop the private ones",
+        );
+        Err(fault.about(Setting::Sql).about(Setting::AllColumns))
     }
 
     fn has_topic(&self) -> bool {
@@ -400,6 +432,7 @@ impl PushJob {
         EarlierData {
             columns,
             former_types: types_of(earlier),
+            decimal_mark: rules.decimal_mark,
             declared_texts: rules.text_columns.clone(),
             geometry_columns: named_geometry_columns(rules),
             geometry_name: geometry_name(rules, earlier),
@@ -480,20 +513,7 @@ impl PushJob {
         &self,
         mut sources: Vec<Source>,
         rules: &mut InputRules,
-        dropped_before: &[String],
     ) -> Result<(Arc<TableReader>, Vec<Source>), Fault> {
-        if rules.is_limited() {
-            sources = sources
-                .into_iter()
-                .map(|source| {
-                    let kept = source
-                        .column_choice()
-                        .and_then(|(kept, _)| kept)
-                        .or(rules.kept.clone());
-                    source.with_earlier_choice(kept, rules.dropped.clone(), dropped_before)
-                })
-                .collect();
-        }
         rules.accepts_row_security |= self.accepts_row_security;
         if !rules.accepts_row_security {
             sources = sources.into_iter().map(Source::with_all_rows).collect();
@@ -610,16 +630,13 @@ impl InputFacts {
             rules.text_columns.retain(|name| !name.is_empty());
         }
 
-        rules
-            .superseded
-            .retain(|name| self.gone_columns.contains_key(name));
-        rules.repeated = self
-            .sources
-            .iter()
-            .filter_map(|source| source.id_copies.get())
-            .flatten()
-            .map(|name| token_of(name))
-            .collect();
+        let mut sources = self.sources.iter();
+        rules.is_query = sources
+            .clone()
+            .any(|source| source.database_input == Some(DatabaseInput::Query));
+        rules.decimal_mark = sources
+            .find_map(|source| source.decimal_mark)
+            .or(rules.decimal_mark);
         rules.is_replaced = false;
         rules.geometry_type = type_rule(self);
         rules.has_derived_shape = false;

@@ -3,7 +3,7 @@
 //! The draft becomes the release right after the one that it is checked against, or none, because a commit creates its
 //! number conditionally.
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Setting, store::Store};
 
 use super::{
     column_changes::advice_to_release,
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     push::guards::refusals::{OF_INPUT, Refusals},
-    release::{InputRules, Release, ReleasedTable, has_name},
+    release::{Release, ReleaseFiles, ReleasedTable, datasets, has_name},
 };
 
 /// A table of a draft, with all that is needed to check whether it reveals withheld data.
@@ -20,12 +20,10 @@ struct Disclosure<'a> {
     request: &'a ColumnRequest,
     /// Its columns that the release before lacks, and that the job does not name.
     unrequested: Vec<String>,
-    before: &'a Release,
-    draft: &'a ReleaseDraft,
 }
 
-/// Refuses a draft that reveals a withheld column or geometry, or can do so because a column or a
-/// table was renamed or copied.
+/// Refuses a draft that reveals a withheld column or geometry, or can do so because a table was
+/// renamed or copied.
 pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault> {
     let outline = draft.outline(before);
     let mut refusals = Refusals::default();
@@ -36,49 +34,88 @@ pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault>
             check_restored(&exposure.named(&table.name))?;
             continue;
         };
+        let disclosure = Disclosure::of(table, request, before.table(&table.name));
 
-        let mut named = before
-            .table(&table.name)
-            .map(ReleasedTable::column_names)
-            .unwrap_or_default();
-        named.extend(
-            request
-                .kept
-                .iter()
-                .chain(table.rules.id_rule().columns())
-                .cloned(),
-        );
-        let mut unrequested = table.column_names();
-        unrequested.retain(|name| !named.contains(name));
-        let disclosure = Disclosure {
-            table,
-            request,
-            unrequested,
-            before,
-            draft,
-        };
-
-        // A known table can reveal a renamed column, and a new one the columns of another table.
-        let cause = match before.rules_of(&table.name) {
-            Some(rules) => disclosure.renamed_column(rules),
-            None if request.takes_all => None,
-            None => disclosure
-                .renamed_table()
-                .or_else(|| disclosure.copied_table()),
-        };
-        let cause = cause.or_else(|| {
-            disclosure
-                .cause_of_withheld(|name| !request.takes_all && exposure.columns.contains(name))
-        });
-        let refusal = cause.map(|cause| disclosure.refusal(&cause));
+        // A new table can reveal the columns of another table.
+        let mut cause = None;
+        if before.rules_of(&table.name).is_none() {
+            cause = disclosure
+                .renamed_table(draft, before)
+                .or_else(|| disclosure.copied_table(draft, before));
+        }
+        let refusal = cause
+            .or_else(|| disclosure.cause_of_withheld(|name| exposure.columns.contains(name)))
+            .filter(|_| !request.takes_all)
+            .map(|cause| disclosure.refusal(&cause));
         if let Some(refusal) = disclosure
-            .other_geometry(exposure.has_geometries)
+            .other_geometry(exposure.has_geometries, before)
             .or(refusal)
         {
             refusals.add(&table.name, refusal);
         }
     }
     refusals.check(OF_INPUT)
+}
+
+/// Returns the name and the latest release of each dataset in a store that this client may read.
+async fn releases_in(store: &Store) -> Result<Vec<(String, Release)>, Fault> {
+    let mut releases = Vec::new();
+    for name in unless_refused(datasets(store).await)? {
+        if let Some(release) = unless_refused(ReleaseFiles::of(store, &name).committed().await)? {
+            releases.push((name, release));
+        }
+    }
+    Ok(releases)
+}
+
+/// Returns the default in place of any error but an outage.
+fn unless_refused<T: Default>(result: Result<T, Fault>) -> Result<T, Fault> {
+    match result {
+        Err(fault) if fault.kind != FaultKind::Unavailable => Ok(T::default()),
+        result => result,
+    }
+}
+
+/// Returns the refusal of a first release that repeats what another dataset of its store withholds.
+/// A mistyped name makes such a dataset.
+pub(super) async fn refusal_by_neighbours(
+    draft: &ReleaseDraft,
+    store: &Store,
+) -> Result<Option<Fault>, Fault> {
+    let neighbours = releases_in(store).await?;
+    let mut refusals = Refusals::default();
+    for table in draft.tables.iter().map(|examined| &examined.table) {
+        let Some(request) = draft
+            .requests
+            .get(&table.name)
+            .filter(|request| !request.takes_all)
+        else {
+            continue;
+        };
+        let disclosure = Disclosure::of(table, request, None);
+        let cause = neighbours.iter().find_map(|(dataset, release)| {
+            let cause = release.tables.iter().find_map(|other| {
+                // A manifest does not name the columns that are merely not public.
+                let is_same = shared_columns(table, other) == other.schema.columns.len();
+                let choice = other.column_choice();
+                disclosure.copied_columns(other, |name| is_same && !choice.has(name))
+            })?;
+            Some(format!(
+                "{cause} under the name {dataset:?} in this store, so check the name"
+            ))
+        });
+        if let Some(cause) = cause {
+            refusals.add(&table.name, disclosure.refusal(&cause));
+        }
+    }
+    Ok(refusals.check(OF_INPUT).err())
+}
+
+/// Returns how many columns of `other` a table has too.
+fn shared_columns(table: &ReleasedTable, other: &ReleasedTable) -> usize {
+    let columns = table.column_names();
+    let names = other.column_names();
+    names.iter().filter(|name| has_name(&columns, name)).count()
 }
 
 /// Refuses a rollback that cannot do without some withheld things.
@@ -93,13 +130,26 @@ pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
     Err(Fault::new(FaultKind::Rejected, detail))
 }
 
-impl Disclosure<'_> {
+impl<'a> Disclosure<'a> {
+    fn of(
+        table: &'a ReleasedTable,
+        request: &'a ColumnRequest,
+        earlier: Option<&ReleasedTable>,
+    ) -> Self {
+        let mut named = earlier.map(ReleasedTable::column_names).unwrap_or_default();
+        let kept = request.given.kept.iter().flatten();
+        named.extend(kept.chain(table.rules.id_rule().columns()).cloned());
+        let mut unrequested = table.column_names();
+        unrequested.retain(|name| !named.contains(name));
+        Self {
+            table,
+            request,
+            unrequested,
+        }
+    }
+
     fn refusal(&self, cause: &str) -> Fault {
-        // Naming a column that is gone would be refused again. The dataset remembers it anyway.
-        let mut rules = self.table.rules.clone();
-        let gone = &self.request.gone;
-        rules.dropped.retain(|name| gone.get(name) != Some(&true));
-        let advice = advice_to_release(&self.table.name, rules, &self.unrequested);
+        let advice = advice_to_release(self.table, &self.unrequested);
         let detail = format!(
             "cannot push the input: {cause}; nothing was sent; hint: {advice}\nhint: otherwise, leave out the private columns too"
         );
@@ -117,48 +167,27 @@ impl Disclosure<'_> {
             .then(|| format!("it has the columns {names:?}, which the dataset withholds"))
     }
 
-    /// Returns the cause for a refusal if a dropped column has gone while a new one has come, which
-    /// can be the same under another name.
-    fn renamed_column(&self, rules: &InputRules) -> Option<String> {
-        let mut gone: Vec<_> = self.request.gone.keys().collect();
-        gone.retain(|name| !rules.superseded.contains(name));
-        // A job that takes all columns must name a private one that some of its files still have.
-        gone.retain(|name| !self.request.takes_all || self.request.gone[*name]);
-
-        // Of a table that returns, the former columns are unknown.
-        let is_settled =
-            self.before.table(&self.table.name).is_none() && self.request.drops_more_than(rules);
-        // With a list of kept columns, no column is released without being named.
-        let is_safe = gone.is_empty()
-            || self.unrequested.is_empty()
-            || self.table.rules.kept.is_some()
-            || is_settled;
-        (!is_safe).then(|| format!(
-            "the dataset leaves out the columns {gone:?}, which are gone, and {:?} are new and could have their values",
-            self.unrequested
-        ))
-    }
-
     /// Returns the cause for a refusal if this new table can be a lost one that had withheld
     /// columns.
-    fn renamed_table(&self) -> Option<String> {
-        let has_choice = !self.request.kept.is_empty() || !self.request.dropped.is_empty();
+    fn renamed_table(&self, draft: &ReleaseDraft, before: &Release) -> Option<String> {
+        let has_choice = self.request.given.is_limited() || self.table.rules.is_query;
         let columns = self.table.column_names();
-        let lost = self.draft.lost.iter().map(|table| &table.rules);
-        for rules in lost.chain(self.before.rules.gone.values()) {
-            if !rules.is_limited() {
+        let lost = draft.lost.iter().map(|table| &table.rules);
+        for rules in lost.chain(before.rules.gone.values()) {
+            if !rules.is_limited() && !rules.is_query {
                 continue;
             }
 
             // A table with all kept columns of the lost one is probably that one, so its unlisted
             // columns count as withheld too.
             let has_all_kept = rules
+                .columns
                 .kept
                 .iter()
                 .flatten()
                 .all(|name| has_name(&columns, name));
             if let Some(cause) = self.cause_of_withheld(|name| {
-                has_name(&rules.dropped, name) || (has_all_kept && rules.withholds(name))
+                has_name(&rules.columns.dropped, name) || (has_all_kept && rules.withholds(name))
             }) {
                 return Some(cause);
             }
@@ -170,44 +199,45 @@ impl Disclosure<'_> {
         None
     }
 
-    /// Returns the cause for a refusal if this new table seems to be a copy of another one, and has
-    /// a column that the other one withholds. A copy has at least half of the released columns of
-    /// the other table.
-    fn copied_table(&self) -> Option<String> {
-        let columns = self.table.column_names();
+    /// Returns the cause for a refusal if this new table has a column that a similar table of the
+    /// dataset withholds.
+    fn copied_table(&self, draft: &ReleaseDraft, before: &Release) -> Option<String> {
         // Each table of the draft that the dataset knows already can be the original.
-        self.draft
+        draft
             .tables
             .iter()
             .map(|examined| &examined.table)
-            .filter(|other| self.before.rules_of(&other.name).is_some())
+            .filter(|other| before.rules_of(&other.name).is_some())
             .find_map(|other| {
-                let names = other.column_names();
-                let shared = names.iter().filter(|name| has_name(&columns, name)).count();
-                if 2 * shared < names.len() {
-                    return None;
-                }
-
-                // A list of kept columns withholds all other names, also those that only the new
-                // table has. So if the source declares its columns, only those that it really has
-                // count.
-                let left_out = self.draft.requests.get(&other.name)?.left_out.as_ref();
-                let cause = self.cause_of_withheld(|name| {
-                    let is_left_out = match left_out {
-                        Some(left_out) => has_name(left_out, name),
-                        None => other.rules.withholds(name),
-                    };
-                    // A dropped name stays private even if the other table's input lacks it by now.
-                    is_left_out || has_name(&other.rules.dropped, name)
-                })?;
+                let left_out = &draft.requests.get(&other.name)?.left_out;
+                let cause = self.copied_columns(other, |name| has_name(left_out, name))?;
                 Some(format!("{cause} in the similar table {:?}", other.name))
             })
     }
 
+    /// Returns the cause for a refusal if this table seems to be a copy of another one, and has a
+    /// column that the other one drops or leaves out. A copy has at least half of its released columns.
+    fn copied_columns(
+        &self,
+        other: &ReleasedTable,
+        is_left_out: impl Fn(&str) -> bool,
+    ) -> Option<String> {
+        if !other.rules.is_limited()
+            || 2 * shared_columns(self.table, other) < other.schema.columns.len()
+        {
+            return None;
+        }
+        let released = other.column_names();
+        self.cause_of_withheld(|name| {
+            !released.contains(name)
+                && (is_left_out(name) || has_name(&other.rules.columns.dropped, name))
+        })
+    }
+
     /// Refuses geometries that can be more exact than those that the publisher has chosen.
-    fn other_geometry(&self, is_withheld: bool) -> Option<Fault> {
+    fn other_geometry(&self, is_withheld: bool, before: &Release) -> Option<Fault> {
         let now = &self.table.rules.geometry_columns;
-        let is_other = self.before.rules_of(&self.table.name).is_some_and(|old| {
+        let is_other = before.rules_of(&self.table.name).is_some_and(|old| {
             old.names_geometry
                 && old.is_limited()
                 && !old.geometry_columns.iter().all(|name| has_name(now, name))

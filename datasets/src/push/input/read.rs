@@ -8,6 +8,7 @@ use std::{
 use geoclaim_common::{Fault, FaultKind, Setting};
 use geoclaim_producer::{
     Problem, ProblemKind, PublishSettings, Source,
+    plumbing::ColumnLedger,
     publish::table::{SourceFacts, TableReader, unfit_problem},
     source::{EarlierData, InputRole, advice_for_pages, is_address},
 };
@@ -47,8 +48,8 @@ pub(crate) struct InputRows {
 pub(crate) struct InputFacts {
     pub(crate) sources: Vec<Arc<SourceFacts>>,
     pub(crate) stats: RowStatistics,
-    /// Columns that the release before has dropped, and that a source lacks, each with whether all do.
-    pub(crate) gone_columns: BTreeMap<String, bool>,
+    /// The choice of columns, and the columns of the sources.
+    pub(crate) columns: ColumnLedger,
     /// The properties of each source that is GeoJSON, by its name.
     pub(crate) properties: BTreeMap<String, BTreeSet<String>>,
     pub(crate) conflicts: TypeConflicts,
@@ -105,6 +106,7 @@ impl<'a> Input<'a> {
         reader: &Arc<TableReader>,
         sources: Vec<Source>,
         earlier: EarlierData,
+        columns: ColumnLedger,
     ) -> Result<(InputRows, InputFacts), Fault> {
         let worker = self.worker;
         worker.begin("features read");
@@ -114,7 +116,7 @@ impl<'a> Input<'a> {
         // An empty file of upserts says nothing about the table, whatever its columns are.
         let skips_empty = earlier.role == InputRole::Upserts;
 
-        let gone_columns = reader.read(sources, earlier, |batch| {
+        reader.read(sources, earlier, &columns, |batch| {
             if skips_empty
                 && batch.bodies.is_empty()
                 && batch.rows.as_ref().is_none_or(|rows| rows.is_empty())
@@ -159,8 +161,8 @@ impl<'a> Input<'a> {
         while let Some(batch) = validations.take(is_ending)? {
             self.add(batch?)?;
         }
+        self.facts.columns = columns;
         self.check(reader)?;
-        self.facts.gone_columns = gone_columns;
         Ok((self.rows, self.facts))
     }
 
@@ -248,10 +250,9 @@ impl<'a> Input<'a> {
             )));
         }
 
-        // In a pipe, that shows only now. A dropped column can be there under another name.
-        let mut notes = reader.notes.all().into_iter();
-        match notes.find(|note| note.kind == geoclaim_common::NoteKind::UnknownColumn) {
-            Some(note) => Err(Fault::malformed(format!("cannot push {note}"))),
+        // In a pipe, a mistyped name shows only now.
+        match self.facts.columns.refusal() {
+            Some(problem) => Err(Fault::malformed(format!("cannot push {problem}"))),
             None => Ok(()),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Setting, columns::ColumnChoice};
 use geoclaim_producer::{IdRule, source::TableSet};
 use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::description::is_table_of_qgis;
@@ -58,21 +58,19 @@ impl InputTable {
     /// Adds the choice of a job to the remembered one. A withheld column returns only if the job names it, or takes all.
     pub(crate) fn choose_columns(&self, rules: &mut InputRules) {
         if self.forgets_columns {
-            rules.kept = None;
-            rules.dropped.clear();
+            rules.columns = ColumnChoice::default();
         }
-        let choices: Vec<_> = self
-            .sources
-            .iter()
-            .filter_map(Source::column_choice)
-            .collect();
-        if let Some(kept) = choices.iter().find_map(|(kept, _)| kept.clone()) {
-            rules.dropped.retain(|name| !kept.contains(name));
-            rules.kept = Some(kept);
+        rules.columns.add(&self.given_choice());
+    }
+
+    /// Returns the choice of columns that the job gives.
+    pub(crate) fn given_choice(&self) -> ColumnChoice {
+        let mut given = ColumnChoice::default();
+        for choice in self.sources.iter().filter_map(Source::column_choice) {
+            given.kept = given.kept.or_else(|| choice.kept.clone());
+            add_names(&mut given.dropped, &choice.dropped);
         }
-        for (_, dropped) in &choices {
-            add_names(&mut rules.dropped, dropped);
-        }
+        given
     }
 }
 
@@ -83,7 +81,7 @@ pub(crate) fn column_choices(sources: &[Source]) -> ColumnChoices {
     sources
         .iter()
         .filter_map(|source| {
-            let (kept, dropped) = source.column_choice()?;
+            let ColumnChoice { kept, dropped, .. } = source.column_choice()?.clone();
             Some((source.table_name().map(str::to_owned), kept, dropped))
         })
         .collect()

@@ -84,7 +84,6 @@ fn inherit_rules(latest: &mut Release, older: &Release, published: &PublishedCol
                     && !table.has_positional_ids()
                 {
                     table.rules.id_source.clone_from(&old.id_source);
-                    table.rules.repeated.clone_from(&old.repeated);
                 }
                 &mut table.rules
             }
@@ -98,12 +97,9 @@ fn inherit_rules(latest: &mut Release, older: &Release, published: &PublishedCol
                 }),
         };
 
-        let mut dropped = old.dropped;
+        let mut dropped = old.columns.dropped;
         dropped.retain(|name| !columns.contains(name) && !rules.withholds(name));
-        add_names(&mut rules.dropped, &dropped);
-        // The input can have lost them long ago.
-        add_names(&mut rules.superseded, &dropped);
-        add_names(&mut rules.superseded, &old.superseded);
+        add_names(&mut rules.columns.dropped, &dropped);
         add_names(&mut rules.text_columns, &old.text_columns);
         if old.names_geometry && !rules.names_geometry {
             rules.names_geometry = true;

@@ -3,17 +3,13 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
-use geoclaim_producer::{
-    IdRule,
-    publish::table::{SourceFacts, SourceKey},
-    source::EarlierKey,
-};
+use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::EarlierKey};
 use geoclaim_shard::plumbing::NoticeList;
 
 use crate::{
     Notice,
     push::input::{read::InputFacts, tables::InputTable},
-    release::{IdSource, InputRules, Release, ReleasedTable, has_name, token_of},
+    release::{IdSource, InputRules, Release, ReleasedTable, has_name},
 };
 
 /// How the rows of a table are going to be identified.
@@ -66,6 +62,31 @@ fn refusal(table: &str, cause: &str) -> Fault {
         return fault.about(Setting::IdRule);
     }
     fault.about(Setting::IdColumns).about(Setting::TableIdRule)
+}
+
+/// Refuses ids from a withheld column of the key, or from a member `id` of GeoJSON that repeats a
+/// withheld property.
+fn check_withheld(table: &str, facts: &InputFacts) -> Result<(), Fault> {
+    let keys = facts.sources.iter().flat_map(|source| &source.key.withheld);
+    let id_copies = facts
+        .sources
+        .iter()
+        .filter_map(|source| source.id_copies.get())
+        .flatten();
+    let columns: BTreeSet<_> = keys.chain(id_copies.clone()).collect();
+    if columns.is_empty() {
+        return Ok(());
+    }
+
+    let cause = format!(
+        "the ids are the values of {:?}, which the dataset leaves out; nothing was sent; hint: take other ids, or, if the key is public, name it among the columns to release",
+        Vec::from_iter(columns)
+    );
+    if id_copies.count() == 0 {
+        return Err(refusal(table, &cause));
+    }
+    // Ids from the content would not replace the member.
+    Err(rejected(&cause).about(Setting::IdColumns))
 }
 
 /// Returns whether a table has positions although it has a column `id`. Only then can its source choose otherwise than
@@ -127,7 +148,7 @@ fn begins_to_drop_key(old: &InputRules, rules: &InputRules) -> bool {
             .iter()
             .any(|name| rules.withholds(name) && !old.withholds(name)),
         Some(_) => false,
-        None => rules.dropped != old.dropped || rules.kept != old.kept,
+        None => !rules.has_same_choice(old),
     }
 }
 
@@ -267,7 +288,7 @@ impl IdPlan {
         if !matches!(self.rule, IdRule::Member | IdRule::Content) {
             return Ok(());
         }
-        self.check_withheld(table, facts, notices)?;
+        check_withheld(&table.name, facts)?;
 
         let ReleasedTable { name, rules, .. } = table;
         let keys = || facts.sources.iter().map(|source| &source.key);
@@ -311,74 +332,6 @@ impl IdPlan {
             warn_of_ids(notices, name, cause);
         }
         Ok(())
-    }
-
-    /// Refuses to begin withholding a column of the key, or a property that the member `id` of GeoJSON repeats. Only
-    /// warns if the dataset does so already, or drops a property with the name of a surrogate key.
-    fn check_withheld(
-        &self,
-        table: &ReleasedTable,
-        facts: &InputFacts,
-        notices: &NoticeList,
-    ) -> Result<(), Fault> {
-        let ReleasedTable { name, rules, .. } = table;
-        let keys = facts.sources.iter().flat_map(|source| &source.key.withheld);
-        let (surrogates, id_copies): (Vec<_>, Vec<_>) = facts
-            .sources
-            .iter()
-            .filter_map(|source| source.id_copies.get())
-            .flatten()
-            .partition(|property| SourceKey::is_surrogate(property));
-        let mut columns: BTreeSet<_> = keys.chain(id_copies.iter().copied()).collect();
-        let is_allowed = columns
-            .iter()
-            .all(|column| self.is_established(column, rules))
-            && !id_copies.iter().any(|property| self.is_new_copy(property));
-        columns.extend(
-            surrogates
-                .into_iter()
-                .filter(|property| rules.dropped.contains(property)),
-        );
-        if columns.is_empty() {
-            return Ok(());
-        }
-
-        let cause = format!(
-            "the ids are the values of {:?}, which the dataset leaves out",
-            columns.into_iter().collect::<Vec<_>>()
-        );
-        if is_allowed {
-            let cause =
-                format!("{cause}, so each reader gets them; if they are private, take other ids");
-            warn_of_ids(notices, name, Setting::IdColumns.after(cause));
-            return Ok(());
-        }
-
-        let cause = format!(
-            "{cause}; nothing was sent; hint: take other ids, or, if the key is public, name it among the columns to release"
-        );
-        if id_copies.is_empty() {
-            return Err(refusal(name, &cause));
-        }
-        // Ids from the content would not replace the member.
-        Err(rejected(&cause).about(Setting::IdColumns))
-    }
-
-    /// Returns whether the release before has left out a column in the same way, and has had the same source of ids.
-    fn is_established(&self, column: &str, rules: &InputRules) -> bool {
-        let drops = |rules: &InputRules| rules.dropped.iter().any(|name| name == column);
-        self.remembered_rules.as_ref().is_some_and(|old| {
-            (old.id_source.is_none() || old.id_source == rules.id_source)
-                && old.withholds(column)
-                && drops(old) == drops(rules)
-        })
-    }
-
-    /// Returns whether the release before is known to have had ids that did not repeat a property.
-    fn is_new_copy(&self, property: &str) -> bool {
-        self.remembered_rules.as_ref().is_some_and(|old| {
-            old.id_source == Some(IdSource::Member) && !old.repeated.contains(&token_of(property))
-        })
     }
 
     /// Refuses a compared table whose ids have another source, although the job has not asked for that.

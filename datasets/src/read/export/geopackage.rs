@@ -137,6 +137,7 @@ impl ReadJob {
             }
 
             check_nothing_is_lost(&path, &draft)?;
+            super::keep_permissions(&draft, &path)?;
             geoclaim_common::sqlite::replace_file(&draft, &path)
                 .map_err(|error| cannot_write(&path, &error))?;
             Ok(ReadReport {

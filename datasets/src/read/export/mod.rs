@@ -313,9 +313,20 @@ fn cannot_write(path: &Path, error: &io::Error) -> Fault {
 
 /// Creates a temporary file, which [`persist`] turns into the file at a path.
 pub(crate) fn draft_of(path: &Path) -> Result<tempfile::NamedTempFile, Fault> {
-    platform::drafts()
+    let draft = platform::drafts()
         .prefix(".geoclaim-export-")
         .tempfile_in(path.parent().unwrap_or(path))
+        .map_err(|error| cannot_write(path, &error))?;
+    keep_permissions(draft.path(), path)?;
+    Ok(draft)
+}
+
+/// Gives a draft the permissions of the file that it is going to replace, which can be private.
+fn keep_permissions(draft: &Path, path: &Path) -> Result<(), Fault> {
+    let Ok(replaced) = path.metadata() else {
+        return Ok(());
+    };
+    std::fs::set_permissions(draft, replaced.permissions())
         .map_err(|error| cannot_write(path, &error))
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::Digest;
-use geoclaim_producer::IdRule;
+pub(crate) use geoclaim_common::columns::{add_names, has_name};
+use geoclaim_common::{Digest, columns::ColumnChoice};
+use geoclaim_producer::{IdRule, source::DecimalMark};
 use geoclaim_table::description::About;
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +37,8 @@ pub(crate) struct DatasetRules {
 pub(crate) struct InputRules {
     /// `member`, `index`, `content`, or `property:` with a name or with a JSON array of names.
     pub(crate) id: String,
-    pub(crate) kept: Option<Vec<String>>,
-    pub(crate) dropped: Vec<String>,
+    #[serde(flatten)]
+    pub(crate) columns: ColumnChoice,
     /// Box outside which no features are taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bbox: Option<[f64; 4]>,
@@ -56,12 +57,12 @@ pub(crate) struct InputRules {
     /// Columns of a CSV file that the publisher has declared as text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) text_columns: Vec<String>,
-    /// The dropped columns that the input lacks, and that no new column is taken to be.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) superseded: Vec<String>,
-    /// A short digest of the name of each withheld property that the members `id` have repeated.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) repeated: Vec<String>,
+    /// Decimal mark of a CSV file that the publisher has declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) decimal_mark: Option<DecimalMark>,
+    /// Whether the rows come from a query. Its text is not stored, because manifests are public.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_query: bool,
     /// For a table that has gone, whether another one came in the same release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_replaced: bool,
@@ -102,21 +103,6 @@ pub(crate) enum IdSource {
 /// Returns the text by which a dataset knows a table that it lacks, without releasing its name.
 pub(crate) fn token_of(table: &str) -> String {
     Digest::of(table.as_bytes()).to_string()[..8].to_owned()
-}
-
-/// Returns whether a list has a name in any case. An export can change the case of all names.
-pub(crate) fn has_name(names: &[String], name: &str) -> bool {
-    let name = name.to_lowercase();
-    names.iter().any(|listed| listed.to_lowercase() == name)
-}
-
-/// Appends the names that a list lacks.
-pub(crate) fn add_names(list: &mut Vec<String>, names: &[String]) {
-    for name in names {
-        if !list.contains(name) {
-            list.push(name.clone());
-        }
-    }
 }
 
 fn tokens_of(table: &str) -> [String; 2] {
@@ -183,17 +169,23 @@ impl InputRules {
 
     /// Returns whether they leave out columns.
     pub(crate) fn is_limited(&self) -> bool {
-        self.kept.is_some() || !self.dropped.is_empty()
+        self.columns.is_limited()
     }
 
     /// Returns whether they leave out a column with this name, in any case.
     pub(crate) fn withholds(&self, column: &str) -> bool {
         let is_unlisted = self
+            .columns
             .kept
             .as_ref()
             .is_some_and(|kept| !has_name(kept, column));
-        has_name(&self.dropped, column)
+        has_name(&self.columns.dropped, column)
             || (is_unlisted && !has_name(self.id_rule().columns(), column))
+    }
+
+    /// Returns whether the publisher has named the same columns in both.
+    pub(crate) fn has_same_choice(&self, other: &Self) -> bool {
+        self.columns.kept == other.columns.kept && self.columns.dropped == other.columns.dropped
     }
 
     /// Returns whether the `next` rules differ in nothing that is worth a release.
@@ -204,8 +196,9 @@ impl InputRules {
             self.names_geometry && self.geometry_columns == next.geometry_columns;
         let geometry_columns_matter = next.names_geometry && (is_recorded || next.is_limited());
         self.id == next.id
-            && self.kept == next.kept
-            && self.dropped == next.dropped
+            && self.has_same_choice(next)
+            && self.decimal_mark == next.decimal_mark
+            && self.is_query == next.is_query
             && self.bbox == next.bbox
             && self.accepts_row_security == next.accepts_row_security
             && (has_same_geometry_columns || !geometry_columns_matter)

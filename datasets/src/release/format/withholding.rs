@@ -1,5 +1,6 @@
 //! What a release says about other releases: which of their tables and columns it withholds, and where ids come from.
 
+use geoclaim_common::columns::ColumnChoice;
 use geoclaim_producer::{IdRule, publish::table::SourceKey};
 use geoclaim_table::TableKey;
 
@@ -28,16 +29,11 @@ impl ReleasedTable {
             .collect()
     }
 
-    /// Adds the formerly dropped columns `names` to its rules again if its input lacks them, so
-    /// that they stay dropped should they return.
-    pub(crate) fn keep_dropping(&mut self, mut names: Vec<String>) {
-        let mut shown = [self.column_names(), self.rules.geometry_columns.clone()].concat();
-        if let Some(IdSource::Key(key)) = self.id_source() {
-            shown.extend(key);
-        }
-        names.retain(|name| !has_name(&shown, name) && !self.rules.dropped.contains(name));
-        add_names(&mut self.rules.superseded, &names);
-        self.rules.dropped.extend(names);
+    /// Returns its choice of columns, with all that it has published.
+    pub(crate) fn column_choice(&self) -> ColumnChoice {
+        let mut choice = self.rules.columns.clone();
+        choice.add_published(self.column_names());
+        choice
     }
 
     /// Returns what its ids are; `None` if the manifest of an earlier version does not show that.
@@ -97,11 +93,11 @@ impl Release {
                 continue;
             }
 
-            let mut dropped = candidate.rules.dropped.clone();
+            let mut dropped = candidate.rules.columns.dropped.clone();
             dropped.retain(|name| has_name(&columns, name));
-            add_names(&mut limits.dropped, &dropped);
-            if candidate.rules.kept.is_some() {
-                let kept = limits.kept.get_or_insert_with(|| columns.clone());
+            add_names(&mut limits.columns.dropped, &dropped);
+            if candidate.rules.columns.kept.is_some() {
+                let kept = limits.columns.kept.get_or_insert_with(|| columns.clone());
                 kept.retain(|name| has_name(&names, name));
             }
             if candidate.rules.names_geometry {
@@ -137,7 +133,7 @@ impl Release {
             source if source == allowed_ids => false,
             // The numbers that a GeoPackage gives its rows are no column.
             Some(IdSource::Key(key)) => key.iter().any(|name| {
-                let is_private = limits.dropped.contains(name)
+                let is_private = limits.columns.dropped.contains(name)
                     || (is_withheld(name) && !SourceKey::is_surrogate(name));
                 columns.contains(name) || (has_other_ids && is_private)
             }),
@@ -160,7 +156,7 @@ impl Release {
                 let is_chosen = limits.names_geometry || was_property;
                 is_withheld(name)
                     && !has_name(allowed_geometry, name)
-                    && (is_chosen || has_name(&limits.dropped, name))
+                    && (is_chosen || has_name(&limits.columns.dropped, name))
             }),
         };
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, Spool};
-use geoclaim_producer::{publish::table::SourceFacts, read::USUAL_MEMBERS};
+use geoclaim_common::{Fault, FaultKind, Spool, columns::USUAL_MEMBERS};
+use geoclaim_producer::publish::table::SourceFacts;
 use geoclaim_shard::plumbing::{OrderedWork, Worker};
 use geoclaim_table::{HeadBuilder, RowDigest, RowDigester, RowHead, Rows};
 use tokio::runtime::Handle;
@@ -101,7 +101,7 @@ impl Restaging {
             if USUAL_MEMBERS.contains(&name) {
                 return keeps_usual;
             }
-            rules.kept.is_none() && !rules.withholds(name)
+            rules.columns.has_member(name)
         };
         rows.members = rows
             .members

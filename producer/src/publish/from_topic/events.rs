@@ -281,7 +281,12 @@ impl TopicRun {
         }
 
         let bodies = text.bodies(publisher.settings.read_options(), &publisher.notes);
+        // Each part of a composite key can be private.
+        let mut own_ids = Vec::from_iter(feature.id.as_deref());
+        own_ids.extend(feature.id.iter().flat_map(|id| id.split(':')));
         for (index, raw) in bodies.enumerate() {
+            let raw =
+                raw.and_then(|mut body| publisher.withhold(&mut body, &own_ids).map(|()| body));
             let item = match raw {
                 Ok(raw) => Ok((raw, BodyShare::Held(budget.take(1).await))),
                 Err(problem) => Err(problem),

@@ -39,6 +39,7 @@ impl SurveyedFile {
         let run = &opening.run;
         let mut options = text.options.clone();
         options.is_for_push = run.wants_batches;
+        options.decimal_mark = options.decimal_mark.or(run.earlier.decimal_mark);
         if options.geometry_columns.is_empty() {
             options
                 .geometry_columns
@@ -64,7 +65,7 @@ impl SurveyedFile {
         }
 
         let mut survey = TypeSurvey::new(&layout, &csvt_types, run.wants_batches);
-        let mut records = CsvRecords::new((text.reopen)()?, &layout, opening.max_bytes)?;
+        let mut records = CsvRecords::new((text.reopen)()?, &layout, opening)?;
         while let Some(row) = records.next()? {
             // A row that is rejected must not change the type of a column.
             if let Ok(cells) = row

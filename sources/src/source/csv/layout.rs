@@ -33,6 +33,10 @@ pub(in crate::source) struct CsvLayout {
     pub(super) names: Vec<String>,
     /// The names as the file has them. They can be empty, and can repeat.
     pub(super) header: Vec<String>,
+    /// Number of cells of a whole row. Either the header or all rows can end with further separators.
+    pub(super) row_width: usize,
+    /// Line of a wider row, if all rows end with a separator, so that either width can be the right one.
+    pub(super) unclear_line: Option<u64>,
     /// Whether spaces follow the separators, and so are no part of the values.
     pub(super) is_padded: bool,
     pub(super) geometry: GeometrySource,
@@ -264,7 +268,19 @@ impl CsvSample {
     /// Returns the layout with this row as its header, and so far without a geometry.
     fn layout_from(&self, index: usize, doubtful_title: Option<&[String]>) -> CsvLayout {
         let (start, header) = &self.rows[index];
+        let mut whole_rows = self.rows[index + 1..]
+            .iter()
+            .filter(|(_, cells)| cells.len() >= filled_width(header));
+        let narrowest = whole_rows.clone().map(|(_, cells)| cells.len()).min();
+        let row_width = narrowest.unwrap_or(header.len());
+        let all_end_empty = whole_rows
+            .clone()
+            .all(|(_, cells)| filled_width(cells) < cells.len());
+        let wider_row = whole_rows.find(|(_, cells)| all_end_empty && cells.len() > row_width);
+
         CsvLayout {
+            row_width,
+            unclear_line: wider_row.map(|(start, _)| start.line),
             separator: self.separator,
             start: *start,
             is_padded: is_padded(header),

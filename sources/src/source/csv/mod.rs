@@ -113,7 +113,7 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
         mark: file.survey.coordinates.mark(options.decimal_mark),
         has_declared_crs,
     };
-    let records = CsvRecords::new((text.reopen)()?, layout, opening.max_bytes)?;
+    let records = CsvRecords::new((text.reopen)()?, layout, opening)?;
     let names = schema.columns.iter().map(|column| &*column.name);
     let rows = FeatureWriter::start(
         &opening.name,
@@ -134,6 +134,7 @@ pub(super) fn open(text: &CsvText, opening: &Opening) -> io::Result<OpenedText> 
         geometries,
         key: SourceKey::of(schema.id_column.clone()),
         text_columns: options.text_columns.clone(),
+        decimal_mark: options.decimal_mark,
         schema,
         other_columns: file.geometry_columns(),
         guessed_columns: csvt_columns.collect(),

@@ -10,6 +10,7 @@ use super::{
     padding::{Spaces, Unpadded},
     quotes::QuoteCheck,
 };
+use crate::source::Opening;
 
 /// Rows of a file.
 pub(super) struct CsvRecords {
@@ -21,6 +22,8 @@ pub(super) struct CsvRecords {
     lines: [u64; 2],
     layout: CsvLayout,
     max_bytes: u64,
+    /// Whether columns are withheld. A missing cell could then move a private value into a public column.
+    withholds: bool,
     /// Line of a row of tags below the header, which is skipped.
     pub(super) tag_line: Option<u64>,
 }
@@ -58,12 +61,19 @@ fn is_tag(cell: &[u8]) -> bool {
 }
 
 impl CsvRecords {
-    /// Skips the header, and a row of tags below it. `max_bytes` is the maximum size of a row.
+    /// Skips the header, and a row of tags below it.
     pub(super) fn new(
         mut text: Box<dyn Read + Send>,
         layout: &CsvLayout,
-        max_bytes: u64,
+        opening: &Opening,
     ) -> io::Result<Self> {
+        let withholds = opening.choice.is_some();
+        if withholds && let Some(line) = layout.unclear_line {
+            return Err(io::Error::other(format!(
+                "line {line} has more values than other rows, so a private value could be in a public column; hint: give all rows the same number of values, and put a value with a separator in quotes"
+            )));
+        }
+
         io::copy(
             &mut text.by_ref().take(layout.start.offset),
             &mut io::sink(),
@@ -81,7 +91,8 @@ impl CsvRecords {
             lines: [0; 2],
             tag_line: None,
             layout: layout.clone(),
-            max_bytes,
+            max_bytes: opening.max_bytes,
+            withholds,
         };
 
         // The header, and the first row.
@@ -154,13 +165,21 @@ impl CsvRecords {
         let column_count = self.layout.names.len();
         let is_last = self.ahead.is_empty();
         let is_cut = is_last && !self.reader.get_ref().ends_with_line_break;
+        let row_width = self.layout.row_width;
+        let widest = if self.withholds {
+            row_width
+        } else {
+            row_width.max(column_count)
+        };
         // Some programs leave out the empty cells at the end of a row.
         let advice = if cell_count < column_count
             && (is_cut || !self.layout.geometry.is_within(cell_count))
         {
             "check that the file is whole, and remove any note below the table"
-        } else if filled_width(&cells) > column_count {
+        } else if filled_width(&cells) > column_count || cell_count > widest {
             "put a value with a separator in quotes"
+        } else if self.withholds && cell_count < row_width {
+            "give it a value for each column, because some are withheld"
         } else {
             cells.resize(column_count, "");
             return Ok(Some(Ok(cells)));

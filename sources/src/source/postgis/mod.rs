@@ -36,7 +36,7 @@ use tokio_postgres::{
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
 use crate::{
     read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, with_row_id},
-    table::{BatchBuilder, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
+    table::{BatchBuilder, DatabaseInput, FeatureWriter, GeometryFacts, TableFacts, TableOutput},
 };
 use access::DatabaseAccess;
 use followed::RoundRows;
@@ -152,6 +152,7 @@ fn open(
             .map_err(io_error)?;
     }
     let key = query.keep_key(&earlier.key);
+    query.read_only(|name| opening.wants(name));
     check_permissions(&query, opening).map_err(io::Error::other)?;
 
     let (srid, stored) = stored_crs(&access, &query, opening)
@@ -188,6 +189,11 @@ fn open(
         geometries,
         schema: query.schema.clone(),
         has_types: true,
+        database_input: Some(if query.relation.is_some() {
+            DatabaseInput::Relation
+        } else {
+            DatabaseInput::Query
+        }),
         key,
         other_columns: vec![geometry_column],
         unreadable_columns: query.unreadable.clone(),

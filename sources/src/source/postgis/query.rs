@@ -67,6 +67,8 @@ pub(super) struct TableQuery {
     properties: Vec<(usize, DatabaseType)>,
     /// Indices of the properties that make up the id.
     pub(super) key: Vec<usize>,
+    /// Indices of the properties that are withheld, and that the statement does not read.
+    unread: Vec<usize>,
     pub(super) schema: Schema,
     /// Columns of its table that the role may not read.
     pub(super) unreadable: Vec<String>,
@@ -181,6 +183,7 @@ impl TableQuery {
             geometry,
             properties,
             key,
+            unread: Vec::new(),
             schema,
             unreadable: Vec::new(),
             policy_message: None,
@@ -257,6 +260,14 @@ impl TableQuery {
             unused: current_key.columns,
             ..SourceKey::of(names.clone())
         }
+    }
+
+    /// Lets the statement read only the wanted properties, and those of the key.
+    pub(super) fn read_only(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        let columns = &self.schema.columns;
+        self.unread = (0..columns.len())
+            .filter(|index| !is_wanted(&columns[*index].name) && !self.key.contains(index))
+            .collect();
     }
 
     /// Takes the type and the reference system from the modifier of a column, as in `geometry(Point, 2056)`.
@@ -373,7 +384,14 @@ impl TableQuery {
         let values = self
             .properties
             .iter()
-            .map(|(index, kind)| kind.as_json(&alias(*index)));
+            .enumerate()
+            .map(|(property, (index, kind))| {
+                if self.unread.contains(&property) {
+                    "NULL::text".to_owned()
+                } else {
+                    kind.as_json(&alias(*index))
+                }
+            });
         let selected = self
             .geometries(is_transformed, straightens_curves)
             .into_iter()

@@ -124,9 +124,11 @@ impl RowList {
         }
 
         let is_first = self.rows.is_empty();
+        // Even an empty table is read once, so that its columns are checked and remembered.
+        let has_listed = self.durations != [Duration::ZERO; 2];
         let writers = access.run(async |client| self.list(client, reading).await)?;
         self.durations = [self.durations[1], started.elapsed()];
-        if writers.is_empty() {
+        if writers.is_empty() && has_listed {
             self.transaction.end()?;
             return Ok(Listing::Unchanged);
         }
