@@ -76,7 +76,7 @@ pub(crate) fn print() {
     let data = Connection::kafka(kafka.bootstrap(), NAME, url);
     let data = data.object_store(Arc::new(SeaweedFs::store_at(&endpoint, NAME)));
     let (job, feed) = data.feed();
-    let publisher = runtime.spawn(job.into_future());
+    let publisher = runtime.spawn(job.writer("files").into_future());
     let mut probes = DelayProbes::new(&runtime, feed, &folder.path().join("copy.gpkg"));
     // The consumer joins its group meanwhile.
     probes.run(RUN / 6, |_| true);

@@ -206,6 +206,8 @@ async fn assert_all_continue(release: &str) {
     );
 
     // A first push makes the topic a dataset.
+    let handed = folder.run("writer --hand-over push");
+    assert_eq!(handed.code(), 0, "{}", handed.stderr);
     folder.push("first");
     for consumer in &consumers[..3] {
         consume(consumer);

@@ -20,11 +20,11 @@ fn a_consumer_needs_no_more_than_its_budget_and_64_mib_for_a_body_of_any_size() 
         return;
     };
     let database = postgres.url(&postgres.create_database().unwrap());
-    let output = format!("kafka:memory-output-{}", std::process::id());
     println!("{:>8} {:>8}  sink", "body", "memory");
     for size in [1, BUDGET / 4, BUDGET / 2, BUDGET - 1] {
         let folder = tempfile::tempdir().unwrap();
         let topic = format!("memory-{size}-{}", std::process::id());
+        let output = format!("kafka:{topic}-output");
         kafka.create_topic(&topic, 1, &[]).unwrap();
         let env = [
             ("GEOCLAIM_BROKERS", kafka.bootstrap()),

@@ -71,7 +71,7 @@ fn a_file_with_several_layers_asks_which_one_and_no_name_is_an_option() {
     assert_eq!(copied(&site), ["10", "9007199254740993"]);
     site.run(
         0,
-        "publish --delete-missing -- -two.gpkg|layername=-where",
+        "publish --delete-missing --max-delete 100% -- -two.gpkg|layername=-where",
         "",
     );
     assert_eq!(copied(&site), ["7"]);

@@ -20,10 +20,7 @@ fn one_page_of_an_answer_deletes_nothing() {
     ] {
         write(&site, "page.json", collection(before, &points(0..2), after));
         let run = site.run(1, "publish page.json --delete-missing", "");
-        assert_says(
-            &run,
-            &["cannot delete missing features: page.json is one page"],
-        );
+        assert_says(&run, &["cannot publish the input: page.json is one page"]);
         let run = site.run(0, "publish page.json", "");
         assert_says(&run, &["warning: page.json is one page"]);
     }

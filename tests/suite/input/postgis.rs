@@ -51,6 +51,14 @@ impl Origin {
             &[],
         )
     }
+
+    /// Publishes a table or a query in place of whatever the topic has.
+    #[track_caller]
+    fn replace(&self, code: i32, options: &[&str]) -> FinishedRun {
+        let mut options = options.to_vec();
+        options.extend(["--writer=files", "--max-delete=100%"]);
+        self.publish(code, &options)
+    }
 }
 
 /// A table whose rows are many times larger than the buffers between the server and a publisher.
@@ -133,7 +141,7 @@ fn a_table_a_view_or_a_query_is_chosen_and_its_key_is_the_id() {
             &["9"],
         ),
     ] {
-        origin.publish(0, &options);
+        origin.replace(0, &options);
         assert_eq!(copied(&origin.site), ids);
     }
     for (options, words) in [
@@ -151,11 +159,11 @@ fn a_table_a_view_or_a_query_is_chosen_and_its_key_is_the_id() {
             "check the query",
         ),
     ] {
-        assert_says(&origin.publish(2, &options), &[words]);
+        assert_says(&origin.replace(2, &options), &[words]);
     }
     origin.sql(&format!("REVOKE SELECT ON east FROM {}", origin.database));
     assert_says(
-        &origin.publish(2, &["--input-layer", "east"]),
+        &origin.replace(2, &["--input-layer", "east"]),
         &["permission denied"],
     );
     assert_eq!(copied(&origin.site), ["9"]);
@@ -175,7 +183,7 @@ fn curves_geographies_and_refused_systems_arrive_where_postgis_has_them() {
         ("ways", "ST_Segmentize(g, 1000)::geometry", "curved edges"),
         ("old", "ST_Transform(g, 4326)", "PostGIS transforms"),
     ] {
-        assert_says(&origin.publish(0, &["--input-layer", table]), &[words]);
+        assert_says(&origin.replace(0, &["--input-layer", table]), &[words]);
         let found = published(&origin.site)["1"]["geometry"].to_string();
         let distance = format!(
             "ST_HausdorffDistance(ST_SetSRID({right}, 4326), ST_GeomFromGeoJSON('{found}'))"
@@ -225,10 +233,7 @@ fn a_broken_connection_deletes_nothing() {
         origin.url(proxy.port())
     );
     let broken = origin.site.run(1, &line, "");
-    assert_says(
-        &broken,
-        &["PostgreSQL", "0 deleted", "cannot delete missing features"],
-    );
+    assert_says(&broken, &["PostgreSQL", "cannot publish the input"]);
     assert_eq!(copied(&origin.site).len(), 4_000);
 }
 

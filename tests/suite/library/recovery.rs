@@ -15,7 +15,8 @@ use crate::faults::broker_outages::delete_before;
 use crate::support::files_below;
 
 async fn publish(data: &Connection, places: &[(&str, i32)]) {
-    data.publish(points(places)).delete_missing().await.unwrap();
+    let job = data.publish(points(places)).delete_missing();
+    job.max_delete("100%".parse().unwrap()).await.unwrap();
 }
 
 fn copy_folder(from: &Path, to: &Path) {

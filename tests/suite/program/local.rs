@@ -168,7 +168,7 @@ fn a_file_that_is_published_again_changes_only_what_has_changed() {
     assert_eq!((&report["deleted"], consume()), (&1.into(), (0, 1)));
     assert_eq!(machine.features("x.gpkg"), ["a"]);
     // A deleted feature can return with its old content.
-    publish(&[town("a", 1.0), town("b", 2.0)], &[]);
+    publish(&[town("a", 1.0), town("b", 2.0)], &["--writer=files"]);
     assert_eq!((consume(), machine.features("x.gpkg").len()), ((1, 0), 2));
     let run = machine.run(
         &[
@@ -178,7 +178,10 @@ fn a_file_that_is_published_again_changes_only_what_has_changed() {
     );
     assert_eq!((run.code(), consume()), (0, (0, 2)), "{}", run.stderr);
 
-    let repeated = publish(&[town("c", 1.0), town("c", 2.0), town("d", 2.0)], &[]);
+    let repeated = publish(
+        &[town("c", 1.0), town("c", 2.0), town("d", 2.0)],
+        &["--writer=files"],
+    );
     assert_eq!(
         (&repeated["repeated_ids"], &repeated["repeated_id"]),
         (&1.into(), &"c".into())

@@ -327,6 +327,7 @@ fn an_empty_file_deletes_nothing_and_says_so() {
         "{}",
         run.stderr
     );
+    let args = [&args[..], &["--max-delete", "100%"]].concat();
     let run = machine.run(&args, &lines(&[feature("b", 1)]));
     assert_eq!(run.code(), 0, "{}", run.stderr);
     machine.consume(&[AREA, "--sink", "x.gpkg"]);

@@ -111,7 +111,10 @@ fn the_documented_rights_are_enough(name: &str, is_minio: bool) {
     assert_eq!(query("SELECT count(*) FROM features"), "3");
     // Its geometry goes through a temporary table.
     write_giant(&folder.path().join("giant.geojson"), 19 << 20).unwrap();
-    run("publisher", "publish giant.geojson --delete b");
+    run(
+        "publisher",
+        "publish giant.geojson --delete b --writer files",
+    );
     run("snapshot", "snapshot");
     run("consumer", &format!("consume -e {copy}"));
     assert_eq!(
@@ -137,7 +140,10 @@ fn the_documented_rights_are_enough(name: &str, is_minio: bool) {
         &format!("inspect --feature a --sink {}", sink(&reader)),
     );
     kafka.create_topic(&format!("{topic}-in"), 1, &[]).unwrap();
-    run("publisher", &format!("publish --from {topic}-in -e"));
+    run(
+        "publisher",
+        &format!("publish --from {topic}-in -e --writer files"),
+    );
     run("redrive", "redrive --send");
     run("sweep", &format!("sweep --delete --also-topic {topic}-out"));
     run("sweep", &format!("audit --all --also-topic {topic}-out"));

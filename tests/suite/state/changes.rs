@@ -284,7 +284,8 @@ async fn after_a_topic_was_recreated_only_a_new_group_can_follow_it() {
     site.delete_topic();
     let second = first.edited([0]);
     let one = second.without(1..6).sources();
-    site.data.publish(one).create_topic(2).await.unwrap();
+    let job = site.data.publish(one).writer("files");
+    job.create_topic(2).await.unwrap();
     site.data.snapshot().declare_complete().await.unwrap();
 
     let (job, batches) = open(&site);

@@ -46,15 +46,17 @@ async fn a_whole_publish_passes_beside_another_publisher() {
         let whole = tokio::spawn(open.run_until(std::future::pending()));
         let send = |part: Release| input.send(Source::bytes("part", part.text())).unwrap();
         send(second.without((6..12).filter(|n| *n != 10)));
-        wait_until("half is sent", || status.now().report.published == 3);
+        wait_until("half is read", || {
+            status.now().changes.is_some_and(|it| it.changed == 3)
+        });
         let rest = second.without(0..6);
 
-        // It changes a feature that was sent and one that was not, deletes one, and adds one.
-        second = second.edited([0, 4]).without([2]);
+        // It changes a feature that the whole input has unchanged, deletes another such, and adds one.
+        second = second.edited([4]).without([8]);
         second.0.insert(id(20), Line::at(1));
-        let texts = [0, 4, 20].map(|n| second.0[&id(n)].text(&id(n)));
+        let texts = [4, 20].map(|n| second.0[&id(n)].text(&id(n)));
         let other = site.data.publish([Source::bytes("other", texts.concat())]);
-        other.delete([id(2)]).await.unwrap();
+        other.writer("files").delete([id(8)]).await.unwrap();
         send(rest);
         drop(input);
         assert!(whole.await.unwrap().unwrap().is_complete());

@@ -42,7 +42,7 @@ async fn deletions_that_no_snapshot_has_fail_each_run_until_a_whole_dataset_is_p
             assert!(run.stderr.contains("whole source"), "{}", run.stderr);
         }
         // Neither of these can know what is deleted.
-        site.run(0, "publish -", &second.text());
+        site.run(0, "publish - --writer files", &second.text());
         assert!(!site.data.snapshot().await.unwrap().complete);
     }
     let new = site.job("new.gpkg").until_end().await.unwrap();

@@ -94,7 +94,7 @@ async fn a_full_temporary_disk_leaves_the_last_snapshot_in_force() {
             .replace(r#""padding":"""#, &long)
     };
     let sources = (0..220).map(move |n| Source::bytes("wide", wide(n)));
-    site.data.publish(sources).await.unwrap();
+    site.data.publish(sources).writer("files").await.unwrap();
     let before = site.snapshot_files(".json");
 
     let script = r#"trap '' XFSZ; ulimit -f 2048; exec "$0" snapshot --local ."#;

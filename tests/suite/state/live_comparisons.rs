@@ -215,7 +215,7 @@ async fn send_edit(data: &Connection, edit: u32) {
     let (job, feed) = data.feed();
     feed_edit(&feed, edit).await;
     drop(feed);
-    _ = job.await.unwrap();
+    _ = job.writer("files").await.unwrap();
 }
 
 /// A row that is wrong, and the edit that is sent again during a comparison.
@@ -274,7 +274,7 @@ async fn a_steady_flow_of_repeats_does_not_keep_a_row_from_its_repair() {
         let gate = StoreGate::before_parts(Behaviour::Held);
         let consumer = gate.start(&mut copy).await;
         let (job, feed) = copy.site.data.feed();
-        let publisher = tokio::spawn(job.into_future());
+        let publisher = tokio::spawn(job.writer("files").into_future());
         let repeating = tokio::spawn(async move {
             loop {
                 feed_edit(&feed, row.repeated_edit).await;

@@ -47,18 +47,20 @@ async fn the_last_publish_wins_under_any_run_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partial_export_is_refused_above_the_limit_and_warned_of_without_one() {
+async fn a_partial_export_is_refused_above_the_limit() {
     let (site, whole) = (Site::local(), Release::of(20));
     site.publish(&whole).await;
     let part = whole.without(2..20);
-    for limit in ["17", "89%"] {
-        let run = site.run(1, &format!("{PUBLISH} --max-delete {limit}"), &part.text());
+    for limit in ["", "--max-delete 17", "--max-delete 89%"] {
+        let run = site.run(
+            1,
+            &format!("publish - --delete-missing {limit}"),
+            &part.text(),
+        );
         assert!(run.stderr.contains("lacks 18 of 20"), "{}", run.stderr);
     }
     _ = site.assert_copies(&whole).await;
-    let run = site.run(0, PUBLISH, &part.text());
-    let warns = run.stderr.contains("deleting 18 of 20") && run.stderr.contains("--max-delete");
-    assert!(warns, "{}", run.stderr);
+    site.run(0, PUBLISH, &part.text());
     _ = site.assert_copies(&part).await;
 }
 
@@ -74,7 +76,9 @@ async fn two_publishers_of_the_whole_dataset_do_not_mix() {
         input
             .send(first.without(5..10).sources().into_iter().next().unwrap())
             .unwrap();
-        wait_until("half is sent", || status.now().report.published == 5);
+        wait_until("half is read", || {
+            status.now().changes.is_some_and(|it| it.added == 5)
+        });
 
         let waits = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&waits);
@@ -180,7 +184,8 @@ async fn a_long_local_feed_notices_another_publisher() {
     let (site, mut release) = (Site::local(), Release::of(2));
     site.publish(&release).await;
     let (input, sources) = mpsc::channel();
-    let open = site.data.publish(sources).open().await.unwrap();
+    let job = site.data.publish(sources).writer("files");
+    let open = job.open().await.unwrap();
     let status = open.status();
     let feed = tokio::spawn(open.run_until(std::future::pending()));
     let send = |id: &str| input.send(Source::bytes("feed", Line::at(1).text(id))).ok();

@@ -34,16 +34,21 @@ async fn jobs_of_one_process_sort_in_their_own_directories() {
             .replace(r#""padding":"""#, &long)
     };
     let sources = || [Source::bytes("wide", String::from_iter((0..25).map(wide)))];
-    site.data.publish(sources()).await.unwrap();
+    site.data.publish(sources()).writer("files").await.unwrap();
 
     let changed = String::from_iter((0..25).map(wide)).replace("xx", "yy");
-    let publish = site.data.publish([Source::bytes("changed", changed)]);
-    let publish = publish.settings(PublishSettings {
-        spool: spool("a"),
-        ..PublishSettings::default()
-    });
-    let published = publish.delete_missing().await;
-    assert_names(&format!("{published:?}"), "a");
+    let publish = || {
+        let job = site
+            .data
+            .publish([Source::bytes("changed", changed.clone())]);
+        job.settings(PublishSettings {
+            spool: spool("a"),
+            ..PublishSettings::default()
+        })
+    };
+    assert_fails(publish().delete_missing().await.err(), "a");
+    // This job sends without the spool, and leaves the records that the next snapshot must sort.
+    _ = publish().writer("files").await;
     assert_fails(site.data.snapshot().spool(&spool("b")).await.err(), "b");
     let export = site.data.read().settings(settings("c"));
     assert_fails(export.export(site.path("all.geojson")).await.err(), "c");

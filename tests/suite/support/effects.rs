@@ -48,11 +48,12 @@ impl TracedSink {
 
     /// Creates the tables by running a consumer that finds no records. Then adds the trigger.
     pub fn prepare(&self, place: &TopicAndBucket) {
-        let run = binary::run(
-            &consume(&self.url(), &["--group", "nobody", "--until-end"]),
-            &place.env,
-            b"",
-        );
+        let mut options = vec!["--group", "nobody", "--until-end"];
+        if matches!(self, Self::Topic(..)) {
+            // The first consumer becomes the one writer of the topic.
+            options.extend(["--consumer", "crash"]);
+        }
+        let run = binary::run(&consume(&self.url(), &options), &place.env, b"");
         assert_eq!(run.code(), 0, "{}", run.stderr);
         match self {
             Self::Postgis(postgres, database) => {
