@@ -144,7 +144,7 @@ impl Publisher {
             && let Some([from, to]) = ambiguous_edge(&raw.bytes, &options.scan)
         {
             let problem = Setting::LongEdges.after(format!(
-                "the edge from longitude {from} to {to} can take the short way across the antimeridian, or the long way round the Earth; hint: close a ring around a pole along ±180 and the pole; hint: for the long way, say that such edges are \"suspect\", and for the short way that they \"cross\""
+                "the edge from longitude {from} to {to} can take the short way across ±180, or the long way; hint: for the long way, say \"suspect\", and for the short way \"cross\""
             ));
             return Err(ReadProblem::new(raw.place, problem));
         }

@@ -71,8 +71,8 @@ def test_a_body_without_an_id_gets_that_of_the_request(program, size):
         listener.post("upsert", "posted", body).is_durable()
         listener.ask("PUT", "/features/null", padded(None, size)).is_durable()
         listener.ask("PUT", "/features/17", padded(17, size)).is_durable()
-    names = [17, "null", "posted", "roads/a+b c"]
-    assert sorted(it["feature_id"] for it in stream.events()) == list(map(str, names))
+    names = ["17", "null", "posted", "roads/a+b c"]
+    assert sorted(it["feature_id"] for it in stream.events()) == names
     assert table_of(program) == by_id(*(padded(name, size) for name in names))
 
 
@@ -270,6 +270,8 @@ def test_the_options_for_a_feature_hold(program):
     ferry = point("ferry") | {"geometry": {"type": "LineString", "coordinates": [[179, 1], [-179, 2]]}}
     with listening(program) as listener:
         listener.put(OPEN_RING).is_durable()
+        listener.put(ferry).is_problem(422, "short way", "long way", "--long-edges cross")
+    with listening(program, "--long-edges=suspect") as listener:
         listener.put(ferry).is_durable()
     with listening(program, "--strict", "--long-edges=cross") as listener:
         listener.put(OPEN_RING).is_problem(422, "ring")
