@@ -21,8 +21,12 @@ def test_no_name_argument_or_default_is_lost() -> None:
     released = (LATEST / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
     assert "Connection.publish has partitions=6" in released
-    # The upgrade step from 0.1.5: "Give `push` a `--max-delete`".
-    assert [line for line in released if line not in found] == ["Connection.push has max_delete='50%'"]
+    # The upgrade steps from 0.1.5: "Give `--long-edges cross`", and "Give `push` a `--max-delete`".
+    assert [line for line in released if line not in found] == [
+        "Connection.feed has long_edges='suspect'",
+        "Connection.publish has long_edges='suspect'",
+        "Connection.push has max_delete='50%'",
+    ]
 
 
 @pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08"])
