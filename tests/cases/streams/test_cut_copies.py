@@ -270,7 +270,7 @@ WIDE_TEXTS = {
 
 def test_the_ends_of_a_polygon_that_overlap_are_united(program, copy):
     shapes = {name: shapely.from_wkt(text) for name, text in WIDE_TEXTS.items()}
-    publish(program, shapes)
+    publish(program, shapes, AS_WRITTEN)
     band = shapely.box(-20_048_966, -1e6, 20_048_966, 1e6)
     publish(program, {"band": band}, "--crs=EPSG:3857")
     _, south, _, north = in_degrees(band, 3857).bounds
