@@ -62,6 +62,6 @@ def test_a_new_dataset_and_a_column_beside_withheld_ones_are_warnings(caplog: py
     town.push(parcels(), id="number", drop_columns=["owner"])
     town.push(parcels().drop(columns="owner"), id="number", drop_columns=["owner"])
     town.push(parcels().assign(phone="1"), id="number")
-    created, exposed = [it.message for it in caplog.records if it.levelname == "WARNING"]
+    created, withheld = [it.message for it in caplog.records if it.levelname == "WARNING"]
     assert "created the dataset town" in created
-    assert '["phone"] are new' in exposed
+    assert '["phone"] are withheld' in withheld

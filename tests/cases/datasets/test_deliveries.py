@@ -110,7 +110,7 @@ def test_a_column_does_not_lose_many_dates(program, file, rows, local):
     run = program.run("push", "source.gpkg", *STORE, code=(1, 2))
     run.says(f'"built" would lose {local} of its {rows} dates', "31.12.2020", "(id 1)", "--drop-columns")
     edit("ALTER TABLE source ADD built_text TEXT; UPDATE source SET built_text = built")
-    program.push("source.gpkg", *STORE, "--drop-columns=built", "--allow-schema-change")
+    program.push("source.gpkg", *STORE, "--all-columns", "--drop-columns=built", "--allow-schema-change")
     program.pull(file, *STORE)
     assert column(file, "built_text").count("31.12.2020") == local
 

@@ -134,7 +134,7 @@ def shown(text):
 
 
 def stored(town):
-    """Returns all files of the store as text, without the list in which a dataset remembers the columns that it leaves out."""
+    """Returns all files of the store as text, without the lists in which a dataset remembers its choice of columns."""
     texts = []
     for path, content in town.place.files().items():
         if path.suffix == ".parquet":
@@ -143,7 +143,8 @@ def stored(town):
                 f"{table.to_pylist()} {table.schema.names} {table.schema.metadata} {[it.metadata for it in table.schema]}"
             )
         elif content:
-            texts.append(json.dumps(json.loads(content, object_hook=lambda it: it | {"dropped": None}), ensure_ascii=False))
+            manifest = json.loads(content, object_hook=lambda it: it | {"dropped": None, "published": None})
+            texts.append(json.dumps(manifest, ensure_ascii=False))
     return "\n".join(texts)
 
 

@@ -89,7 +89,7 @@ def test_the_time_limits_of_a_role_do_not_end_a_long_statement(program, source):
     program.pull(url, *PLACE, "--layer=copied")
     source.execute("""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.5); RETURN NULL; END';
         CREATE TRIGGER slow AFTER DELETE ON copied FOR EACH ROW EXECUTE FUNCTION slow(); DELETE FROM parcels WHERE id = 1""")
-    program.push(source, "--input-layer=parcels", *PLACE)
+    program.push(source, "--input-layer=parcels", "--all-columns", *PLACE)
     assert changes(program.pull(url)) == (0, 0, 1)
 
 

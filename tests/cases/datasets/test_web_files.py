@@ -150,7 +150,7 @@ def test_another_option_or_another_release_needs_the_file_again(program, server,
     push()
     assert push("--resend")["is_new"]
     assert push("--title=Trees")["is_new"]
-    assert push("--drop-columns=id", "--allow-schema-change")["changed"] == 10
+    assert push("--columns=name", "--allow-schema-change")["changed"] == 10
     push()
     Path("fewer.geojson").write_bytes(collection(8))
     fewer = program.push("fewer.geojson", *STORE)["release"]

@@ -95,6 +95,9 @@ class History:
             options += ["--create-topic", "--partitions=2"] * ("--brokers" in self.place.writing)
         elif not all(source.keeps_columns_of(it) for it in earlier):
             options.append("--allow-schema-change")
+        if self.withholds and any(source.columns.keys() - it.columns.keys() for it in earlier):
+            # A new column would be withheld too.
+            options += ["--all-columns", "--drop-columns=private"]
         return self.program.start("push", file, *self.place.writing, *options)
 
     def pushed(self, source, report):
