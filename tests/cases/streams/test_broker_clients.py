@@ -21,6 +21,7 @@ IS_FULL = "GEOCLAIM_FULL_BROKERS" in os.environ
 AREAS = 200 if IS_FULL else 24
 IDLE_SECONDS = 180 if IS_FULL else 25
 PARTITION_NOTICE_SECONDS = 10
+ROUTER_LOOK_SECONDS = 15
 JOIN_GROUP, API_VERSIONS, INIT_PRODUCER_ID, END_TXN = 11, 18, 22, 26
 INVALID_TXN_STATE = 48
 WEST = {"west": shapely.box(0, 0, 4, 4)}
@@ -67,6 +68,8 @@ def test_idle_consumers_keep_their_connections(program):
         world.group += "-copy"
         world.wait_for(copy, handler)
         wait_until(lambda: handler.has_ended() or "first" in handler.output(0))
+        # The first look at the router's offsets opens the clients that all later ones use.
+        time.sleep(ROUTER_LOOK_SECONDS + 5)
         before = len(proxy.connections)
         time.sleep(IDLE_SECONDS)
         opened = len(proxy.connections) - before

@@ -89,7 +89,7 @@ fn dashboard_and_alerts_use_only_metrics_that_exist_and_the_documentation_has_al
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .collect();
-    assert_eq!(alerts.len(), 12);
+    assert_eq!(alerts.len(), 14);
     for alert in alerts {
         assert!(
             documentation.contains(&format!("#### {alert}\n")),

@@ -83,7 +83,14 @@ impl History {
 
     pub(super) async fn publish_all_with(&mut self, is_versioned: bool) {
         let (next, job) = self.next_release(is_versioned);
-        assert!(job.await.unwrap().is_complete());
+        match job.await {
+            Ok(published) => assert!(published.is_complete()),
+            // A change without a new version fails the job, after all others are sent.
+            Err(fault) => {
+                let is_correction = is_versioned && fault.detail.contains("same version");
+                assert!(is_correction, "{fault}");
+            }
+        }
         self.oracle.data.replace(&next, is_versioned);
     }
 
