@@ -174,7 +174,7 @@ def test_the_advice_after_a_truncation_keeps_each_row_once(program, relay, conne
     relay.publish(connector.take("places", 2))
     assert relay.places() == {"1:s": [1, 2], "3:n": [8, 47]}
     connector.execute("TRUNCATE places")
-    shell(program, f"{blocks(PAGE, 'sh')[1].strip()} --max-delete 100%")
+    shell(program, blocks(PAGE, "sh")[1])
     assert relay.places() == {}
 
 
