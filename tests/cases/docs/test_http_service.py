@@ -70,7 +70,7 @@ def test_the_table_equals_the_source_after_kills_a_moved_border_and_a_feature_of
         """In each step, some features are deleted, come back, enter or leave."""
         numbers = [number for number in range(600) if number % 10 != step]
         source = [feature(f"../ü +%{number}", shapely.Point((number + step) % 8 + 0.5, 1), step=step) for number in numbers]
-        world.publish([*source, *others], "--delete-missing")
+        world.publish([*source, *others], "--delete-missing", "--max-delete=100%")
         return [*source, *others]
 
     publish(0)

@@ -77,7 +77,7 @@ def test_a_lost_shape_keeps_its_last_state_and_a_null_one_leaves(program, crs):
     program.publish("t.shp")
     towns([None, *POINTS[1:]]).to_crs(crs).to_file("t.shp")
     cut("t.shp", 9)
-    report = program.publish("t.shp", "--delete-missing", code=1)
+    report = program.publish("t.shp", "--delete-missing", "--max-delete=100%", code=1)
     assert (report["read"], report["rejected"], report["changed"]) == (3, 1, 1)
     assert "row 3: id 3: its shape cannot be read" in program.said
     assert list(program.copy().index) == ["2", "3"]
@@ -89,7 +89,7 @@ def test_a_damaged_geometry_of_a_geopackage_keeps_its_last_state(program, crs):
     program.publish("t.gpkg")
     set_geometry("t.gpkg", 1, None)
     set_geometry("t.gpkg", 2, b"GP\0\1\0\0\0\0\1\1\0\0\0cut")
-    assert program.publish("t.gpkg", "--delete-missing", code=1)["rejected"] == 1
+    assert program.publish("t.gpkg", "--delete-missing", "--max-delete=100%", code=1)["rejected"] == 1
     assert list(program.copy().index) == ["2", "3"]
 
 

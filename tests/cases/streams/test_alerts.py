@@ -258,7 +258,7 @@ def a_recreated_topic(region):
     region.create()
     region.program.run("consume", f"--aoi={AREA}", "--sink=stdout:", f"--group={region.group}", "--until-end")
     region.recreate_topic(region.name)
-    region.publish([feature("second", HERE)], "--resend", "--delete-missing")
+    region.publish([feature("second", HERE)], "--resend", "--delete-missing", "--max-delete=100%")
 
     member = region.handler(region.group)
     region.wait_for_alerts(alerts)

@@ -162,7 +162,7 @@ def test_the_patch_and_the_cache_of_the_release_spare_each_download_of_a_body(pr
 
 def checkpoints():
     """Returns the offset of the last resync of each partition, and the topics that are in sync."""
-    files = {it: json.loads(it.read_bytes() or "{}") for it in Path("routed/topics/state").iterdir()}
+    files = {it: json.loads(it.read_bytes() or "{}") for it in Path("routed/topics/state").iterdir() if it.is_file()}
     return {path: (it["from"], it["marks"]) for path, it in files.items() if "marks" in it}
 
 

@@ -192,7 +192,7 @@ def source_of_consumers(world):
         runs = [handler, copy, router]
         wait_until(lambda: all_have(OLD), PAUSE)
         world.recreate(world.name)
-        world.publish([feature(name, HERE, event=name) for name in NEW], "--resend", "--delete-missing")
+        world.publish([feature(name, HERE, event=name) for name in NEW], "--resend", "--delete-missing", "--max-delete=100%")
         wait_until(lambda: all_have(NEW), PAUSE)
 
 
