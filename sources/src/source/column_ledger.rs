@@ -71,6 +71,9 @@ impl ColumnLedger {
             let public = state.seen.iter().filter(|name| state.choice.has(name));
             choice.add_published(public.cloned());
         }
+        if let Some(published) = &mut choice.published {
+            published.retain(|name| !choice.dropped.contains(name));
+        }
         choice.required.clear();
         choice
     }
