@@ -50,7 +50,7 @@ pub enum NoteKind {
     OtherMembers,
     /// Datasets whose files all lie in one folder `NAME=value`, which became a property.
     SharedFolder,
-    /// Files with a date that is not in the form of its column, and was changed.
+    /// Columns of dates that became text, or in which a value such as `0000-00-00` became null.
     ChangedDates,
     /// Columns of CSV files in which different texts become one number.
     CodesAsNumbers,

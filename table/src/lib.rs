@@ -25,6 +25,7 @@ mod export_note;
 mod file;
 mod gather;
 mod inference;
+mod long_numbers;
 mod losses;
 mod rows;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use exact::exact_cast;
 pub use export_note::ExportNote;
 pub use file::{EncodedRows, RowFile, StoredRows};
 pub use inference::inferred_type;
+pub use long_numbers::{LongNumbers, WiderTypes};
 pub use losses::{Destination, Losses};
 pub use rows::{HeadBuilder, RowDigest, RowHead, Rows};
 pub use shape::{TableHeights, TableKey, TableShape};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use arrow_array::{Array, MapArray, cast::AsArray as _};
-use geoclaim_common::values::{Cell, CellType, Precision, is_double, members, not_finite};
+use geoclaim_common::values::{Cell, CellType, Precision, members, not_finite};
 
 use super::{
     digest::{IGNORED, bytes_at},
@@ -117,10 +117,7 @@ fn is_at_risk(kind: &CellType, to: Destination) -> bool {
         }
         (Type::TimeText(_), Destination::Postgres) => true,
         (_, Destination::Postgres) => false,
-        (
-            Type::Uint64 | Type::Decimal { .. } | Type::Date | Type::Timestamp { .. },
-            Destination::GeoPackage,
-        ) => true,
+        (Type::Date | Type::Timestamp { .. }, Destination::GeoPackage) => true,
         _ => matches!(
             kind,
             Type::Float16 | Type::Float32 | Type::Float64 | Type::Numeric
@@ -149,18 +146,7 @@ fn loss_of_value(value: &Cell<'_>, to: Destination) -> Option<&'static str> {
     let real = match value {
         Cell::Single(number) => f64::from(*number),
         Cell::Real(number) => *number,
-        Cell::Decimal(digits) => match not_finite(digits) {
-            Some(number) => number,
-            None if to != Destination::GeoPackage || is_double(digits) => return None,
-            None => {
-                return Some("long decimals are rounded, because a GeoPackage has only doubles");
-            }
-        },
-        Cell::Whole(number) if i64::try_from(*number).is_err() => {
-            return Some(
-                "numbers from 2^63 on are doubles, because a GeoPackage has no such integers",
-            );
-        }
+        Cell::Decimal(digits) => not_finite(digits)?,
         Cell::Date(_) | Cell::Moment { .. } if to == Destination::GeoPackage => {
             return value.instant().is_some_and(is_infinite).then_some("infinite times are the text \"infinity\", which programs for a GeoPackage do not read");
         }
@@ -199,7 +185,7 @@ mod tests {
         use Destination::{GeoJson, GeoPackage, Postgres};
         for (kind, expected) in [
             (CellType::Float64, [true, false, true]),
-            (CellType::Uint64, [true, false, false]),
+            (CellType::Date, [true, false, false]),
             (CellType::Time(Precision::Nanos), [false, true, false]),
             (CellType::Time(Precision::Micros), [false, false, false]),
         ] {

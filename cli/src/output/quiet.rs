@@ -43,21 +43,15 @@ pub(crate) fn release() {
     held.into_iter().for_each(|print| print());
 }
 
-/// Returns whether a notice neither needs action, nor means that data is lost or exposed.
+/// Returns whether a notice needs no action, and tells of no value that is changed, lost or
+/// exposed, and of no type.
 pub(super) fn is_routine(notice: &Notice) -> bool {
     match notice {
         Notice::Input(note) => matches!(
             note.kind,
-            NoteKind::BeyondPole
-                | NoteKind::BinaryColumn
-                | NoteKind::Curves
-                | NoteKind::ListOfProperties
-                | NoteKind::MendedGeometry
-                | NoteKind::MissingValueMarks
+            NoteKind::ListOfProperties
                 | NoteKind::NoGeometry
-                | NoteKind::NumbersAsText
                 | NoteKind::RenamedColumn
-                | NoteKind::RetypedField
                 | NoteKind::SharedFolder
         ),
         Notice::LocalStore { .. } | Notice::NoDeadLetterTopic { .. } => true,

@@ -98,7 +98,7 @@ impl Family {
 }
 
 impl Operand {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         match &self.source {
             OperandSource::Property(name, _) => format!("the column {name:?}"),
             OperandSource::Column(column) => format!("the column {:?}", column.path.join(".")),
@@ -120,6 +120,12 @@ impl Operand {
             OperandSource::Literal(Cell::Null) | OperandSource::Property(..) => Family::Any,
             OperandSource::Literal(_) | OperandSource::Id(true) => Family::Number,
         }
+    }
+
+    /// Returns whether this is a column of text, whose values can spell what `other` is.
+    fn can_spell(&self, other: &Self) -> bool {
+        matches!(&self.source, OperandSource::Column(column) if column.kind == CellType::Text)
+            && matches!(other.family(), Family::Number | Family::Instant)
     }
 
     /// Gives a literal the type of the operand that it is compared with, if it spells such a value.
@@ -214,6 +220,8 @@ impl Binder<'_> {
             if first_family == Family::Any || other_family == Family::Any {
                 // An operand of unknown type makes the comparison loose, unless it is a NULL.
                 *is_typed &= matches!(other.source, OperandSource::Literal(Cell::Null));
+            } else if first.can_spell(other) || other.can_spell(first) {
+                *is_typed = false;
             } else if first_family != other_family || first_family == Family::Geometry {
                 return Err(match first.source {
                     OperandSource::Literal(_) => {

@@ -18,13 +18,13 @@ use std::{cmp::Ordering, fmt, panic::AssertUnwindSafe, str::FromStr, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use self::{
-    order::{loose_order, order},
+    order::{is_unreadable, loose_order, order},
     row::FilterRow,
     tokens::Backslashes,
 };
 use crate::{
     Fault,
-    values::{BinaryText, Cell, CellType, members},
+    values::{BinaryText, Cell, CellType, JsonWriter, members},
 };
 
 /// Condition on the properties of a feature, in the text form of CQL2.
@@ -33,14 +33,15 @@ use crate::{
 /// Values are numbers, `'texts'`, `TRUE`, `FALSE`, `DATE '2024-05-01'` and `TIMESTAMP '2024-05-01T12:00:00Z'`.
 /// `owner.name` is a member of a nested value, and `"a name"` can have any characters.
 ///
-/// As in SQL, a comparison with null is neither true nor false. So is one with an absent property, or with
-/// a value of another type. In a dataset, values are compared by the types of their columns, as PostgreSQL
-/// does. Texts are compared by their code points.
+/// As in SQL, a comparison with null or with an absent property is neither true nor false. In a dataset, values
+/// are compared by the types of their columns, as PostgreSQL does. Texts are compared by their code points.
+/// Beside a number or a date, a text must spell one.
 ///
 /// ```
 /// let filter: geoclaim_common::FeatureFilter = "status = 'active' AND NOT area < 10".parse()?;
-/// assert!(filter.matches("7", r#"{"status":"active","area":12.5}"#));
-/// assert!(!filter.matches("8", r#"{"status":"active","area":null}"#));
+/// assert!(filter.matches("7", r#"{"status":"active","area":12.5}"#)?);
+/// assert!(!filter.matches("8", r#"{"status":"active","area":null}"#)?);
+/// assert!(filter.matches("9", r#"{"status":"active","area":"n/a"}"#).is_err());
 /// # Ok::<(), geoclaim_common::Fault>(())
 /// ```
 #[derive(Clone, Serialize, Deserialize)]
@@ -115,27 +116,39 @@ enum Wildcard {
     Many,
 }
 
+/// The value of a condition; `None` if it is unknown. It is an error if it depends on a value that
+/// cannot be compared.
+type Truth = Result<Option<bool>, Fault>;
+
 impl FeatureFilter {
     /// Returns whether the condition is true for a feature. `properties` is the text of a JSON object.
-    pub fn matches(&self, id: &str, properties: &str) -> bool {
+    ///
+    /// # Errors
+    /// Returns an error if the answer depends on a value that is compared with a number or a date, and is none.
+    pub fn matches(&self, id: &str, properties: &str) -> Result<bool, Fault> {
         self.matches_feature(id, properties, true)
     }
 
     /// Returns whether the condition is true for a feature that can lack a geometry.
     #[doc(hidden)]
-    pub fn matches_feature(&self, id: &str, properties: &str, has_geometry: bool) -> bool {
+    pub fn matches_feature(
+        &self,
+        id: &str,
+        properties: &str,
+        has_geometry: bool,
+    ) -> Result<bool, Fault> {
         let row = FilterRow::Feature {
             id,
             properties: members(properties).unwrap_or_default(),
             has_geometry,
         };
-        self.condition.truth(&row) == Some(true)
+        Ok(self.condition.truth(&row)? == Some(true))
     }
 
     /// Returns whether the condition is true for a row. The filter must be that [for its table](Self::for_table).
     #[doc(hidden)]
-    pub fn matches_row(&self, rows: &dyn FilteredRows, row: usize) -> bool {
-        self.condition.truth(&FilterRow::Table(rows, row)) == Some(true)
+    pub fn matches_row(&self, rows: &dyn FilteredRows, row: usize) -> Result<bool, Fault> {
+        Ok(self.condition.truth(&FilterRow::Table(rows, row))? == Some(true))
     }
 
     /// Returns the text of the filter.
@@ -145,20 +158,19 @@ impl FeatureFilter {
 }
 
 impl Condition {
-    /// Returns `None` if it is unknown.
-    fn truth(&self, row: &FilterRow<'_>) -> Option<bool> {
-        match self {
-            Self::Not(inner) => inner.truth(row).map(|truth| !truth),
-            Self::All(parts) => joined(false, parts.iter().map(|part| part.truth(row))),
-            Self::Any(parts) => joined(true, parts.iter().map(|part| part.truth(row))),
-            Self::Holds(inner) => Some(inner.truth(row) == Some(true)),
-            Self::Compare(comparison) => comparison.truth(row),
+    fn truth(&self, row: &FilterRow<'_>) -> Truth {
+        Ok(match self {
+            Self::Not(inner) => inner.truth(row)?.map(|truth| !truth),
+            Self::All(parts) => joined(false, parts.iter().map(|part| part.truth(row)))?,
+            Self::Any(parts) => joined(true, parts.iter().map(|part| part.truth(row)))?,
+            Self::Holds(inner) => Some(inner.truth(row)? == Some(true)),
+            Self::Compare(comparison) => comparison.truth(row)?,
             Self::Like(operand, pattern) => match row.value(operand) {
                 Cell::Text(text) => Some(is_like(&text, pattern)),
                 _ => None,
             },
             Self::IsNull(operand) => Some(row.lacks(operand)),
-        }
+        })
     }
 }
 
@@ -172,31 +184,68 @@ impl Operand {
             (_, value) => value,
         }
     }
-}
 
-impl OperandComparison {
-    fn truth(&self, row: &FilterRow<'_>) -> Option<bool> {
-        let first = self.first.unpadded(row.value(&self.first));
-        let compare = if self.is_typed { order } else { loose_order };
-        let truths = self.others.iter().map(|other| {
-            let ordering = match &other.source {
-                OperandSource::Literal(value) => compare(&first, value),
-                _ => compare(&first, &other.unpadded(row.value(other))),
-            }?;
-            Some(self.orders.contains(&ordering))
-        });
-        joined(true, truths)
+    /// Fails if the `value` that a row has for this operand cannot be compared with `other`.
+    fn check_readable(
+        &self,
+        value: &Cell<'_>,
+        other: &Cell<'_>,
+        row: &FilterRow<'_>,
+    ) -> Result<(), Fault> {
+        if matches!(self.source, OperandSource::Literal(_)) || !is_unreadable(value, other) {
+            return Ok(());
+        }
+        let [value, other] = [value, other].map(|cell| JsonWriter::default().text(cell));
+        Err(Fault::malformed(format!(
+            "cannot filter the feature {:?}: {} has the value {value:.60}, which cannot be compared with {other:.60}; hint: ask the owner of the data for numbers such as 1234.5 and dates such as 2024-05-01, or exclude the value in the filter, with <>",
+            row.id(),
+            self.name()
+        )))
     }
 }
 
-/// Joins truths with `OR` if `decisive` is true, and otherwise with `AND`.
-fn joined(decisive: bool, truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
-    let mut result = Some(!decisive);
+impl OperandComparison {
+    fn truth(&self, row: &FilterRow<'_>) -> Truth {
+        let first = self.first.unpadded(row.value(&self.first));
+        let truths = self.others.iter().map(|other| match &other.source {
+            OperandSource::Literal(value) => self.compare(&first, other, value, row),
+            _ => self.compare(&first, other, &other.unpadded(row.value(other)), row),
+        });
+        joined(true, truths)
+    }
+
+    /// Compares the value of the first operand with the value `second` of the operand `other`.
+    fn compare(
+        &self,
+        first: &Cell<'_>,
+        other: &Operand,
+        second: &Cell<'_>,
+        row: &FilterRow<'_>,
+    ) -> Truth {
+        self.first.check_readable(first, second, row)?;
+        other.check_readable(second, first, row)?;
+
+        let compare = if self.is_typed { order } else { loose_order };
+        if let Some(ordering) = compare(first, second) {
+            return Ok(Some(self.orders.contains(&ordering)));
+        }
+        // A number and a word have no order, but they differ. So `<> 'n/a'` keeps the numbers.
+        let [is_less, is_greater] =
+            [Ordering::Less, Ordering::Greater].map(|order| self.orders.contains(&order));
+        let is_word = matches!(second, Cell::Text(_)) && !first.is_null();
+        Ok((is_word && is_less == is_greater).then_some(is_less))
+    }
+}
+
+/// Joins truths with `OR` if `decisive` is true, and otherwise with `AND`. An error counts only if
+/// no other truth decides.
+fn joined(decisive: bool, truths: impl Iterator<Item = Truth>) -> Truth {
+    let mut result = Ok(Some(!decisive));
     for truth in truths {
         match truth {
-            Some(truth) if truth == decisive => return Some(decisive),
-            Some(_) => {}
-            None => result = None,
+            Ok(Some(truth)) if truth == decisive => return Ok(Some(decisive)),
+            Ok(Some(_)) => {}
+            undecided => result = result.and(undecided),
         }
     }
     result

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::values::{Cell, decimal, parse_time};
+use crate::values::{Cell, parse_time};
 
 /// Most significant digits with which programs print a double.
 const DOUBLE_DIGITS: usize = 17;
@@ -126,13 +126,43 @@ fn order_of_times(one: &str, other: &str) -> Option<Ordering> {
     order(&other, &parse_time(one)?).map(Ordering::reverse)
 }
 
-/// Returns the time that a text spells, or the decimal that a publisher has made a text to keep its digits.
+/// Returns the time or the number that a text spells. `1.234` spells none, because its point can
+/// separate thousands.
 fn meaning(text: &str) -> Option<Cell<'_>> {
+    let text = text.trim();
     if let Some(time) = parse_time(text) {
         return Some(time);
     }
-    let is_long = DecimalDigits::of(text)?.digits.len() > 15 && decimal(text).is_string();
-    is_long.then(|| Cell::Decimal(text.into()))
+    DecimalDigits::of(text)?;
+    let (whole, decimals) = text
+        .trim_start_matches('-')
+        .split_once('.')
+        .unwrap_or_default();
+    let is_ambiguous = decimals.len() == 3
+        && matches!(whole.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.len() < 3);
+    (!is_ambiguous).then(|| Cell::Decimal(text.into()))
+}
+
+/// Returns whether a value is a date or a timestamp, or a text that begins like one of ISO 8601.
+fn is_date(value: &Cell<'_>) -> bool {
+    let Cell::Text(text) = value else {
+        return value.instant().is_some();
+    };
+    let is_instant = |text| parse_time(text).is_some_and(|time| time.instant().is_some());
+    is_instant(text) || text.get(..10).is_some_and(is_instant)
+}
+
+/// Returns whether `other` is a date or a number, and the `value` of a row cannot be read as one. A
+/// blank text counts as missing.
+pub(super) fn is_unreadable(value: &Cell<'_>, other: &Cell<'_>) -> bool {
+    match (value, other) {
+        (Cell::Null, _) => false,
+        (Cell::Text(text), _) if text.trim().is_empty() => false,
+        (Cell::Text(_), _) if other.instant().is_some() || double(other).is_some() => {
+            loose_order(value, other).is_none()
+        }
+        _ => is_date(other) && !is_date(value),
+    }
 }
 
 /// Returns a value of JSON. A number with decimals is a double, unless it has more digits than one.

@@ -84,6 +84,13 @@ impl<'a> FilterRow<'a> {
         }
     }
 
+    pub(super) fn id(&self) -> &'a str {
+        match self {
+            Self::Feature { id, .. } => id,
+            Self::Table(rows, row) => rows.id(*row),
+        }
+    }
+
     fn has_geometry(&self) -> bool {
         match self {
             Self::Feature { has_geometry, .. } => *has_geometry,
@@ -93,11 +100,7 @@ impl<'a> FilterRow<'a> {
 
     /// Returns the value that an operand has in this row, or `None` if it is absent.
     fn stored(&self, source: &OperandSource) -> Option<Cell<'a>> {
-        let id = match self {
-            Self::Feature { id, .. } => *id,
-            Self::Table(rows, row) => rows.id(*row),
-        };
-
+        let id = self.id();
         match (source, self) {
             (OperandSource::Literal(value), _) => Some(value.clone()),
             (OperandSource::Id(true), _) => Some(Cell::Decimal(id.into())),

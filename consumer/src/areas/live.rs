@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use geoclaim_common::FeatureFilter;
+use geoclaim_common::{Fault, FeatureFilter};
 use geoclaim_geometry::{
     Bbox,
     cover::Cover,
@@ -121,9 +121,14 @@ impl AreaSet {
 
     /// Returns whether a feature with these properties matches the filter, if there is one.
     #[doc(hidden)]
-    pub fn admits<'a>(&self, id: &str, properties: impl FnOnce() -> Option<&'a str>) -> bool {
-        self.filter()
-            .is_none_or(|filter| filter.matches(id, properties().unwrap_or_default()))
+    pub fn admits<'a>(
+        &self,
+        id: &str,
+        properties: impl FnOnce() -> Option<&'a str>,
+    ) -> Result<bool, Fault> {
+        self.filter().map_or(Ok(true), |filter| {
+            filter.matches(id, properties().unwrap_or_default())
+        })
     }
 
     /// Returns the digest of the areas with these indices.

@@ -129,7 +129,10 @@ impl EngineContext {
         match result {
             Ok(FetchResult::Checked(kind)) => {
                 let change = kind.map(|kind| request.event.into_change(request.position, kind));
-                Ok(self.pass_on_or_discard(request.in_flight, change))
+                match change.transpose() {
+                    Ok(change) => Ok(self.pass_on_or_discard(request.in_flight, change)),
+                    Err(fault) => self.give_up(request.in_flight, fault.into()).await,
+                }
             }
             Ok(FetchResult::Whole(body)) => {
                 self.examine(request.in_flight, request.event, body, request.position)

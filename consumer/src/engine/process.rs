@@ -29,7 +29,8 @@ fn compare(
     position: LogPosition,
 ) -> Result<Option<Change>, Fault> {
     let kind = check_body::examine(&event.envelope, event.crs, body, &event.areas)?;
-    Ok(kind.map(|kind| event.into_change(position, kind)))
+    kind.map(|kind| event.into_change(position, kind))
+        .transpose()
 }
 
 impl EngineContext {

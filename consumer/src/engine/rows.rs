@@ -70,7 +70,7 @@ impl StateRow {
             areas: Arc::clone(areas),
             near_areas: None,
         };
-        Some(event.into_change(position, kind))
+        event.into_change(position, kind).ok()
     }
 
     /// Compares a body with the areas as the engine does. Returns `None` if it meets no selected one. `bbox` is the

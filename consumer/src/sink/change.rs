@@ -28,18 +28,23 @@ pub struct MatchedEnvelope {
 
 impl MatchedEnvelope {
     /// Returns the change of this event. A feature that the filter of the areas excludes leaves them.
-    pub(crate) fn into_change(self, position: LogPosition, mut kind: ChangeKind) -> Change {
+    /// Fails if the filter cannot compare one of its values.
+    pub(crate) fn into_change(
+        self,
+        position: LogPosition,
+        mut kind: ChangeKind,
+    ) -> Result<Change, Fault> {
         if let ChangeKind::Upsert(state) = &kind
             && !self
                 .areas
-                .admits(&self.envelope.feature_id, || state.properties())
+                .admits(&self.envelope.feature_id, || state.properties())?
         {
             kind = ChangeKind::Leave;
         }
-        Change {
+        Ok(Change {
             near_areas: self.near_areas,
             ..Change::new(self.envelope, position, kind)
-        }
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use geoclaim_common::{
     Fault, FaultKind,
     schema::ColumnType,
-    values::{Cell, JsonWriter, Spelling, TimeStyle},
+    values::{Cell, JsonWriter, Spelling, TimeStyle, without_last_zeros},
 };
 use geoclaim_table::{
     TableKey, TableShape,
@@ -245,17 +245,32 @@ impl TableLayout {
             Dialect::Sqlite => TimeStyle::GeoPackage,
             Dialect::Postgres => TimeStyle::Postgres,
         };
-        values.extend(row.cells().map(|value| match value {
-            Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => {
-                let mut text = Vec::with_capacity(32);
-                value.write_time(style, &mut text);
-                Cell::Text(String::from_utf8(text).unwrap_or_default().into())
+        let columns = &self.columns[values.len()..];
+        values.extend(row.cells().zip(columns).map(|(value, column)| {
+            match value {
+                // A GeoPackage has long numbers in a column of integers or of text.
+                Cell::Decimal(digits) if column.kind == ColumnType::Int64 => {
+                    without_last_zeros(&digits)
+                        .parse()
+                        .map_or(Cell::Null, Cell::Whole)
+                }
+                Cell::Decimal(digits) if column.kind == ColumnType::Text && digits != "NaN" => {
+                    Cell::Text(digits)
+                }
+                Cell::Whole(number) if column.kind == ColumnType::Text => {
+                    Cell::Text(number.to_string().into())
+                }
+                Cell::Date(_) | Cell::Time(_) | Cell::Moment { .. } => {
+                    let mut text = Vec::with_capacity(32);
+                    value.write_time(style, &mut text);
+                    Cell::Text(String::from_utf8(text).unwrap_or_default().into())
+                }
+                Cell::Json(_) | Cell::Nested(..) => {
+                    Cell::Text(JsonWriter::new(Spelling::Copy).text(&value).into())
+                }
+                Cell::Single(number) => Cell::Real(number.into()),
+                other => other,
             }
-            Cell::Json(_) | Cell::Nested(..) => {
-                Cell::Text(JsonWriter::new(Spelling::Copy).text(&value).into())
-            }
-            Cell::Single(number) => Cell::Real(number.into()),
-            other => other,
         }));
         Ok(values)
     }

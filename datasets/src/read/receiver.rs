@@ -89,7 +89,7 @@ impl FeatureReceiver {
         if self.crs.is_none()
             && let Some(plain) = PlainFeature::of(&row.envelope, areas)
         {
-            return Ok(Some(if areas.admits(plain.id, || plain.properties) {
+            return Ok(Some(if areas.admits(plain.id, || plain.properties)? {
                 RegionFeature::of_plain(plain)
             } else {
                 RegionFeature::bare(plain.id.to_owned(), FeatureChange::Left)
@@ -177,7 +177,7 @@ impl FeatureReceiver {
 
         let id = &envelope.feature_id;
         match state {
-            Ok(state) if !passes_filter(world, id, &state) => {
+            Ok(state) if !passes_filter(world, id, &state)? => {
                 self.pass(vec![RegionFeature::bare(id.clone(), FeatureChange::Left)])
             }
             Ok(state) => self.pass(vec![RegionFeature::of_state(id, &state, &self.spool)?]),
@@ -207,13 +207,13 @@ fn not_retried(fault: Fault) -> Fault {
     Fault::configuration(fault.detail)
 }
 
-fn passes_filter(world: &AreaSet, id: &str, state: &FeatureState) -> bool {
+fn passes_filter(world: &AreaSet, id: &str, state: &FeatureState) -> Result<bool, Fault> {
     let has_geometry =
         state.members.kind != GeoJsonType::Feature || state.members.geometry.is_some();
     let properties = state.properties().unwrap_or_default();
-    world
-        .filter()
-        .is_none_or(|filter| filter.matches_feature(id, properties, has_geometry))
+    world.filter().map_or(Ok(true), |filter| {
+        filter.matches_feature(id, properties, has_geometry)
+    })
 }
 
 /// Scans a GeoJSON body for its extent and members, and returns its state without testing it against the

@@ -293,20 +293,27 @@ impl RowSelector {
     /// Decides about a row without any download, from the filter and its geometry.
     fn judge(&self, rows: &Rows, row: usize) -> Result<Verdict, Fault> {
         let head = rows.head(row);
-        let has_values = !(self.origin.has_values_in_bodies && head.claim.is_some());
-        // A row whose values are in its body is filtered after the download.
-        let is_filtered_out = has_values
-            && self
-                .filter
-                .as_ref()
-                .is_some_and(|filter| !filter.matches_row(rows, row));
         // A row without a digest is a tombstone.
-        if head.digest.is_none() || is_filtered_out {
+        if head.digest.is_none() {
+            return Ok(Verdict::Absent);
+        }
+        // A row whose values are in its body is filtered after the download.
+        let has_values = !(self.origin.has_values_in_bodies && head.claim.is_some());
+        let is_matching = match &self.filter {
+            Some(filter) if has_values => filter.matches_row(rows, row),
+            _ => Ok(true),
+        };
+        if is_matching == Ok(false) {
             return Ok(Verdict::Absent);
         }
         if head.claim.is_none() {
-            return self.geometries.judge(head, head.geometry);
+            // A value that the filter cannot compare does not matter outside the areas.
+            return match self.geometries.judge(head, head.geometry)? {
+                Verdict::Absent => Ok(Verdict::Absent),
+                verdict => is_matching.map(|_| verdict),
+            };
         }
+        is_matching?;
 
         let is_same = head.flags & RowHead::SAME_GEOMETRY != 0;
         let is_omitted =

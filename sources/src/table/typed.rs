@@ -272,12 +272,6 @@ impl BatchBuilder {
         }
     }
 
-    /// Adds a value as [`Self::add`] does, but takes null for one that the column cannot hold. Returns
-    /// `false` then.
-    pub(crate) fn add_or_null(&mut self, column: usize, value: Cell<'_>) -> bool {
-        self.builder_indices[column].is_none_or(|index| self.builders[index].push(value))
-    }
-
     /// Returns the type of a column of the table, if that is wanted.
     pub(crate) fn kind_of(&self, column: usize) -> Option<&CellType> {
         Some(&self.columns[self.builder_indices[column]?].kind)

@@ -198,7 +198,7 @@ def test_a_field_gets_the_type_of_its_values(program, portal, file, answered, va
 
 
 def test_the_ends_of_the_calendar_arrive_and_other_times_become_null(program, portal, file):
-    add_field(portal, "Date", [0, 253_402_318_799_000, -62_135_600_400_000, 2**62, "unknown"])
+    add_field(portal, "Date", [0, 253_402_318_799_000, -62_135_600_400_000, 2**62, "0000-00-00"])
     program.run("push", portal.layer_url, *STORE).says("in 2 of its rows", "for the object id", "are null")
     program.pull(file, *STORE)
     times = ["1970-01-01T00:00:00.000Z", "10000-01-01T04:59:59.000Z", "0000-12-31T23:00:00.000Z", None, None]
@@ -208,7 +208,12 @@ def test_the_ends_of_the_calendar_arrive_and_other_times_become_null(program, po
 
 
 @pytest.mark.parametrize(
-    ("kind", "values"), [("Date", ["12/23/2005 12:00:00 AM", "1/2/2006 1:00:00 PM"]), ("Double", [0.1 + 0.2, "n/a", "NaN"])]
+    ("kind", "values"),
+    [
+        ("Date", ["12/23/2005 12:00:00 AM", "1/2/2006 1:00:00 PM"]),
+        ("Date", ["2005-12-23T00:00:00Z", "28.11.2024"]),
+        ("Double", [0.1 + 0.2, "n/a", "NaN"]),
+    ],
 )
 def test_values_that_only_a_text_can_hold_stay_as_they_are(program, portal, file, kind, values):
     add_field(portal, kind, values)

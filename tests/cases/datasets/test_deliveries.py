@@ -80,39 +80,38 @@ def test_a_float_column_keeps_its_doubles(program, copy):
     assert changes(program.push("source.gpkg", *STORE)) == (0, 1, 0)
 
 
-def test_an_unusual_date_is_its_time_or_null(program, file):
-    times = {
-        "1650000000123": "2022-04-15T05:20:00.123Z",
-        "unixepoch('2022-04-15 05:20')": "2022-04-15T05:20:00.000Z",
-        "julianday('2022-04-15 05:20')": "2022-04-15T05:20:00.000Z",
-        "'2022-04-15T05:20:00Z'": "2022-04-15T05:20:00.000Z",
-        "'0000-00-00 00:00:00'": None,
-        "'not known so far'": None,
-        "17": None,
-    }
-    write_gpkg(points(len(times)), 4326)
-    edit("ALTER TABLE source ADD seen DATETIME; ALTER TABLE source ADD built DATE")
-    edit("".join(f"UPDATE source SET seen = {value} WHERE id = {key};" for key, value in enumerate(times, 1)))
-    edit("UPDATE source SET built = iif(id = 3, '2023-02-30', '2023-02-28'); UPDATE source SET id = id + 4700")
-    run = program.run("push", "source.gpkg", *STORE)
-    run.says("1650000000123", "(id 4701, and 2 more)", "null (id 4705, and 2 more)", '"built"', "null (id 4703)")
-    program.pull(file, *STORE)
-    assert column(file, "seen") == list(times.values())
-    assert column(file, "built")[1:3] == ["2023-02-28", None]
+@pytest.mark.parametrize(
+    ("declared", "value"),
+    [
+        ("DATETIME", "28.11.2024"),
+        ("DATETIME", "202411281530"),
+        ("DATE", "2023-02-30"),
+        ("DATE", "2023-02-28T12:30:00Z"),
+    ],
+)
+def test_a_time_that_cannot_be_read_makes_its_column_text(program, copy, declared, value):
+    write_gpkg(points(), 4326)
+    edit(f"ALTER TABLE source ADD seen {declared}; UPDATE source SET seen = iif(id = 1, '2022-04-15', '{value}')")
+
+    program.run("push", "source.gpkg", *STORE, "--quiet").says('"seen"', value, "so it is text")
+    program.pull(copy, *STORE)
+    assert column(copy, "seen") == ["2022-04-15", value]
+
+    edit("UPDATE source SET seen = '2022-04-15'")
+    assert changes(program.push("source.gpkg", *STORE)) == (0, 1, 0)
 
 
-@pytest.mark.parametrize(("rows", "local"), [(2, 2), (100, 11)])
-def test_a_column_does_not_lose_many_dates(program, file, rows, local):
-    write_gpkg(points(rows), 4326)
-    edit("ALTER TABLE source ADD built DATE; UPDATE source SET built = '0000-00-00'")
-    program.push("source.gpkg", *STORE)
-    edit(f"UPDATE source SET built = iif(id <= {local}, '31.12.2020', '2020-12-31')")
-    run = program.run("push", "source.gpkg", *STORE, code=(1, 2))
-    run.says(f'"built" would lose {local} of its {rows} dates', "31.12.2020", "(id 1)", "--drop-columns")
-    edit("ALTER TABLE source ADD built_text TEXT; UPDATE source SET built_text = built")
-    program.push("source.gpkg", *STORE, "--all-columns", "--drop-columns=built", "--allow-schema-change")
+@pytest.mark.parametrize("declared", ["DATE", "DATETIME"])
+def test_a_column_of_dates_becomes_text_only_as_a_change_of_the_schema(program, file, declared):
+    write_gpkg(points(), 4326)
+    edit(f"ALTER TABLE source ADD built {declared}; UPDATE source SET built = '0000-00-00'")
+    program.run("push", "source.gpkg", *STORE).says("0000-00-00", "read as null")
+
+    edit("UPDATE source SET built = iif(id = 1, '31.12.2020', '2020-12-31')")
+    program.run("push", "source.gpkg", *STORE, code=1).says('"built"', "31.12.2020", "--allow-schema-change")
+    program.push("source.gpkg", *STORE, "--allow-schema-change")
     program.pull(file, *STORE)
-    assert column(file, "built_text").count("31.12.2020") == local
+    assert column(file, "built") == ["31.12.2020", "2020-12-31"]
 
 
 @pytest.mark.parametrize("command", [["push", *STORE], ["publish", "--local=data"]], ids=["push", "publish"])

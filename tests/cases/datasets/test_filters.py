@@ -264,7 +264,7 @@ def test_a_consumer_of_a_dataset_refuses_a_bad_filter(topic, file):
 
 def test_a_stream_is_filtered_without_a_schema(program, file):
     stream = Dataset(program, Local(program.folder / "data"))
-    stream.rows |= {"p3": parcel(3, size="large"), "p2": {"geom": parcel(2)["geom"]}, "lake": lake()}
+    stream.rows |= {"p3": parcel(3, size="103"), "p2": {"geom": parcel(2)["geom"]}, "lake": lake()}
     program.run("publish", stream.write(), *stream.place.writing, "--inline-limit=2048")
     program.run("consume", *stream.place.reading, "--sink", file, "--layer=consumed", WEST, "--until-end", "--where=size > 101")
-    assert consumed(file) == {"p4", "lake"}
+    assert consumed(file) == {"p3", "p4", "lake"}

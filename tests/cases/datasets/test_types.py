@@ -47,10 +47,10 @@ def assert_in_geopackage(table, file, layer="typed"):
     found = file.read(layer).by("id")
     assert found.keys() == table.rows.keys()
     for key, row in table.rows.items():
-        if table.source == "postgis" and row["natural64"] is not None:
-            # There it is a decimal.
-            row = row | {"natural64": Decimal(row["natural64"])}
         parsed = {name: parsers.get(type(value), lambda it: it)(found[key][name]) for name, value in row.items()}
+        # An exact number can be a double, an integer or a text there.
+        exact = [name for name, value in row.items() if value is not None and (isinstance(value, Decimal) or name == "natural64")]
+        parsed |= {name: Decimal(str(parsed[name])) for name in exact}
         assert {name: bits(it) for name, it in parsed.items()} == {name: bits(in_sqlite(it)) for name, it in row.items()}
 
 
@@ -158,8 +158,8 @@ def test_each_destination_names_the_columns_that_it_cannot_hold(program, file):
     }
     program.push(write("source.parquet", **columns), *STORE)
     commands = {
-        ("pull", file): {"long", "huge", "missing", "twins", "never"},
-        ("export", "export.gpkg"): {"long", "huge", "missing", "twins", "never"},
+        ("pull", file): {"missing", "twins", "never"},
+        ("export", "export.gpkg"): {"missing", "twins", "never"},
         ("export", "export.geojson"): {"missing", "endless", "twins"},
         ("export", "export.parquet"): set(),
     }

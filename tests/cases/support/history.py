@@ -208,8 +208,10 @@ class History:
             self.refused(follower, follower.arguments(goal)).says("no longer keeps")
             goal = replace(goal, release=self.offered(), is_pinned=False)
         if misfits := goal.selection.misfits(goal.release.source):
-            run = self.refused(follower, follower.arguments(goal, goes_back), code=2)
-            assert any(it in run.said for it in misfits), run.said
+            # Whether a number can be compared with a column of text depends on the values in the area.
+            if any(goal.release.source.columns.get(name) != "text" for name in misfits):
+                run = self.refused(follower, follower.arguments(goal, goes_back), code=2)
+                assert any(it in run.said for it in misfits), run.said
             goal = replace(goal, selection=goal.selection.fitted_to(goal.release.source))
         args = follower.arguments(goal, goes_back)
         with self.program.start(*args) as run:

@@ -125,8 +125,6 @@ def in_sqlite(value: Any) -> Any:
     """Returns what SQLite has for a value, apart from the spelling of times and of JSON."""
     if isinstance(value, float):
         return None if math.isnan(value) else value + 0.0
-    if isinstance(value, Decimal) or (isinstance(value, int) and value >= 2**63):
-        return float(value)
     return int(value) if isinstance(value, bool) else value
 
 

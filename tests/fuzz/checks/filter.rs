@@ -14,7 +14,7 @@ pub fn check(input: &[u8]) {
     let Ok(filter) = text.parse::<FeatureFilter>() else {
         return;
     };
-    let is_true = filter.matches("7", properties);
+    let is_true = filter.matches("7", properties).ok();
     let kinds = [
         ("n", ColumnType::Int64),
         ("s", ColumnType::Text),
@@ -39,13 +39,18 @@ pub fn check(input: &[u8]) {
             });
             let row = heads.finish(columns.clone().into(), cells.finish());
             assert_eq!(
-                checked.matches_feature("7", properties, false),
-                checked.matches_row(&row, 0)
+                checked.matches_feature("7", properties, false).ok(),
+                checked.matches_row(&row, 0).ok()
             );
         }
     }
     // The parentheses can exceed the limit of depth.
-    let truth = |text: String| Some(text.parse::<FeatureFilter>().ok()?.matches("7", properties));
-    assert_ne!(truth(format!("NOT NOT ({text})")), Some(!is_true));
+    let truth = |text: String| {
+        text.parse::<FeatureFilter>()
+            .ok()?
+            .matches("7", properties)
+            .ok()
+    };
+    assert!(truth(format!("NOT NOT ({text})")).is_none_or(|truth| Some(truth) == is_true));
     assert_ne!(truth(format!("({text}) AND NOT ({text})")), Some(true));
 }

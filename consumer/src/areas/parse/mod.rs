@@ -308,7 +308,9 @@ fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Resul
             .try_for_each(|feature| parse_value(feature.get(), nesting.deeper(), areas));
     }
     if let Some(filter) = nesting.filter
-        && !filter.matches("", &document.properties_with_id())
+        && !filter
+            .matches("", &document.properties_with_id())
+            .map_err(|fault| area_error(&label, fault))?
     {
         return Ok(());
     }
@@ -377,7 +379,10 @@ fn parse_array(
         if nesting.written.is_some() {
             return Err(no_polygon(label));
         }
-        if nesting.filter.is_none_or(|filter| filter.matches("", "")) {
+        if nesting
+            .filter
+            .is_none_or(|filter| filter.matches("", "") == Ok(true))
+        {
             areas.push(box_area(&(areas.len() + 1).to_string(), &numbers)?);
         }
         return Ok(());

@@ -147,7 +147,7 @@ impl<'a> ColumnFacts<'a> {
         if kinds.len() < 2 {
             if values.is_some_and(|values| values.are_mixed()) {
                 warnings.push(format!(
-                    "no type holds all values of the property {name:?}, so it is JSON, in which a filter tells 1 from \"1\"; give its values one type"
+                    "no type holds all values of the property {name:?}, so it is JSON; give its values one type"
                 ));
             }
             return common;

@@ -212,7 +212,8 @@ impl TopicFeature {
             return outside("outside the areas");
         };
 
-        if areas.admits(&last.feature_id, || feature.properties()) {
+        // A feature that the filter cannot compare has a dead letter, which tells the cause.
+        if areas.admits(&last.feature_id, || feature.properties()) != Ok(false) {
             return Ok(None);
         }
         let message = "not matching the filter, although it is in the areas";

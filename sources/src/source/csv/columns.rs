@@ -35,6 +35,8 @@ struct MergedColumn {
     is_declared_real: bool,
     /// Whether each file is read as if it were alone, because what was published depends on that.
     is_typed_per_file: bool,
+    /// Whether its numbers are codes such as `7.10`, which only text holds.
+    has_codes: bool,
 }
 
 /// The columns of all files.
@@ -70,13 +72,22 @@ impl TableTypes {
         };
 
         for file in files {
+            let readings = file.survey.types(file.options.decimal_mark, types.mark);
             for (index, name) in file.properties() {
                 let merged = types.columns.entry(name.clone()).or_default();
-                merged.decimals.merge(file.survey.decimals(index));
+                if let CsvType::Number(mark) = readings[index] {
+                    merged.decimals.merge(file.survey.decimals(index, mark));
+                }
             }
         }
         for (name, merged) in &mut types.columns {
             merged.is_typed_per_file = is_typed_per_file(name, &merged.decimals, opening);
+            // A column that has been published as numbers stays so, until two values would be one.
+            let former = opening.run.earlier.former_types.get(name);
+            let keeps_numbers = merged.is_typed_per_file
+                || former.is_some_and(|kind| !matches!(kind, ColumnType::Text | ColumnType::Null));
+            merged.has_codes = merged.decimals.code().is_some()
+                && (!keeps_numbers || merged.decimals.may_collide());
         }
 
         for file in files {
@@ -100,7 +111,7 @@ impl TableTypes {
 
         let columns = file.properties().map(|(index, name)| {
             let merged = &self.columns[name];
-            let declared = declared_type(file, index, &merged.decimals, opening);
+            let declared = declared_type(file, index, merged.has_codes, opening);
             let csv_type = match declared.and_then(CsvType::declared) {
                 Some(csv_type) => csv_type,
                 None if merged.is_typed_per_file => types_of_file[index].clone(),
@@ -199,12 +210,10 @@ impl TableTypes {
         let causes = causes.join(", and ");
         let detail = if is_any_released {
             Setting::SchemaChange.after(format!(
-                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; hint: name it as one of text, and allow that change"
+                "{causes}; such a column is JSON; hint: name it as one of text, and allow that change"
             ))
         } else {
-            format!(
-                "{causes}; such a column is JSON, in which a filter tells 1 from \"1\"; hint: name it as one of text"
-            )
+            format!("{causes}; such a column is JSON; hint: name it as one of text")
         };
         let detail = Setting::TextColumns.after(detail);
         opening.notes.add(NoteKind::MixedTypes, detail);
@@ -250,8 +259,10 @@ impl CsvColumn {
         let column = format!("column {:?} of {}", self.name, file.name);
 
         match &self.csv_type {
-            CsvType::Number(_) if self.declared.is_none() && merged.decimals.code().is_some() => {
-                if let Some(code) = &file.survey.decimals(self.index).padded {
+            CsvType::Number(mark)
+                if self.declared.is_none() && merged.decimals.code().is_some() =>
+            {
+                if let Some(code) = &file.survey.decimals(self.index, *mark).padded {
                     let detail =
                         format!("{column} is read as numbers, so {code:?} loses its last zero");
                     opening.notes.add(NoteKind::CodesAsNumbers, detail);
@@ -309,7 +320,7 @@ fn is_typed_per_file(name: &str, decimals: &Decimals, opening: &Opening) -> bool
 fn declared_type(
     file: &SurveyedFile,
     index: usize,
-    decimals: &Decimals,
+    has_codes: bool,
     opening: &Opening,
 ) -> Option<DeclaredType> {
     let name = &file.layout.names[index];
@@ -319,13 +330,10 @@ fn declared_type(
 
     let was_text =
         earlier_column(name, opening).is_some_and(|column| column.kind == ColumnType::Text);
-    let has_codes = csvt_type.is_none()
-        && earlier.former_types.get(name) == Some(&ColumnType::Text)
-        && decimals.code().is_some();
     // Text columns of an earlier release stay text, until the options give a new list.
-    let stays_text =
-        text_columns.is_empty() && (has_codes || earlier.declared_texts.contains(name));
-    if (was_text && csvt_type.is_none()) || stays_text || text_columns.contains(name) {
+    let stays_text = text_columns.is_empty() && earlier.declared_texts.contains(name);
+    if ((was_text || has_codes) && csvt_type.is_none()) || stays_text || text_columns.contains(name)
+    {
         return Some(DeclaredType::Text);
     }
     csvt_type

@@ -1,5 +1,7 @@
 //! Decides which columns have numbers or booleans. One value that is none makes its column text.
 
+use std::collections::HashSet;
+
 use super::{
     CsvLayout,
     declared::{DeclaredType, rfc3339_time},
@@ -7,7 +9,10 @@ use super::{
     numbers::{CoordinateMarks, MARKS, is_missing, number, only_mark},
 };
 use crate::source::DecimalMark;
-use geoclaim_common::values::{Cell, CellType, JsonWriter, ValueTypes};
+use geoclaim_common::values::{Cell, CellType, JsonWriter, ValueTypes, without_last_zeros};
+
+/// Most different numbers of a column that are compared with each other.
+const MAX_SPELLINGS: usize = 10_000;
 
 /// How the cells of a column are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub(super) struct Decimals {
     pub(super) padded: Option<String>,
     /// Least and most decimals of the numbers that have some.
     counts: Option<[usize; 2]>,
+    /// The first different numbers with decimals, as they are written.
+    spellings: HashSet<String>,
 }
 
 impl Decimals {
@@ -64,6 +71,17 @@ impl Decimals {
             self.add_count(count);
         }
         self.padded = self.padded.take().or_else(|| other.padded.clone());
+        self.spellings.extend(other.spellings.iter().cloned());
+    }
+
+    /// Returns whether different texts may be one number, as `7.1` and `7.10` are.
+    pub(super) fn may_collide(&self) -> bool {
+        let numbers: HashSet<_> = self
+            .spellings
+            .iter()
+            .map(|text| without_last_zeros(text))
+            .collect();
+        numbers.len() < self.spellings.len() || numbers.len() >= MAX_SPELLINGS
     }
 
     pub(super) const fn are_present(&self) -> bool {
@@ -147,7 +165,7 @@ struct ColumnEvidence {
     first_non_numbers: [Option<String>; 2],
     /// First value that stands for a missing one. It counts for nothing else.
     marker: Option<String>,
-    decimals: Decimals,
+    decimals: [Decimals; 2],
     /// Only a push needs these.
     values: Option<ExactValueTypes>,
 }
@@ -214,8 +232,8 @@ impl TypeSurvey {
         }
     }
 
-    pub(super) fn decimals(&self, column: usize) -> &Decimals {
-        &self.columns[column].decimals
+    pub(super) fn decimals(&self, column: usize, mark: DecimalMark) -> &Decimals {
+        &self.columns[column].decimals[mark as usize]
     }
 
     /// Returns the mark for a missing value in a column that has nothing else.
@@ -300,7 +318,7 @@ impl ColumnEvidence {
             example: None,
             first_non_numbers: Default::default(),
             marker: None,
-            decimals: Decimals::default(),
+            decimals: Default::default(),
             values: needs_exact_types.then(|| ExactValueTypes {
                 numbers: Default::default(),
                 other_reading: csvt_type
@@ -372,10 +390,14 @@ impl ColumnEvidence {
         if let Some((_, decimals)) = number.json.split_once('.')
             && !decimals.contains(['e', 'E'])
         {
-            self.decimals.add_count(decimals.len());
+            let seen = &mut self.decimals[index];
+            seen.add_count(decimals.len());
             // A single zero, as in `1.0`, does not suggest a code. `1.10` does.
             if decimals.len() > 1 && decimals.ends_with('0') {
-                self.decimals.padded.get_or_insert_with(|| text.to_owned());
+                seen.padded.get_or_insert_with(|| text.to_owned());
+            }
+            if seen.spellings.len() < MAX_SPELLINGS {
+                seen.spellings.insert(number.json.clone());
             }
         }
         if self.example.is_none() && (number.is_grouped || number.json.contains('.')) {

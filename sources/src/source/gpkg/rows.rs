@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    values::Cell,
+    values::{Cell, CellType},
 };
 use geoclaim_geometry::system::WGS_84;
 use std::{io, sync::Arc};
@@ -17,7 +17,7 @@ use super::{
     damaged,
     geometries::{LayerGeometries, LayerGeometryError},
     table::FIRST_PROPERTY,
-    times::{ChangedTimes, add_time},
+    times::time_of,
     typed, wkb_of,
 };
 use crate::{
@@ -136,8 +136,8 @@ impl LayerRows {
         )
     }
 
-    /// Writes all rows, and then warns of the dates and booleans that were changed. Fails if a
-    /// column has lost too many dates. `source` is its name for messages.
+    /// Writes all rows, and then warns of the booleans that were changed. `source` is its name for
+    /// messages.
     fn write_all(
         mut self,
         source: &str,
@@ -172,20 +172,12 @@ impl LayerRows {
             geometries: &mut self.geometries,
             rule,
             booleans,
-            changed_times: ChangedTimes::default(),
         };
 
         while let Some(row) = rows.next().map_err(failed)? {
             converter.write(row, writer)?;
         }
 
-        converter
-            .changed_times
-            .check_losses(table)
-            .map_err(io::Error::other)?;
-        if let Some(warning) = converter.changed_times.warning(source, &table.columns) {
-            writer.notes().add(NoteKind::ChangedDates, warning);
-        }
         if let Some(warning) = converter.booleans.warning(source, table) {
             writer.notes().add(NoteKind::RetypedField, warning);
         }
@@ -241,7 +233,6 @@ struct LayerRowConverter<'a> {
     geometries: &'a mut LayerGeometries,
     rule: CrsRule,
     booleans: OddBooleans,
-    changed_times: ChangedTimes,
 }
 
 impl LayerRowConverter<'_> {
@@ -262,8 +253,7 @@ impl LayerRowConverter<'_> {
         self.booleans.add(row, row_name);
 
         if let Some(builder) = writer.builder() {
-            let is_readable =
-                add_values(row, &self.kinds, builder, &mut self.changed_times, row_name);
+            let is_readable = add_values(row, &self.kinds, builder);
             if let Some(problem) = builder.take_problem() {
                 return writer.reject(&with_row_id(self.ids.shown(row, key), problem));
             }
@@ -377,30 +367,21 @@ fn id_in(row: &Row<'_>, table: &GpkgTable, columns: &[usize]) -> Option<String> 
     joined_id(&values)
 }
 
-/// Adds the values of a row to the batch, and records the dates that change in that. Returns
-/// `false` if a text is not UTF-8.
-fn add_values(
-    row: &Row<'_>,
-    kinds: &[ColumnType],
-    builder: &mut BatchBuilder,
-    changed_times: &mut ChangedTimes,
-    row_name: impl Fn() -> String,
-) -> bool {
-    use ColumnType::{Date, LocalTimestamp, Timestamp};
+/// Adds the values of a row to the batch. Returns `false` if a text is not UTF-8.
+fn add_values(row: &Row<'_>, kinds: &[ColumnType], builder: &mut BatchBuilder) -> bool {
     let mut is_readable = true;
     for (index, kind) in kinds.iter().enumerate() {
-        if !builder.wants(index) {
+        let Some(cell_type) = builder.kind_of(index) else {
             continue;
-        }
-        let stored = row.get_ref(FIRST_PROPERTY + index).ok();
-        if let (Some(stored), Date | Timestamp | LocalTimestamp) = (stored, kind) {
-            if let Some(change) = add_time(builder, index, stored) {
-                changed_times.add(index, stored, &change, &row_name);
+        };
+        let value = row.get_ref(FIRST_PROPERTY + index).ok().and_then(|stored| {
+            if !typed::is_time(*kind) {
+                return typed::value_of(stored, *kind);
             }
-            continue;
-        }
-
-        let value = stored.and_then(|stored| typed::value_of(stored, *kind));
+            let time = (*cell_type != CellType::Text).then(|| time_of(stored, cell_type));
+            time.flatten()
+                .or_else(|| typed::value_of(stored, ColumnType::Text))
+        });
         is_readable &= value.is_some();
         let value = value.unwrap_or(Cell::Null);
         builder.add(index, || value.clone());

@@ -35,6 +35,13 @@ impl GpkgTable {
             let SchemaColumn { name, kind, .. } = &column.schema;
             let was_double =
                 opening.run.earlier.former_types.get(name) == Some(&ColumnType::Float64);
+            let earlier = opening
+                .run
+                .earlier
+                .columns
+                .iter()
+                .find(|column| column.name == *name);
+            let earlier = earlier.map(|column| column.kind);
             let inferred = match kind {
                 ColumnType::Timestamp | ColumnType::LocalTimestamp => {
                     Some(self.type_of_times(stored)?)
@@ -46,13 +53,7 @@ impl GpkgTable {
                     Some(CellType::Float64)
                 }
                 ColumnType::Int16 | ColumnType::Int32 => {
-                    let earlier = opening
-                        .run
-                        .earlier
-                        .columns
-                        .iter()
-                        .find(|column| column.name == *name);
-                    let current_type = wider(*kind, earlier.map(|column| column.kind));
+                    let current_type = wider(*kind, earlier);
                     let needed = wider(current_type, integers.get(stored).copied());
                     if needed != current_type {
                         wider_integers.push(name);
@@ -61,10 +62,20 @@ impl GpkgTable {
                 }
                 _ => self.affinities.get(stored).map(|affinity| affinity.usual()),
             };
-            if inferred.is_some() {
+            let mut cell_type = inferred.clone().unwrap_or_else(|| kind.usual());
+            // The next delivery may happen to have only times, and must not change the column again.
+            if is_time(*kind)
+                && opening.wants(name)
+                && (earlier == Some(ColumnType::Text)
+                    || !self
+                        .has_only_times(stored, &cell_type, opening)
+                        .map_err(damaged)?)
+            {
+                cell_type = CellType::Text;
+            } else if inferred.is_some() {
                 guessed.push(name.clone());
             }
-            columns.push(Column::new(name, inferred.unwrap_or_else(|| kind.usual())));
+            columns.push(Column::new(name, cell_type));
         }
 
         warn_of_wider_types(wider_floats, wider_integers, opening);
@@ -176,6 +187,13 @@ fn warn_of_wider_types(
             .notes
             .add(NoteKind::ExcessDigits, details.join("; "));
     }
+}
+
+pub(super) fn is_time(kind: ColumnType) -> bool {
+    matches!(
+        kind,
+        ColumnType::Date | ColumnType::Timestamp | ColumnType::LocalTimestamp
+    )
 }
 
 /// Returns the other type if it is a wider integer.

@@ -86,9 +86,8 @@ pub(super) struct FieldValues {
     is_declared_integer: bool,
     /// Whether it is declared as an integer, and a double would round one of its values.
     has_long_integers: bool,
-    has_times: bool,
-    /// Whether a text may be a time in a local form, as old servers write it. Its day and month cannot be told apart.
-    has_local_forms: bool,
+    /// Whether a text is no time that can be read, such as one in the local form of an old server.
+    has_unreadable_times: bool,
 }
 
 impl FieldValues {
@@ -98,14 +97,13 @@ impl FieldValues {
             is_utc,
             is_declared_integer: kind <= EsriType::BigInteger,
             has_long_integers: false,
-            has_times: false,
-            has_local_forms: false,
+            has_unreadable_times: false,
         }
     }
 
     pub(super) fn kind(&self) -> EsriType {
         let would_round = self.kind == EsriType::Double && self.has_long_integers;
-        if would_round || (self.has_local_forms && !self.has_times) {
+        if would_round || self.has_unreadable_times {
             return EsriType::Text;
         }
         self.kind
@@ -126,10 +124,9 @@ impl FieldValues {
             (_, EsriType::Timestamp | EsriType::Date) => {
                 let time = self.convert_time(value);
                 let text = value.as_str().unwrap_or_default();
-                self.has_times |= time.is_some();
-                // A text with a digit other than 0 can be a time in a local form. That counts only
-                // if no value of the field is a valid time.
-                self.has_local_forms |= text.contains(|digit: char| matches!(digit, '1'..='9'));
+                // A text such as `0000-00-00` says that the time is unknown.
+                let is_blank = !text.contains(|sign: char| sign.is_alphanumeric() && sign != '0');
+                self.has_unreadable_times |= time.is_none() && !is_blank;
                 time
             }
             _ => self.number(value),
@@ -201,7 +198,7 @@ impl FieldValues {
 /// Returns whether the reader of a GeoPackage takes a text as a date or a timestamp.
 fn is_time(text: &str) -> bool {
     parse_time(text)
-        .or_else(|| gpkg::as_gdal(text, false).map(|(time, _)| time))
+        .or_else(|| gpkg::as_gdal(text, false))
         .is_some_and(|time| time.instant().is_some())
 }
 
