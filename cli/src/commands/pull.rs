@@ -314,7 +314,7 @@ fn print(pulled: &Pulled, args: &PullArgs) -> Result<(), Failure> {
             pulled.own_values_restored
         ));
     }
-    if pulled.own_values_set_aside + pulled.own_values_rejected > 0 {
+    if pulled.own_values_set_aside + pulled.own_values_rejected + pulled.edits_set_aside > 0 {
         output::note("--list-set-aside shows the values that are set aside");
     }
     if pulled.is_pinned {

@@ -57,6 +57,12 @@ pub struct TableStatus {
     /// Whether both are still those of the last writer, and the table has all its columns.
     #[serde(skip)]
     pub is_intact: bool,
+    /// Whether its triggers have seen somebody else write to the publisher's columns.
+    #[serde(skip)]
+    pub is_edited: bool,
+    /// Whether it has these triggers.
+    #[serde(skip)]
+    pub is_watched: bool,
     /// Whether values of the user wait for a constraint to accept them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_rejected_values: bool,
@@ -165,6 +171,10 @@ pub struct TableChange<'a> {
     pub lineage: &'a LayerLineage,
     /// What the rows stand for.
     pub scope: RowScope,
+    /// Whether the values that differ from all rows are set aside as manual edits.
+    pub keeps_edits: bool,
+    /// Returns whether the publisher withholds a column.
+    pub is_withheld: &'a (dyn Fn(&str) -> bool + Sync),
     /// Returns the rows, each time it is called.
     pub rows: &'a (dyn Fn() -> TableRows<'a> + Sync),
     /// Their number.
@@ -230,6 +240,10 @@ impl TableChange<'_> {
         if status.map(|status| &*status.note) != self.expected {
             return false;
         }
+        let has_new_edits = status.is_some_and(|status| status.is_edited) && !self.keeps_edits;
+        if has_new_edits && self.scope != RowScope::Check {
+            return false;
+        }
         if self.scope != RowScope::Changes {
             return true;
         }
@@ -258,6 +272,8 @@ impl TableChange<'_> {
             identity,
             described,
             is_intact: true,
+            is_edited: false,
+            is_watched: true,
             has_rejected_values: false,
             has_own_columns: false,
             is_missing: false,
@@ -269,6 +285,11 @@ impl TableChange<'_> {
 }
 
 impl TableStatus {
+    /// Returns whether only a comparison of all rows can show that nobody has edited the table.
+    pub fn may_be_edited(&self) -> bool {
+        self.is_edited || !self.is_watched || !(self.is_intact || self.is_missing)
+    }
+
     /// Returns the difference of the geometry column, if someone has declared another CRS for it.
     pub(crate) fn crs_difference(&self, geometry: &str) -> Option<ColumnDifference> {
         let actual = format!("geometry in {}", self.other_crs.as_ref()?);

@@ -7,6 +7,9 @@
 //! two bookkeeping tables: `…_pull` has a note of the caller, and `…_rows` the id and the digest of
 //! each row. All functions block.
 //!
+//! Triggers add a second row to `…_pull` when somebody else writes to the publisher's columns. The
+//! caller then gives all rows, and `own` sets aside the values that differ from them.
+//!
 //! What a user adds to the table is safe, by the same steps in both kinds of database:
 //!
 //! 1. If the ids come from another place than before, `succession.rs` finds the feature of each row.

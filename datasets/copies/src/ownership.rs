@@ -18,10 +18,8 @@ pub struct FeatureScope {
     pub is_positional: bool,
     /// Whether that is a guess, because the release does not say whether its numbers are positions.
     pub is_guessed: bool,
-    /// Whether the ids are a key that an export can number anew.
+    /// Whether the publisher has not named the ids, so that those which are integers can be row numbers.
     pub is_surrogate: bool,
-    /// Number of rows of the publisher's table, if a release is known to have all of them.
-    pub table_rows: Option<u64>,
     /// Whether the layer has only some columns, so that different features can look equal.
     pub is_narrowed: bool,
     /// Number that has entered the digest of each row.
@@ -50,8 +48,8 @@ pub struct OwnOutcome {
     pub restored: u64,
     /// Values that stay aside, because their column refuses them.
     pub rejected: u64,
-    /// Rows whose content has moved to another number, although they are too few to show a renumbering.
-    pub exchanged: u64,
+    /// Values of manual edits in the publisher's columns that were set aside.
+    pub edits: u64,
     /// Number of the first entry that this change has set aside.
     pub(super) first_entry: Option<i64>,
     /// Ids of rows that have stayed, and whose values no entry may overwrite.

@@ -9,7 +9,8 @@ use geoclaim_copies::{
 };
 use geoclaim_shard::plumbing::{NoticeHandler, Worker};
 use geoclaim_table::{
-    Destination, Losses, RowSort, Rows, SortedBatches, by_number, description::TableDescription,
+    Destination, LongNumbers, Losses, RowSort, Rows, SortedBatches, by_number,
+    description::TableDescription,
 };
 use parking_lot::Mutex;
 
@@ -42,6 +43,7 @@ struct StagedChange {
     body_bytes: u64,
     /// What the table cannot hold of them.
     losses: Losses,
+    numbers: LongNumbers,
     /// `None` if the descriptions of the layer stay.
     description: Option<TableDescription>,
 }
@@ -50,6 +52,7 @@ struct StagedChange {
 struct ChangeStaging {
     sorter: RowSort,
     losses: Losses,
+    numbers: LongNumbers,
     departures: u64,
 }
 
@@ -146,6 +149,17 @@ impl PullJob {
             (staged, _) => staged?,
         };
         staged.scope = scope;
+
+        let wider_types = staged.numbers.wider_types(&plan.shape);
+        if !wider_types.is_empty() {
+            let wider = Arc::make_mut(&mut staged.plan);
+            wider.shape.widen(&wider_types);
+            wider.metadata.wider_types.extend(wider_types);
+            // A column with another type needs all its values again.
+            if scope == RowScope::Changes {
+                return Box::pin(self.stage_layer(&staged.plan, job_scope)).await;
+            }
+        }
         tracing::info!(
             target: LOG_TARGET,
             layer = plan.layer,
@@ -175,6 +189,7 @@ impl PullJob {
         let staging = Arc::new(Mutex::new(ChangeStaging {
             sorter: RowSort::new(by_number, &self.settings.spool),
             losses: Losses::default(),
+            numbers: LongNumbers::default(),
             departures: 0,
         }));
         let copy_geometries = plan.copy_geometries(&strategy, scope);
@@ -193,6 +208,9 @@ impl PullJob {
                 let losses = Losses::of(&rows, destination);
                 let mut staging = shared.lock();
                 staging.losses.merge(losses);
+                if destination == Destination::GeoPackage {
+                    staging.numbers.add(&rows);
+                }
                 // A row without a digest stands for a feature that must leave the layer.
                 staging.departures += (0..rows.len())
                     .filter(|row| rows.digest(*row).is_none())
@@ -219,6 +237,7 @@ impl PullJob {
                     .unwrap_or_default(),
                 body_bytes,
                 losses: std::mem::take(&mut staging.losses),
+                numbers: std::mem::take(&mut staging.numbers),
                 description: None,
             })
         })
@@ -419,10 +438,17 @@ fn write_layers(
     // The changes borrow these.
     let metadata_and_rows: Vec<_> = staged
         .iter()
-        .map(|change| (change.metadata(), || change.counted_rows(worker)))
+        .map(|change| {
+            let is_withheld = |column: &str| change.plan.table.rules.withholds(column);
+            (
+                change.metadata(),
+                || change.counted_rows(worker),
+                is_withheld,
+            )
+        })
         .collect();
     let mut changes = Vec::new();
-    for (staged, (metadata, rows)) in staged.iter().zip(&metadata_and_rows) {
+    for (staged, (metadata, rows, is_withheld)) in staged.iter().zip(&metadata_and_rows) {
         let plan = &*staged.plan;
         let change = TableChange {
             expected: plan
@@ -435,6 +461,11 @@ fn write_layers(
             ids: &plan.ids,
             lineage: &plan.lineage,
             scope: staged.scope,
+            keeps_edits: plan
+                .existing
+                .as_ref()
+                .is_some_and(|existing| existing.status.may_be_edited()),
+            is_withheld,
             rows,
             row_count: staged.rows.rows,
             departure_count: staged.departures,

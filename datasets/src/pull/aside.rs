@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::PullJob;
 use crate::topics::blocking;
 
-/// A value from a column of the user, which a copy keeps until its feature returns.
+/// A value from a column of the user, which a copy keeps until its feature returns, or a manual edit that a pull
+/// has undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SetAsideValue {

@@ -14,7 +14,7 @@ use geoclaim_geometry::wkb;
 use geoclaim_shard::plumbing::{
     StoredArea, StoredWritten, number_of, restored_areas, stored_areas,
 };
-use geoclaim_table::{TableKey, TableShape};
+use geoclaim_table::{TableKey, TableShape, WiderTypes};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -25,9 +25,6 @@ use crate::{
 
 /// Version of the metadata's format.
 const FORMAT: u32 = 1;
-
-/// Names that exports and imports give to the column in which they number the rows.
-const ROW_NUMBERS: [&str; 5] = ["fid", "gid", "oid", "ogc_fid", "objectid"];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct LayerMetadata {
@@ -88,6 +85,9 @@ pub(super) struct LayerMetadata {
     /// What the layer has made of the large geometries that it does not have as they are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) geometry_marks: GeometryMarks,
+    /// The columns whose long numbers have needed another type in a GeoPackage.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) wider_types: WiderTypes,
     #[serde(flatten)]
     pub(super) choice: TableChoice,
 }
@@ -135,6 +135,7 @@ impl LayerMetadata {
             keeps_geometry_column: layer.keeps_geometry_column,
             filter_types: layer.filter_types,
             geometry_marks: layer.geometry_marks,
+            wider_types: layer.wider_types,
             choice: layer.choice,
             ..self.clone()
         }
@@ -209,11 +210,6 @@ impl LayerMetadata {
         // Ids that are integers from no column can be row positions, unless a release denies it.
         let is_guessed =
             self.has_positions.is_none() && rule == "member" && shape.key == TableKey::Whole(None);
-        let is_row_number = match &shape.key {
-            TableKey::Whole(name) => name.is_some(),
-            TableKey::Column(name) => ROW_NUMBERS.contains(&name.to_lowercase().as_str()),
-            TableKey::Text => false,
-        };
         let is_positional = is_guessed || self.has_positions == Some(true) || rule == "index";
         // The rule of content applies only to a table without a key.
         let has_key = matches!(shape.key, TableKey::Whole(Some(_)) | TableKey::Column(_));
@@ -226,8 +222,7 @@ impl LayerMetadata {
             is_by_content: is_positional || (rule == "content" && !has_key),
             is_positional,
             is_guessed,
-            is_surrogate: is_row_number && is_default_rule && self.has_positions != Some(true),
-            table_rows: None,
+            is_surrogate: is_default_rule && !is_positional,
             is_narrowed: self.choice.columns.is_some(),
             salt: self.salt(),
         }

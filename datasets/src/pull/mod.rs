@@ -3,13 +3,15 @@
 //! `metadata.rs` is what a layer stores about itself, and `group.rs` finds the layers of a dataset.
 //! `target.rs` finds the release that they should have, and `wanted.rs` plans each of them. `apply.rs`
 //! downloads what differs into temporary files, and only then changes all layers, in one transaction.
-//! `run.rs` takes these steps, and `preview.rs` shows what they would change. `verify.rs` reports how a copy
+//! `edits.rs` undoes manual edits before that. `run.rs` takes these steps,
+//! and `preview.rs` shows what they would change. `verify.rs` reports how a copy
 //! differs from its release.
 
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod apply;
 mod aside;
 mod digests;
+mod edits;
 #[warn(clippy::too_many_lines, clippy::match_bool)]
 mod group;
 mod layers;
@@ -129,6 +131,9 @@ pub struct Pulled {
     /// Such values that stay aside, because a constraint, a trigger or the type of their column refuses them.
     #[serde(skip_serializing_if = "is_zero")]
     pub own_values_rejected: u64,
+    /// Values that somebody had typed into the publisher's columns, and that are set aside now.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub edits_set_aside: u64,
     /// Whether a GeoPackage is whole only together with the file `NAME-wal`. A [`Notice::LogRemains`] says why.
     pub needs_log: bool,
     /// For each column with values that the copy cannot hold as they are, what becomes of them in the written rows.

@@ -24,6 +24,7 @@ impl LayerOutcome {
             own_values_set_aside: differences.own.set_aside,
             own_values_restored: differences.own.restored,
             own_values_rejected: differences.own.rejected,
+            edits_set_aside: differences.own.edits,
             ..Pulled::default()
         };
         Self {
@@ -38,8 +39,7 @@ impl LayerOutcome {
         outcome
     }
 
-    /// Returns the notices about values in the user's columns that the layer lacks now, or may have
-    /// at other features.
+    /// Returns the notices about the user's values and edits that the layer lacks now.
     pub(super) fn notices(&self) -> Vec<Notice> {
         let layer = &self.pulled.layer;
         let mut notices = Vec::new();
@@ -56,9 +56,9 @@ impl LayerOutcome {
             }
         }
 
-        let count = self.differences.own.exchanged;
+        let count = self.pulled.edits_set_aside;
         if count > 0 {
-            notices.push(Notice::RowsExchanged {
+            notices.push(Notice::EditsSetAside {
                 layer: layer.clone(),
                 count,
             });

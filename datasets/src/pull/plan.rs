@@ -38,6 +38,7 @@ impl RowStrategy {
 }
 
 /// A layer with the release and the selection that it should have.
+#[derive(Clone)]
 pub(super) struct PullPlan {
     pub(super) place: TablePlace,
     pub(super) layer: String,
@@ -130,6 +131,7 @@ impl PullPlan {
     /// Returns whether it is enough to write the rows that differ into an existing layer.
     fn can_update(&self, existing: &ExistingLayer) -> bool {
         existing.status.is_intact
+            && !existing.status.may_be_edited()
             && !existing.is_renamed
             && existing.status.shape == self.shape
             && self.ids == self.ids_before

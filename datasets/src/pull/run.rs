@@ -31,11 +31,22 @@ pub(super) struct PullOutcome {
 }
 
 impl PullOutcome {
-    /// Combines the outcomes of the layers. `metadata` is what they share.
-    fn of(layers: Vec<LayerOutcome>, metadata: &LayerMetadata, topic: &str) -> Self {
+    /// Combines the outcomes of the layers. `metadata` is what they share, and `undone` what the
+    /// run has done to undo their edits.
+    fn of(
+        layers: Vec<LayerOutcome>,
+        undone: &[LayerOutcome],
+        metadata: &LayerMetadata,
+        topic: &str,
+    ) -> Self {
         let mut tables = Vec::new();
         let mut differences = Vec::new();
-        for layer in layers {
+        for mut layer in layers {
+            for earlier in undone {
+                if earlier.pulled.table == layer.pulled.table {
+                    layer.pulled.add_counts(&earlier.pulled);
+                }
+            }
             tables.push(Pulled {
                 topic: topic.to_owned(),
                 release: metadata.number,
@@ -57,6 +68,17 @@ impl PullOutcome {
 }
 
 impl Pulled {
+    fn add_counts(&mut self, other: &Self) {
+        self.added += other.added;
+        self.changed += other.changed;
+        self.deleted += other.deleted;
+        self.own_values_set_aside += other.own_values_set_aside;
+        self.own_values_restored += other.own_values_restored;
+        self.own_values_rejected += other.own_values_rejected;
+        self.edits_set_aside += other.edits_set_aside;
+        self.body_bytes += other.body_bytes;
+    }
+
     /// Sums up the results of the layers of a group.
     fn of_group(tables: Vec<Self>, metadata: &LayerMetadata, topic: &str) -> Self {
         let mut group = Self {
@@ -69,13 +91,7 @@ impl Pulled {
         };
 
         for table in &tables {
-            group.added += table.added;
-            group.changed += table.changed;
-            group.deleted += table.deleted;
-            group.own_values_set_aside += table.own_values_set_aside;
-            group.own_values_restored += table.own_values_restored;
-            group.own_values_rejected += table.own_values_rejected;
-            group.body_bytes += table.body_bytes;
+            group.add_counts(table);
             for loss in &table.losses {
                 group
                     .losses
@@ -133,8 +149,11 @@ impl PullJob {
             ..self.clone()
         });
         let mut all_traffic = Vec::new();
+        let mut undone = Vec::new();
         for _ in 0..ATTEMPTS {
-            let Some(mut outcome) = Box::pin(job.attempt(scope, &mut all_traffic)).await? else {
+            let Some(mut outcome) =
+                Box::pin(job.attempt(scope, &mut all_traffic, &mut undone)).await?
+            else {
                 continue;
             };
 
@@ -165,13 +184,21 @@ impl PullJob {
     }
 
     /// Makes one attempt of a run, and adds its download counters to `all_traffic`. Returns `None` if the
-    /// copy or the dataset has changed meanwhile, so that the run must begin again.
+    /// copy or the dataset has changed meanwhile, so that the run must begin again. An attempt that undoes
+    /// manual edits changes the copy too, and adds its outcomes to `undone`.
     async fn attempt(
         &self,
         scope: RowScope,
         all_traffic: &mut Vec<Arc<Traffic>>,
+        undone: &mut Vec<LayerOutcome>,
     ) -> Result<Option<PullOutcome>, Fault> {
-        let existing = self.existing_layers().await?;
+        let mut existing = self.existing_layers().await?;
+        // A layer that cannot get triggers is compared once in a run.
+        for layer in &mut existing {
+            layer.status.is_watched |= undone
+                .iter()
+                .any(|outcome| outcome.pulled.table == layer.metadata.table);
+        }
         if existing.is_empty() && scope == RowScope::Check {
             let layer = self.layer.as_deref().unwrap_or_default();
             let detail = format!(
@@ -209,14 +236,13 @@ impl PullJob {
         }
 
         let updated = tokio::select! {
-            updated = self.update(&existing, metadata, &files, &latest_pointer, scope) => updated,
+            updated = self.update(&existing, metadata, &files, &latest_pointer, scope, undone) => updated,
             outage = traffic.outage() => Err(outage),
         };
         let fault = match updated {
             Ok(updated) => {
-                return Ok(
-                    updated.map(|(layers, metadata)| PullOutcome::of(layers, &metadata, &topic))
-                );
+                return Ok(updated
+                    .map(|(layers, metadata)| PullOutcome::of(layers, undone, &metadata, &topic)));
             }
             Err(fault) => fault,
         };
@@ -266,10 +292,18 @@ impl PullJob {
         files: &ReleaseFiles,
         latest_pointer: &ReleasePointer,
         scope: RowScope,
+        undone: &mut Vec<LayerOutcome>,
     ) -> Result<Option<(Vec<LayerOutcome>, LayerMetadata)>, Fault> {
         let target = self
             .target(files, latest_pointer, newest_metadata(existing))
             .await?;
+        if scope != RowScope::Check
+            && let Some(outcomes) = self.undo_edits(existing, files).await?
+        {
+            undone.extend(outcomes);
+            return Ok(None);
+        }
+
         // A pin does not carry over to another dataset, unless the job chooses a release of that.
         metadata.is_pinned &= metadata.dataset == latest_pointer.dataset || self.release.is_some();
         if let Some(release) = &target {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_copies::{FeatureScope, IdOrigin, LayerLineage};
+use geoclaim_copies::{IdOrigin, LayerLineage};
 use geoclaim_table::TableShape;
 
 use super::{
@@ -48,16 +48,8 @@ fn lineage_of(
     shape: &TableShape,
     release: &Release,
 ) -> LayerLineage {
-    // A push that was limited to a bounding box has not released all rows of its source.
-    let table_rows = release
-        .table(metadata.table_name())
-        .filter(|table| table.rules.bbox.is_none())
-        .map(|table| table.tally.features);
     let mut lineage = LayerLineage {
-        now: FeatureScope {
-            table_rows,
-            ..metadata.scope(shape)
-        },
+        now: metadata.scope(shape),
         ..LayerLineage::default()
     };
 
@@ -220,6 +212,7 @@ impl PullJob {
         choices.len() == existing.len()
             && existing.iter().zip(choices).all(|(layer, (_, requested))| {
                 layer.status.is_intact
+                    && !layer.status.may_be_edited()
                     && !layer.status.has_rejected_values
                     && !layer.metadata.has_unbound_filter()
                     && layer.metadata == self.layer_metadata(shared, Some(layer), requested)
@@ -319,7 +312,7 @@ impl PullJob {
 
     /// Plans how one layer gets to `release`: its schema, its selection and the origin of its ids. `metadata`
     /// is what the layer will store with its rows.
-    async fn plan_layer(
+    pub(super) async fn plan_layer(
         &self,
         paired: PairedLayer,
         mut metadata: LayerMetadata,
@@ -369,6 +362,8 @@ impl PullJob {
             straightens_edges = shape.stay_usable_as(&existing.status.shape);
         }
         metadata.keeps_geometry_column = shape != released_shape;
+        shape.retain_wider_types(&mut metadata.wider_types);
+        shape.widen(&metadata.wider_types);
 
         Ok(PullPlan {
             lineage: lineage_of(existing.as_ref(), &metadata, &shape, release),

@@ -456,11 +456,11 @@ pub enum Notice {
         /// Name of the dataset.
         dataset: String,
     },
-    /// The content of some rows of a layer has moved to other numbers, and the user's values have stayed with the numbers.
-    RowsExchanged {
+    /// A pull has undone manual edits in the publisher's columns, and has set their values aside.
+    EditsSetAside {
         /// Name of the layer.
         layer: String,
-        /// Number of these rows.
+        /// Number of the values.
         count: u64,
     },
     /// A router has made a regional topic equal to its source, as after a change of its area.

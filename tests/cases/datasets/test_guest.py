@@ -163,7 +163,9 @@ def test_a_role_that_may_only_change_rows_pulls_and_one_that_may_only_read_verif
 def test_no_setting_reaches_the_next_client_of_a_pooler(program, source):
     source.execute(f"ALTER DATABASE {name_of(source)} SET default_transaction_isolation = serializable")
     with pooler(source, shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")) as url:
-        settings = lambda: tool("psql", "-XAtc", "SELECT name, setting FROM pg_settings ORDER BY 1", url)  # noqa: E731
+        # A module adds its settings when it is loaded, as plpgsql is for the triggers.
+        query = "SELECT name, setting FROM pg_settings WHERE name NOT LIKE 'plpgsql.%' ORDER BY 1"
+        settings = lambda: tool("psql", "-XAtc", query, url)  # noqa: E731
         before = settings()
         for night in range(2):
             source.execute(f"UPDATE parcels SET name = 'Night {night}' WHERE id = 1")

@@ -158,5 +158,5 @@ def test_a_decimal_that_no_double_holds_is_verified(program, file):
     place = ["--store=store", "--topic", TOPIC]
     program.push(source, "--layer=parcels", *place)
     program.pull(file, *place)
-    assert file.read(TOPIC).values("price") == {1: 2.0**53, 2: 0.5}
+    assert file.read(TOPIC).values("price") == {1: "9007199254740993", 2: "0.5"}
     program.run("verify", "--sink", file)

@@ -156,7 +156,7 @@ def test_values_wait_for_their_own_dataset_and_outlive_a_repair(dataset, copy):
     dataset.program.run("verify", copy, "--repair").says("set aside 1")
     dataset.program.pull(copy, *first.reading, "--replace")
     assert noted(copy) == 10
-    assert [it[2] for it in aside(dataset.program, copy)] == ["drawn"]
+    assert [it[2] for it in aside(dataset.program, copy)] == ["mine", "drawn"]
 
 
 @pytest.mark.parametrize("rule", ["index", "content"])

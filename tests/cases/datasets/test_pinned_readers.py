@@ -6,6 +6,7 @@ An id from content is a digest of the text of a feature, so the order of members
 import json
 import re
 from datetime import datetime
+from pathlib import Path
 
 import pytest
 
@@ -62,6 +63,10 @@ def test_a_reader_gives_what_it_gave_in_the_release(program, reader):
         database = PostGis()
         tool("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "input/types.sql", database)
         source = [database if it == "DATABASE" else it for it in source]
+    # A new table with 1.10 beside 0.1 needs this step of the upgrade to keep its numbers. An existing dataset does not.
+    declaration = Path("input/types.csvt")
+    if reader == "csv":
+        declaration.write_text(",,,,,Real,,,,,,")
 
     [schema] = program.run("schema", *source, "--report=json").reports
     released = json.loads((PINNED / f"readers/{reader}.schema.json").read_text())
@@ -81,6 +86,7 @@ def test_a_reader_gives_what_it_gave_in_the_release(program, reader):
         for key, envelope in released.items():
             assert {name: found[key].get(name) for name in envelope} == envelope, command
 
+    declaration.unlink(missing_ok=True)
     if "push" in commands:
         unpack(f"readers/{reader}")
         # The dataset remembers that its ids come from the content.

@@ -36,7 +36,7 @@ def test_notes_follow_their_features_and_outlast_edits(program, copy):
     program.pull(copy, *PLACE)
     annotate(copy)
     for names, size, north, expected in [
-        ("abcde", 2, 48, [1, 0, 0]),
+        ("abcde", 1, 48, [1, 0, 0]),
         ("abcdef", 1, 47, [0, 1, 0]),
         ("acdef", 1, 47, [1, 0, 0]),
         ("xyacdef", 2, 47, [0, 0, 0]),
@@ -51,15 +51,25 @@ def test_notes_follow_their_features_and_outlast_edits(program, copy):
     program.run("verify", copy)
 
 
-def test_notes_stay_with_stable_numbers_whose_rows_exchange_their_content(program, copy):
+def test_notes_follow_a_few_rows_that_exchange_their_numbers(program, copy):
     export(program, "abcdef")
     program.pull(copy, *PLACE)
     annotate(copy)
-    before = copy.query("SELECT fid, note FROM parcels ORDER BY fid")
-    for names in ["bacdef", "bfcdex"]:
+    for names, notes in [("bacdef", 6), ("bfcdex", 5)]:
         export(program, names)
-        program.run("pull", copy).says("warning: in the layer", "stayed with the numbers")
-        assert copy.query("SELECT fid, note FROM parcels ORDER BY fid") == before
+        program.pull(copy)
+        assert noted(copy) == notes
+
+
+def test_notes_are_set_aside_if_only_the_numbers_stay(program, copy):
+    export(program, "abcdef")
+    program.pull(copy, *PLACE)
+    annotate(copy)
+    export(program, "abcdef", 2, 48)
+    assert counts(program.pull(copy)) == [6, 0, 0]
+    program.run("rollback", 1, *PLACE)
+    assert counts(program.pull(copy)) == [0, 6, 0]
+    assert noted(copy) == 6
 
 
 def test_notes_outlast_edits_of_features_that_have_ids_despite_the_rule_of_content(program, copy):

@@ -153,12 +153,12 @@ def test_a_stream_gets_one_type_too(program):
 
 
 def test_a_file_takes_from_the_others_what_it_does_not_show(program):
-    write("a.csv", "id;area;shape\n1;1,250;\n")
+    write("a.csv", "id;area;shape\n1;1,255;\n")
     write("b.csv", "id;area;code;shape\n2;0,5;7;POINT (8 47)\n")
     write("c.csv", "id;area;shape\n")
     program.push("?.csv", *STORE, "--text-columns=code")
     found = exported(program).sort_by("id")
-    assert found.select(["area", "code"]).to_pydict() == {"area": [1.25, 0.5], "code": [None, "7"]}
+    assert found.select(["area", "code"]).to_pydict() == {"area": [1.255, 0.5], "code": [None, "7"]}
 
 
 def test_maps_are_united_and_an_empty_list_keeps_its_type(program):

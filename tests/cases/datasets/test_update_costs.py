@@ -63,6 +63,11 @@ def counting_relay(url):
             relay.shutdown()
 
 
+def hide_edits(copy):
+    """Removes the marks of the triggers, so that the next pull does not compare all rows."""
+    copy.execute("DELETE FROM geoclaim_parcels_pull WHERE status NOT LIKE '%layer%'")
+
+
 def grow(dataset, keys):
     for key in keys:
         dataset.rows[key] = dataset.rows[key] | {"size": dataset.rows[key]["size"] + 1}
@@ -113,6 +118,7 @@ def test_a_new_value_restores_a_large_geometry_that_was_edited(lakes, copy, web,
     lakes.program.pull(copy, "--store", web.url, "--topic=parcels", *options)
     geometries = copy.read("parcels").values("geom")
     copy.execute("UPDATE parcels SET geom = (SELECT geom FROM parcels WHERE id = 'lake3') WHERE id = 'lake1'")
+    hide_edits(copy)
     assert copy.read("parcels").values("geom") != geometries
     grow(lakes, ["lake1", "lake2"])
     web.requests.clear()
@@ -153,6 +159,7 @@ def test_postgis_is_sent_no_large_geometry_that_it_has(dataset, copy, has_z):
     dataset.push("--max-delete=100percent", "--allow-schema-change")
     dataset.pull(copy)
     copy.execute("UPDATE parcels SET geom = ST_Translate(geom, 1, 0) WHERE id = 'lake1'")
+    hide_edits(copy)
     dataset.rows["lake2"]["geom"] = shapely.reverse(dataset.rows["lake2"]["geom"])
     grow(dataset, dataset.rows)
     with counting_relay(copy.url) as (url, sent):
@@ -249,6 +256,7 @@ def test_a_pull_without_a_change_set_writes_only_the_rows_that_differ(dataset, f
     scatter(dataset, 1_000, 1)
     dataset.pull(file)
     file.query("UPDATE parcels SET name = 'mine' WHERE id = 'p999'")
+    hide_edits(file)
     for number in range(100):
         dataset.rows[f"new{number}"] = dataset.rows.pop(f"p{number}")
     grow(dataset, [f"p{number}" for number in range(100, 700)])

@@ -268,7 +268,8 @@ class DatabaseHistory:
         for name, rows in layers.items() if copy is self.copies[0] else []:
             self.keys[name] = self.held[copy].tables[name].key
             self.notes.check(name, self.keys[name], rows)
-            self.notes.write(copy, name, self.keys[name], [it for it in rows if it[self.keys[name]] % 2])
+            # The publisher has not named the keys, so they can be row numbers.
+            self.notes.write(copy, name, self.keys[name], [it for it in rows if it[self.keys[name]] % 2], has_ids=False)
 
     def finish(self, copy, goal, args):
         assert self.timed(*args)["release"] == self.offered()

@@ -98,8 +98,9 @@ class Follower:
         return [holding for holding, fault in zip(holdings, faults, strict=True) if fault is None]
 
     def annotate(self):
-        """Gives each third row a note."""
-        self.notes.write(self.copy, LAYER, self.key(self.holding.release.source), self.copy.read(LAYER).rows[1::3])
+        """Gives each third row a note. An integer that the publisher has not named is no lasting id."""
+        source = self.holding.release.source
+        self.notes.write(self.copy, LAYER, self.key(source), self.copy.read(LAYER).rows[1::3], source.ids != "whole")
 
     def keys(self):
         """Returns the keys of the rows of a GeoPackage by their ids."""

@@ -6,7 +6,7 @@ use geoclaim_table::description::TableDescription;
 use super::{
     create,
     definitions::{self, has_keyword},
-    described, own, referrers,
+    described, edits, own, referrers,
     reshape::{broken_view, own_objects, working_views},
     rows::RowFailure,
 };
@@ -34,6 +34,8 @@ pub(super) fn drop_layer(
     let layer = tables.name();
     let table = connection.features();
     let views = working_views(file)?;
+
+    edits::unwatch(connection)?;
 
     let mut set_aside = 0;
     if connection.has_table("features")? {

@@ -4,6 +4,7 @@ mod create;
 mod definitions;
 mod departure;
 mod described;
+mod edits;
 mod fill;
 mod own;
 mod referrers;
@@ -149,6 +150,7 @@ fn status(connection: LayerConnection<'_>) -> Result<Option<TableStatus>, RowFai
     let differing_columns = columns.differing_columns();
     status.has_own_columns = !columns.own_names().is_empty();
     status.is_missing = columns.present.is_empty();
+    (status.is_watched, status.is_edited) = edits::read_marks(connection)?;
     if status.is_missing {
         status.given_name = rename::given_name(connection)?;
     }
@@ -563,6 +565,11 @@ fn write(
     status: Option<TableStatus>,
 ) -> Result<TableDifferences, RowFailure> {
     let layout = TableLayout::new(change.shape, Dialect::Sqlite);
+    // The rows of a pull are no edits.
+    edits::unwatch(LayerConnection {
+        file,
+        tables: &tables,
+    })?;
     if change.hides_bookkeeping {
         tables = create::hide_bookkeeping(LayerConnection {
             file,
@@ -624,6 +631,7 @@ fn write(
     if let Some(status) = change.status(tables.name(), identity(connection)?, merge.written) {
         connection.execute("DELETE FROM {geoclaim_pull}", [])?;
         connection.execute("INSERT INTO {geoclaim_pull} VALUES (?1)", [status])?;
+        edits::watch(connection, &layout)?;
     }
     Ok(TableDifferences {
         remarks: merge.remarks,

@@ -14,13 +14,16 @@ use crate::{
     own::{
         aside_table::AsideTable,
         database::{OwnColumn, OwnDatabase, TextRow},
+        edits,
         layer::OwnLayer,
         leave, restore,
     },
 };
 
 /// Runs work on a file. SQLite blocks, so the work ends at its first poll.
-fn run_blocking<T>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, RowFailure> {
+pub(super) fn run_blocking<T>(
+    work: impl Future<Output = Result<T, Fault>>,
+) -> Result<T, RowFailure> {
     let result = work.now_or_never().ok_or_else(|| {
         Fault::unavailable("cannot keep your own values: a step has not ended; hint: pull again")
     })?;
@@ -201,6 +204,7 @@ pub(super) fn after_change(
 
     let LayerConnection { file, tables } = connection;
     let layer = run_blocking(OwnLayer::new(file, tables, &layout, &columns))?;
+    run_blocking(edits::purge_withheld(&layer, change))?;
     run_blocking(restore::after_change(
         layer,
         &change.lineage.now,

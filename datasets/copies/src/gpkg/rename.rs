@@ -7,7 +7,7 @@ use geoclaim_consumer::database::{
 };
 use rusqlite::{OptionalExtension as _, Result};
 
-use super::{create, own, reshape::alter_table, rows::RowFailure};
+use super::{create, edits, own, reshape::alter_table, rows::RowFailure};
 use crate::{Dialect, TableLayout, TableStatus};
 
 /// Returns the name that the user has given to the table of a layer.
@@ -35,6 +35,7 @@ pub(super) fn rename_layer(
         .with_columns(&layout.key_name, &layout.geometry);
     let names = [old.name(), new.name()];
 
+    edits::unwatch(connection)?;
     index::remove(LayerConnection { file, tables: old })?;
     // The triggers with which GDAL counts the rows have the old name in their text.
     for event in ["insert", "delete"] {

@@ -119,7 +119,8 @@ pub(super) fn sql_value<'a>(value: &'a Cell<'_>) -> ValueRef<'a> {
         Cell::Whole(number) => {
             i64::try_from(*number).map_or(ValueRef::Real(*number as f64), ValueRef::Integer)
         }
-        Cell::Real(number) => ValueRef::Real(*number),
+        // The sum turns -0 into 0, which only some versions of SQLite do themselves.
+        Cell::Real(number) => ValueRef::Real(number + 0.0),
         Cell::Decimal(digits) => digits.parse().map_or(ValueRef::Null, ValueRef::Real),
         Cell::Text(text) => ValueRef::Text(text.as_bytes()),
         Cell::Bytes(bytes) => ValueRef::Blob(bytes),
@@ -200,16 +201,16 @@ impl<'c> PulledStatements<'c> {
 }
 
 /// A row of a change, with the values for [`PulledStatements`].
-struct BoundRow<'a> {
+pub(super) struct BoundRow<'a> {
     /// `None` if the table has no key for its id.
-    key: Option<i64>,
+    pub(super) key: Option<i64>,
     /// `None` in a table without geometry.
     geometry: Option<Option<Vec<u8>>>,
     values: Vec<Cell<'a>>,
 }
 
 impl<'a> BoundRow<'a> {
-    fn new(
+    pub(super) fn new(
         row: &'a TableRow,
         layout: &TableLayout,
         shape: &TableShape,
@@ -229,7 +230,7 @@ impl<'a> BoundRow<'a> {
         })
     }
 
-    fn params(&self) -> impl Params {
+    pub(super) fn params(&self) -> impl Params {
         let key = self.key.map_or(ValueRef::Null, ValueRef::Integer);
         let values = std::iter::once(key)
             .chain(self.geometry.as_ref().map(|blob| blob.as_deref().into()))
@@ -289,7 +290,7 @@ enum RowWrite {
     Insert,
 }
 
-const FIND_KEY: &str = "SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1";
+pub(super) const FIND_KEY: &str = "SELECT CAST(key AS INTEGER) FROM {geoclaim_rows} WHERE id = ?1";
 
 /// Inserts or updates each row of a change, apart from deletions, and returns the counts. If a row
 /// violates a unique index, calls `drop_indexes`, and retries if that has dropped any.

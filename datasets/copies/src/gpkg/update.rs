@@ -1,7 +1,7 @@
 //! Changes an existing table, by the [steps](crate) that keep what the user has added.
 
 use super::{
-    create, own,
+    create, edits, own,
     referrers::{self, Links},
     removal,
     reshape::{self, drop_unique_indexes},
@@ -57,12 +57,18 @@ pub(super) fn replace_all(
         removal::rebuild_bookkeeping(connection, &old, &columns)?;
     }
 
+    let mut edits = 0;
+    if change.keeps_edits {
+        edits = edits::set_aside(old_connection, &old, layout, &columns, change)?;
+    }
+
     // Delete the rows that leave while the table has its old columns.
     let pairing = match Succession::new(change, before, &old, layout, &columns) {
         Some(succession) => removal::pair_rows(old_connection, &old, &columns, succession)?,
         None => None,
     };
-    let own = own::before_change(old_connection, status, change, pairing.as_ref())?;
+    let mut own = own::before_change(old_connection, status, change, pairing.as_ref())?;
+    own.edits = edits;
     let successors = pairing.map(|pairing| pairing.successors);
     let extra = removal::remove_others(connection, change, successors.as_ref())?;
     // Remember which rows the user's tables refer to, before their keys and ids change.

@@ -1,4 +1,4 @@
-//! Tells from the rows before and after a change whether their numbers have passed to other features.
+//! Finds the feature of each row after a change, if its id is a number that can pass to another feature.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,23 +7,62 @@ use geoclaim_common::Digest;
 /// Indices of the fingerprints of a row.
 pub(super) const CONTENT: usize = 0;
 pub(super) const GEOMETRY: usize = 1;
-const ATTRIBUTES: usize = 2;
-
-/// Number of moved parts that show a renumbering although the numbers have gaps.
-const PARTS_DESPITE_GAPS: usize = 12;
+pub(super) const ATTRIBUTES: usize = 2;
 
 /// Digests of the parts of a row. A part that is missing, or that another row shares, has none.
 pub(super) type Fingerprints = [Option<u64>; 3];
+
+/// An id that can be the number of a row. Shorter ones sort first, as numbers do.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct RowNumber {
+    length: usize,
+    pub(super) id: String,
+}
+
+impl RowNumber {
+    /// Returns `None` unless an id is an integer, also after the name of a file, as in `east.gpkg/5`.
+    pub(super) fn parse(id: &str) -> Option<Self> {
+        let number = match id.rsplit_once('/') {
+            Some((file, number)) if file.contains('.') => number,
+            _ => id,
+        };
+        number.parse::<i64>().ok()?;
+        Some(Self {
+            length: id.len(),
+            id: id.to_owned(),
+        })
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FingerprintedRow {
     /// Its digest in the release, which covers the number.
     pub(super) digest: Option<i64>,
     pub(super) fingerprints: Fingerprints,
+    /// The same digests, also those that other rows share.
+    parts: Fingerprints,
+}
+
+impl FingerprintedRow {
+    pub(super) fn new(digest: Option<i64>, fingerprints: Fingerprints) -> Self {
+        Self {
+            digest,
+            fingerprints,
+            parts: fingerprints,
+        }
+    }
+
+    /// Returns whether both rows have a part, and no other row on either side does.
+    pub(super) fn shares(&self, other: &Self, part: usize) -> bool {
+        self.fingerprints[part].is_some() && self.fingerprints[part] == other.fingerprints[part]
+    }
 }
 
 /// Rows by their numbers.
-pub(crate) type FingerprintedRows = BTreeMap<i64, FingerprintedRow>;
+pub(crate) type FingerprintedRows = BTreeMap<RowNumber, FingerprintedRow>;
+
+/// The new number of each row that is recognised, by its old one.
+type NewNumbers<'a> = BTreeMap<&'a RowNumber, &'a RowNumber>;
 
 /// Returns the digests of a row's whole content, its geometry and its attributes. A null is an
 /// empty text, and a part that is all null has no digest.
@@ -83,45 +122,42 @@ pub(super) fn drop_shared(rows: &mut FingerprintedRows) {
 }
 
 /// Returns the numbers of the rows by one of their fingerprints.
-pub(super) fn ids_by_fingerprint(rows: &FingerprintedRows, part: usize) -> HashMap<u64, i64> {
+pub(super) fn ids_by_fingerprint(
+    rows: &FingerprintedRows,
+    part: usize,
+) -> HashMap<u64, &RowNumber> {
     rows.iter()
-        .filter_map(|(id, row)| Some((row.fingerprints[part]?, *id)))
+        .filter_map(|(id, row)| Some((row.fingerprints[part]?, id)))
         .collect()
 }
 
-/// Maps the old id of each row that can be recognised to its new id. Unchanged rows are matched
-/// first, then rows with the same content, attributes or geometry.
-fn match_rows(old: &FingerprintedRows, new: &FingerprintedRows) -> BTreeMap<i64, i64> {
+/// Matches the unchanged rows first, then rows with the same content, geometry or attributes.
+fn match_rows<'a>(old: &'a FingerprintedRows, new: &'a FingerprintedRows) -> NewNumbers<'a> {
     let mut successors = BTreeMap::new();
     for (id, row) in old {
         if new
             .get(id)
             .is_some_and(|new_row| new_row.digest == row.digest)
         {
-            successors.insert(*id, *id);
+            successors.insert(id, id);
         }
     }
 
     let mut taken: HashSet<_> = successors.values().copied().collect();
-    // Rows that exchange their geometries, or their attributes, keep their numbers.
-    for (part, may_move) in [
-        (CONTENT, true),
-        (ATTRIBUTES, false),
-        (GEOMETRY, true),
-        (ATTRIBUTES, true),
-    ] {
+    for part in [CONTENT, GEOMETRY, ATTRIBUTES] {
         let numbers = ids_by_fingerprint(new, part);
-        let pairs: Vec<_> = old
+        let mut pairs: Vec<_> = old
             .iter()
-            .filter(|(id, _)| !successors.contains_key(*id))
-            .filter_map(|(id, row)| Some((*id, *numbers.get(&row.fingerprints[part]?)?)))
-            .filter(|(id, new_id)| (may_move || new_id == id) && !taken.contains(new_id))
+            .filter(|(id, _)| !successors.contains_key(id))
+            .filter_map(|(id, row)| Some((id, *numbers.get(&row.fingerprints[part]?)?)))
+            .filter(|(_, new_id)| !taken.contains(new_id))
             .collect();
 
         // A few rows can get the attributes of others by chance.
-        let is_few = pairs.len() < 2 || 2 * pairs.len() <= old.len() - successors.len();
-        if part == ATTRIBUTES && may_move && is_few {
-            continue;
+        let moved = pairs.iter().filter(|(id, new_id)| id != new_id).count();
+        let is_few = moved < 2 || 2 * moved <= old.len() - successors.len();
+        if part == ATTRIBUTES && is_few {
+            pairs.retain(|(id, new_id)| id == new_id);
         }
         taken.extend(pairs.iter().map(|(_, new_id)| *new_id));
         successors.extend(pairs);
@@ -129,93 +165,50 @@ fn match_rows(old: &FingerprintedRows, new: &FingerprintedRows) -> BTreeMap<i64,
     successors
 }
 
-/// Returns how many parts a recognised row has kept: its geometry, its attributes, or both.
-fn matching_parts(old: &Fingerprints, new: &Fingerprints) -> usize {
-    let has_both = old[CONTENT].is_some() && !old[GEOMETRY..].contains(&old[CONTENT]);
-    1 + usize::from(has_both && old[CONTENT] == new[CONTENT])
-}
-
-/// Returns whether the changes of ids in `successors` look like a new export, which shifts or
-/// shuffles many rows. Ordinary edits can also give a row the content of another.
-fn looks_exported(
-    successors: &BTreeMap<i64, i64>,
-    old: &FingerprintedRows,
-    new: &FingerprintedRows,
-    has_gaps: bool,
-) -> bool {
-    let moved = || successors.iter().filter(|(id, new_id)| id != new_id);
-    let evidence: usize = moved()
-        .map(|(id, new_id)| matching_parts(&old[id].fingerprints, &new[new_id].fingerprints))
-        .sum();
-    let keeps_order = successors.values().is_sorted();
-    let explains_most = moved().count() > old.len().min(new.len()) - successors.len();
-
-    // An export leaves no gap between its numbers, but an edit of the exported file can.
-    if has_gaps {
-        return (keeps_order || explains_most) && evidence >= PARTS_DESPITE_GAPS;
-    }
-
-    // A shift moves all rows behind it, so a single one must be the last.
-    let moves_last = moved().any(|(id, _)| Some(id) == old.keys().next_back());
-    let is_shift = keeps_order && (evidence > 1 || moves_last);
-    let is_swap =
-        moved().count() == 2 && moved().all(|(id, new_id)| successors.get(new_id) == Some(id));
-    // A row counts for at most two parts, so this takes at least two moved rows.
-    let is_shuffle = explains_most && !is_swap && evidence > 3;
-    is_shift || is_shuffle
-}
-
-/// Returns whether the ids of `rows` span a wider range than a table of `table_rows` rows can fill.
-pub(super) fn has_gaps(rows: &FingerprintedRows, table_rows: Option<u64>) -> bool {
-    let ends = rows.keys().next().zip(rows.keys().next_back());
-    let span = ends.map_or(0, |(lowest, highest)| highest.abs_diff(*lowest));
-    table_rows.is_some_and(|count| span >= count.max(1))
-}
-
-/// Returns the number of rows whose number has passed to another row, while their whole content has another number.
-pub(super) fn count_exchanged(old: &FingerprintedRows, new: &FingerprintedRows) -> usize {
-    let numbers = ids_by_fingerprint(new, CONTENT);
-    old.iter()
-        .filter(|(id, row)| {
-            let new_id =
-                row.fingerprints[CONTENT].and_then(|fingerprint| numbers.get(&fingerprint));
-            new_id.is_some_and(|new_id| new_id != *id && new.contains_key(id))
-        })
-        .count()
-}
-
-/// Maps old ids to new ones if the source has renumbered its rows. Returns `None` if the ids still
-/// name the same features. `has_gaps` says that the new ids are not consecutive.
-pub(super) fn detect_renumbering(
-    old: &FingerprintedRows,
-    new: &FingerprintedRows,
-    has_gaps: bool,
-) -> Option<BTreeMap<i64, i64>> {
+/// Returns the new number of each row whose feature is certain. An equal number alone proves nothing.
+pub(super) fn find_successors<'a>(
+    old: &'a FingerprintedRows,
+    new: &'a FingerprintedRows,
+) -> NewNumbers<'a> {
     let mut successors = match_rows(old, new);
     // A row has moved if all its content is at another number. If only its geometry or its
     // attributes are, one of the two numbers must occur on both sides, because the rows of another
     // area or year can share names or geometries. Equal content needs no such proof: in a regional
     // copy, a row's number mostly passes to a row that the copy lacks.
-    let has_moved_row = successors.iter().any(|(id, new_id)| {
-        let is_equal = old[id].fingerprints[CONTENT] == new[new_id].fingerprints[CONTENT];
+    let has_moved_row = successors.iter().any(|(&id, &new_id)| {
+        let is_equal = old[id].shares(&new[new_id], CONTENT);
         id != new_id && (is_equal || new.contains_key(id) || old.contains_key(new_id))
     });
-    if !has_moved_row || !looks_exported(&successors, old, new, has_gaps) {
-        return None;
-    }
+    successors.retain(|id, new_id| has_moved_row || id == new_id);
 
-    // A row between two that have stayed was edited. One of several equal rows can have moved unseen.
+    // A row that keeps a part, between two that have stayed, was edited. The last number can have
+    // been given out again, and one of several equal rows can have moved unseen.
     let taken: HashSet<_> = successors.values().copied().collect();
     let mut anchors = successors.clone();
-    anchors.retain(|id, _| old[id].fingerprints[CONTENT].is_some());
-    for &id in old.keys() {
-        let neighbours = [anchors.range(..id).next_back(), anchors.range(id..).next()];
-        let neighbours_stay = neighbours.iter().flatten().all(|(id, new_id)| id == new_id);
-        if neighbours_stay && new.contains_key(&id) && !taken.contains(&id) {
+    anchors.retain(|&id, _| old[id].fingerprints[CONTENT].is_some());
+    for (id, row) in old {
+        let keeps = |part: usize| {
+            new.get(id)
+                .is_some_and(|new_row| new_row.parts[part] == row.parts[part])
+        };
+        let before = anchors.range::<&RowNumber, _>(..id).next_back();
+        let after = anchors.range::<&RowNumber, _>(id..).next();
+        let neighbours_stay = before.iter().chain(&after).all(|(id, new_id)| id == new_id);
+        let is_alike =
+            keeps(CONTENT) || (after.is_some() && (keeps(GEOMETRY) || keeps(ATTRIBUTES)));
+        if neighbours_stay && is_alike && !taken.contains(id) {
             successors.entry(id).or_insert(id);
         }
     }
-    Some(successors)
+
+    // If the geometry has another number and the attributes do not, either row can be the feature.
+    successors.retain(|&id, new_id| {
+        id == *new_id
+            || !new
+                .get(id)
+                .is_some_and(|row| row.shares(&old[id], ATTRIBUTES))
+    });
+    successors
 }
 
 #[cfg(test)]
@@ -229,82 +222,54 @@ mod tests {
             if word != "-" {
                 let digest = i64::from_str_radix(word, 36).ok();
                 let fingerprints = fingerprint_row(&[word[..1].to_owned()], &word[1..]);
-                rows.insert(
-                    id,
-                    FingerprintedRow {
-                        digest,
-                        fingerprints,
-                    },
-                );
+                let number = RowNumber::parse(&format!("{id}")).unwrap();
+                rows.insert(number, FingerprintedRow::new(digest, fingerprints));
             }
         }
         drop_shared(&mut rows);
         rows
     }
 
-    fn moves(old: &str, new: &str) -> Option<Vec<(i64, i64)>> {
-        let new = rows(new);
-        let has_gaps = has_gaps(&new, Some(new.len() as u64));
-        detect_renumbering(&rows(old), &new, has_gaps).map(|moves| moves.into_iter().collect())
+    /// Returns the old and the new number of each recognised row, as in `2>1 3>2`.
+    fn successors(old: &str, new: &str) -> String {
+        let (old, new) = (rows(old), rows(new));
+        let pairs: Vec<_> = find_successors(&old, &new)
+            .into_iter()
+            .map(|(old, new)| format!("{}>{}", old.id, new.id))
+            .collect();
+        pairs.join(" ")
     }
 
     #[test]
-    fn edits_and_exchanges_are_no_renumbering() {
-        for new in ["x1 b7 y8", "a2 b1 c3", "b1 a2 c3", "a1 b2", "x7 a8 c3"] {
-            assert_eq!(moves("a1 b2 c3", new), None, "{new}");
-        }
-        assert_eq!(moves("a a b", "b a a"), None);
+    fn a_row_that_keeps_a_part_keeps_its_number() {
+        assert_eq!(successors("a1 b2 c3", "x1 b7 c3"), "1>1 2>2 3>3");
+        assert_eq!(successors("a b c", "a x c"), "1>1 2>2 3>3");
     }
 
     #[test]
-    fn stable_numbers_outweigh_a_few_rows_that_look_moved() {
-        for new in [
-            "b2 a1 c3 d4",
-            "d4 b2 c3 x9",
-            "x2 y9 c3 d4",
-            "c3 - x9 d4",
-            "a1 b2 x9 d4 c3",
-        ] {
-            assert_eq!(moves("a1 b2 c3 d4", new), None, "{new}");
-        }
-    }
-
-    #[test]
-    fn numbers_without_gaps_can_begin_anywhere() {
-        assert_eq!(
-            moves("- - a1 b2 c3", "- - b2 c3"),
-            Some(vec![(4, 3), (5, 4)])
-        );
-    }
-
-    #[test]
-    fn many_moved_rows_show_a_shuffle_and_outweigh_a_gap() {
-        let shuffled = moves("a1 b2 c3", "b2 c3 a1");
-        assert_eq!(shuffled, Some(vec![(1, 3), (2, 1), (3, 2)]));
-        let shifted = moves("a1 b2 c3 d4 e5 f6 g7 h8", "b2 c3 - e5 f6 g7 h8");
-        assert_eq!(shifted.map(|moves| moves[0]), Some((2, 1)));
-    }
-
-    #[test]
-    fn only_an_equal_row_shows_a_move_to_numbers_that_a_region_never_had() {
-        let in_region = |new| {
-            detect_renumbering(&rows("- a1 - b2"), &rows(new), false)
-                .map(|moves| moves.into_iter().collect::<Vec<_>>())
-        };
-        assert_eq!(in_region("a1 - b2"), Some(vec![(2, 1), (4, 3)]));
-        assert_eq!(in_region("a1 - x2"), Some(vec![(2, 1), (4, 3)]));
-        assert_eq!(in_region("- a1 b2"), Some(vec![(2, 2), (4, 3)]));
-        assert_eq!(in_region("b2 - a1"), Some(vec![(2, 3), (4, 1)]));
-        for new in ["x1 - y2", "a7 - b8", "- a1 - - x2", "- b2 - a1"] {
-            assert_eq!(in_region(new), None, "{new}");
-        }
+    fn an_equal_number_alone_is_no_feature() {
+        assert_eq!(successors("a1 b2 c3", "a1 x8 y9"), "1>1");
+        assert_eq!(successors("a b c", "a b x"), "1>1 2>2");
     }
 
     #[test]
     fn any_part_of_its_own_shows_where_a_row_is() {
         for new in ["b2 c3", "x2 y3", "b7 c8"] {
-            assert_eq!(moves("a1 b2 c3", new), Some(vec![(2, 1), (3, 2)]), "{new}");
+            assert_eq!(successors("a1 b2 c3", new), "2>1 3>2", "{new}");
         }
-        assert_eq!(moves("a1 b1 c3", "x1 c3"), Some(vec![(3, 2)]));
+        assert_eq!(successors("a1 b2 c3", "b2 a1 c3"), "1>2 2>1 3>3");
+    }
+
+    #[test]
+    fn rows_that_exchange_their_geometries_are_in_doubt() {
+        assert_eq!(successors("a1 b2 c3", "a2 b1 c3"), "3>3");
+    }
+
+    #[test]
+    fn only_an_equal_row_shows_a_move_to_numbers_that_a_region_never_had() {
+        assert_eq!(successors("- a1 - b2", "a1 - x2"), "2>1 4>3");
+        for new in ["x1 - y2", "a7 - b8"] {
+            assert_eq!(successors("- a1 - b2", new), "", "{new}");
+        }
     }
 }

@@ -40,7 +40,12 @@ impl FilledRow {
         let filled: Vec<_> = row[3..].iter().map(|flag| !flag.is_empty()).collect();
         filled.contains(&true).then(|| Self {
             locator: row[0].clone(),
-            id: row[1].clone(),
+            // In a GeoPackage, a row that was added by hand has no id.
+            id: if row[1].is_empty() {
+                format!("row {}", row[0])
+            } else {
+                row[1].clone()
+            },
             digest: row[2].parse().ok(),
             filled,
         })
@@ -163,6 +168,14 @@ impl<'a, D: OwnDatabase> OwnLayer<'a, D> {
 
     /// Returns all rows with values of the user. Other writers of the layer wait from now on.
     pub(super) async fn filled_rows(&self) -> Result<Vec<FilledRow>, Fault> {
+        self.filled_where("TRUE").await
+    }
+
+    /// Returns those of the [filled rows](Self::filled_rows) that meet a condition.
+    pub(super) async fn filled_where(&self, condition: &str) -> Result<Vec<FilledRow>, Fault> {
+        if self.own_columns.is_empty() {
+            return Ok(Vec::new());
+        }
         if D::DIALECT == Dialect::Postgres {
             let lock = format!("LOCK {} IN SHARE ROW EXCLUSIVE MODE", self.table());
             self.database.query_all(&lock, &[]).await?;
@@ -175,7 +188,7 @@ impl<'a, D: OwnDatabase> OwnLayer<'a, D> {
             .collect::<Vec<_>>()
             .join(" OR ");
         let query = format!(
-            "{} FROM {} WHERE {has_any_value}",
+            "{} FROM {} WHERE {condition} AND ({has_any_value})",
             self.selection(),
             self.joined_tables()
         );

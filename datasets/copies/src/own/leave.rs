@@ -14,7 +14,7 @@ use super::{
     },
     aside_table::{AsideTable, COLUMNS},
     database::{BATCH_ROWS, OwnDatabase, json, literal, parameter_table},
-    fingerprints::FingerprintedRows,
+    fingerprints::{FingerprintedRows, RowNumber},
     layer::{FilledRow, OwnLayer},
     likeness, numbered,
 };
@@ -109,15 +109,15 @@ pub(crate) async fn before_drop<D: OwnDatabase>(
 pub(super) async fn set_aside_displaced<D: OwnDatabase>(
     layer: &OwnLayer<'_, D>,
     scope: &FeatureScope,
-    ids: &[i64],
+    ids: &[RowNumber],
     old: &FingerprintedRows,
     outcome: &mut OwnOutcome,
 ) -> Result<(), Fault> {
     let mut rows = layer
-        .filled_among(ids.iter().map(|id| Ok(id.to_string())))
+        .filled_among(ids.iter().map(|number| Ok(number.id.clone())))
         .await?;
     for row in &mut rows {
-        let old_digest = row.id.parse().ok().and_then(|id: i64| old.get(&id)?.digest);
+        let old_digest = RowNumber::parse(&row.id).and_then(|id| old.get(&id)?.digest);
         // XOR adds the layer's salt, which the digest of a row in the table has.
         row.digest = old_digest.map(|digest| digest ^ scope.salt);
         outcome.staying.remove(&row.id);
@@ -134,6 +134,19 @@ pub(super) async fn set_aside_displaced<D: OwnDatabase>(
         numbered::store_fingerprints(layer, scope, first, old).await?;
     }
     leaving.clear(layer, |_| true).await
+}
+
+/// Copies the filled cells of some rows, and leaves them in the layer. Returns their number.
+pub(super) async fn copy_aside<D: OwnDatabase>(
+    layer: &OwnLayer<'_, D>,
+    scope: &FeatureScope,
+    rows: Vec<FilledRow>,
+) -> Result<u64, Fault> {
+    let leaving = LeavingRows {
+        rows,
+        likenesses: None,
+    };
+    Ok(leaving.store(layer, scope).await?.set_aside)
 }
 
 /// Sets aside the user's values in the rows that a change set deletes, and reads no other rows. The

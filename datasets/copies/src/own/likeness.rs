@@ -13,7 +13,7 @@ use super::{
         ownership::FeatureScope,
     },
     database::{OwnDatabase, as_text, json},
-    fingerprints::{self, FingerprintedRow, FingerprintedRows},
+    fingerprints::{self, FingerprintedRow, FingerprintedRows, RowNumber},
     layer::OwnLayer,
 };
 
@@ -117,21 +117,13 @@ pub(super) async fn read_fingerprints<D: OwnDatabase>(
     layer
         .database
         .query_each(&query, &[], &mut |row| {
-            // An id such as `007` is a text, although it parses as a number.
-            if let Ok(id) = row[0].parse::<i64>()
-                && id.to_string() == row[0]
+            if let Some(id) = RowNumber::parse(&row[0])
                 && let Ok(digest) = row[1].parse::<i64>()
             {
                 // XOR removes the layer's salt, which gives the digest that the release has.
                 let digest = Some(digest ^ scope.salt);
                 let fingerprints = fingerprints::fingerprint_row(&row[3..], &row[2]);
-                rows.insert(
-                    id,
-                    FingerprintedRow {
-                        digest,
-                        fingerprints,
-                    },
-                );
+                rows.insert(id, FingerprintedRow::new(digest, fingerprints));
             }
         })
         .await?;

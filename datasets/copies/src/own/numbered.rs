@@ -10,22 +10,20 @@ use super::{
     },
     aside_table::AsideTable,
     database::{BATCH_ROWS, OwnDatabase, json, parameter_table},
-    fingerprints::{FingerprintedRow, FingerprintedRows},
+    fingerprints::{FingerprintedRow, FingerprintedRows, RowNumber},
     layer::OwnLayer,
     likeness,
 };
 
-/// Stands in the column `compared` of an entry whose number no longer identifies its feature.
+/// Stands in the column `compared` of an entry whose number alone does not identify its feature.
 const STALE: &str = "[]";
 
 /// The values that are set aside for one feature whose id is a row number.
 pub(super) struct NumberedEntry {
     /// Number of the entry itself.
     pub(super) number: i64,
-    pub(super) id: i64,
+    pub(super) id: RowNumber,
     pub(super) row: FingerprintedRow,
-    /// Whether a renumbering has made `id` meaningless.
-    pub(super) is_stale: bool,
 }
 
 /// Reads the features of this scope that have values set aside under an integer id. For these, the
@@ -38,7 +36,7 @@ pub(super) async fn read_entries<D: OwnDatabase>(
         return Ok(Vec::new());
     };
     let query = format!(
-        "SELECT DISTINCT CAST(entry AS TEXT), id, digest, likeness, compared FROM {} WHERE origin = $1 AND compared IN ('', '{STALE}')",
+        "SELECT DISTINCT CAST(entry AS TEXT), id, digest, likeness FROM {} WHERE origin = $1 AND compared IN ('', '{STALE}')",
         aside_table.table
     );
     let rows = layer.database.query_all(&query, &[&scope.origin]).await?;
@@ -46,35 +44,30 @@ pub(super) async fn read_entries<D: OwnDatabase>(
     let entries = rows.iter().filter_map(|row| {
         Some(NumberedEntry {
             number: row[0].parse().ok()?,
-            id: row[1].parse().ok()?,
-            row: FingerprintedRow {
-                digest: row[2].parse().ok(),
-                fingerprints: serde_json::from_str(&row[3]).unwrap_or_default(),
-            },
-            is_stale: row[4] == STALE,
+            id: RowNumber::parse(&row[1])?,
+            row: FingerprintedRow::new(
+                row[2].parse().ok(),
+                serde_json::from_str(&row[3]).unwrap_or_default(),
+            ),
         })
     });
     Ok(entries.collect())
 }
 
-/// Updates the fingerprints and the stale flag of some entries in the table of values that are set
-/// aside.
+/// Stores the fingerprints of some entries, which then no longer return by their id alone.
 pub(super) async fn save_entries<D: OwnDatabase>(
     layer: &OwnLayer<'_, D>,
     entries: &[NumberedEntry],
 ) -> Result<(), Fault> {
     let (table, _) = layer.database.find_aside_table(layer.tables).await?;
     let update = format!(
-        "UPDATE {table} SET likeness = sent.c1, compared = sent.c2 FROM {} WHERE entry = CAST(sent.c0 AS bigint)",
-        parameter_table(D::DIALECT, 3)
+        "UPDATE {table} SET likeness = sent.c1, compared = '{STALE}' FROM {} WHERE entry = CAST(sent.c0 AS bigint)",
+        parameter_table(D::DIALECT, 2)
     );
     for batch in entries.chunks(BATCH_ROWS) {
         let parameter_rows: Vec<_> = batch
             .iter()
-            .map(|entry| {
-                let compared = if entry.is_stale { STALE } else { "" };
-                (entry.number, json(&entry.row.fingerprints), compared)
-            })
+            .map(|entry| (entry.number, json(&entry.row.fingerprints)))
             .collect();
         layer
             .database
@@ -100,7 +93,7 @@ pub(super) async fn store_fingerprints<D: OwnDatabase>(
 }
 
 /// Returns the columns that outlast a change, and the fingerprints of the rows in them. Returns
-/// `None` if the change touches no value of the user, and none is set aside.
+/// `None` if the change touches no value of the user in a numbered row, and none is set aside.
 pub(super) async fn read_fingerprints_before<D: OwnDatabase>(
     layer: &OwnLayer<'_, D>,
     change: &TableChange<'_>,
@@ -112,7 +105,8 @@ pub(super) async fn read_fingerprints_before<D: OwnDatabase>(
     } else {
         layer.filled_rows().await?
     };
-    if filled.is_empty() && read_entries(layer, scope).await?.is_empty() {
+    let has_numbers = filled.iter().any(|row| RowNumber::parse(&row.id).is_some());
+    if !has_numbers && read_entries(layer, scope).await?.is_empty() {
         return Ok(None);
     }
 

@@ -63,12 +63,9 @@ pub(crate) async fn after_change<D: OwnDatabase>(
         aside_table = AsideTable::find(database, layer.tables).await?;
     } else if let Some((columns, old)) = outcome.old_fingerprints.take() {
         let new = likeness::read_fingerprints(&layer, &columns, scope).await?;
-        if fingerprints::detect_renumbering(
-            &old,
-            &new,
-            fingerprints::has_gaps(&new, scope.table_rows),
-        )
-        .is_some()
+        if fingerprints::find_successors(&old, &new)
+            .iter()
+            .any(|(id, new_id)| id != new_id)
         {
             // The rows were renumbered, so an unchanged id does not mean the same feature.
             outcome.old_likenesses = None;
@@ -105,12 +102,12 @@ pub(crate) async fn after_change<D: OwnDatabase>(
 /// Records in the status that values were refused, so that the next pull tries them again.
 async fn record_rejection<D: OwnDatabase>(layer: &OwnLayer<'_, D>) -> Result<(), Fault> {
     let table = layer.tables.table("geoclaim_pull");
-    let query = format!("SELECT status FROM {table}");
+    let query = format!("SELECT status FROM {table} WHERE status <> ''");
     let text = layer.database.query_first(&query, &[]).await?;
     let mut status = TableStatus::parse(&table, Some(&text))?;
 
     status.has_rejected_values = true;
-    let update = format!("UPDATE {table} SET status = $1");
+    let update = format!("UPDATE {table} SET status = $1 WHERE status <> ''");
     layer.database.query_all(&update, &[&json(&status)]).await?;
     Ok(())
 }

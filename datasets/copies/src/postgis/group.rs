@@ -8,7 +8,7 @@ use geoclaim_consumer::database::LayerTables;
 use geoclaim_table::description::TableDescription;
 
 use super::{
-    create, described,
+    create, described, edits,
     foreign_keys::{CHILD, PeerKey},
     lock_layer, own, rename,
     session::Session,
@@ -62,8 +62,12 @@ pub(crate) async fn apply(
 
     let mut outcome = write_related(&session, group, &before).await?;
     for (index, (layer, change)) in group.changes.iter().enumerate() {
+        let tables = &LayerTables::of_postgis(layer)?;
+        // The rows can have overwritten an edit that was committed meanwhile.
+        if edits::is_edited(&session, tables).await? {
+            return session.rollback(None).await;
+        }
         if restore::may_restore_values(change, before[index].as_ref()) {
-            let tables = &LayerTables::of_postgis(layer)?;
             own::after_change(
                 &session,
                 tables,
@@ -263,6 +267,8 @@ async fn drop_layer(
         let object = object.trim_start_matches("rule _RETURN on ");
         return Err(blocked_drop_fault(layer, &format!("the {object}")));
     }
+
+    edits::unwatch(session, tables).await?;
 
     let layout = &TableLayout::new(&status.shape, Dialect::Postgres);
     let columns = create::columns(session, tables, &status.shape, &status.shape).await?;

@@ -2,6 +2,7 @@
 
 mod create;
 mod described;
+mod edits;
 mod foreign_keys;
 mod group;
 mod own;
@@ -96,7 +97,10 @@ async fn pulled_layers(session: &Session) -> Result<Vec<String>, Fault> {
 
 async fn stored_status(session: &Session, table: &str) -> Result<TableStatus, Fault> {
     let rows = session
-        .query(&format!("SELECT status::text FROM {table} LIMIT 1"), &[])
+        .query(
+            &format!("SELECT status::text FROM {table} WHERE status::text <> '' LIMIT 1"),
+            &[],
+        )
         .await?;
     TableStatus::parse(table, rows.first().and_then(|row| row.get(0)))
 }
@@ -131,6 +135,8 @@ async fn status(session: &Session, tables: &LayerTables) -> Result<Option<TableS
     let differing_columns = columns.differing_columns();
     status.has_own_columns = !columns.own_names().is_empty();
     status.is_missing = !has_table;
+    status.is_watched = edits::is_watched(session, tables).await?;
+    status.is_edited = edits::is_edited(session, tables).await?;
     if status.is_missing {
         status.given_name = rename::given_name(session, tables, &status).await?;
     }
@@ -204,8 +210,8 @@ async fn write(
     change: &TableChange<'_>,
     status: Option<TableStatus>,
 ) -> Result<TableDifferences, Fault> {
-    const STORE: &str =
-        "WITH old AS (DELETE FROM {geoclaim_pull}) INSERT INTO {geoclaim_pull} VALUES ($1)";
+    // The mark of an edit stays, unless this change has compared the rows.
+    const STORE: &str = "WITH old AS (DELETE FROM {geoclaim_pull} WHERE status <> '' OR $2) INSERT INTO {geoclaim_pull} VALUES ($1)";
     let layout = &TableLayout::new(change.shape, Dialect::Postgres);
     let has_table = create::has_table(session, &tables.table("features")).await?;
     create::migrate_status(session, tables, change).await?;
@@ -237,12 +243,14 @@ async fn write(
         }
         Some(status) => update::replace_all(session, tables, layout, change, &status).await?,
         None => {
+            edits::unwatch(session, tables).await?;
             create::table(session, tables, change.shape).await?;
             rows::fill(session, tables, layout, change).await?
         }
     };
     if change.scope != RowScope::Changes {
         create::complete(session, tables, layout, change).await?;
+        edits::watch(session, tables, layout).await?;
     }
 
     described::write(
@@ -258,7 +266,9 @@ async fn write(
         identity(session, tables).await?,
         merge.written,
     );
-    session.query(&tables.sql(STORE), &[&status]).await?;
+    session
+        .query(&tables.sql(STORE), &[&status, &change.keeps_edits])
+        .await?;
     Ok(TableDifferences {
         remarks: merge.remarks,
         ..differences

@@ -16,6 +16,7 @@ use crate::{
     own::{
         aside_table::AsideTable,
         database::{OwnColumn, OwnDatabase, TextRow},
+        edits,
         layer::OwnLayer,
         leave, restore,
     },
@@ -192,6 +193,7 @@ pub(super) async fn after_change(
         .collect::<Result<Vec<_>, _>>()?;
 
     let layer = OwnLayer::new(session, tables, &layout, &columns).await?;
+    edits::purge_withheld(&layer, change).await?;
     Box::pin(restore::after_change(
         layer,
         &change.lineage.now,

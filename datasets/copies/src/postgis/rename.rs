@@ -3,7 +3,7 @@
 use geoclaim_common::Fault;
 use geoclaim_consumer::database::{LayerTables, quoted};
 
-use super::{create, session::Session};
+use super::{create, edits, session::Session};
 use crate::{TableChange, TableStatus, own::aside_table::AsideTable};
 
 /// Returns the name that the user has given to the missing table of a layer.
@@ -43,6 +43,7 @@ pub(super) async fn rename_layer(
             session.run(&rename).await?;
         }
     }
+    edits::unwatch(session, old).await?;
     if let Some(aside_table) = aside_table {
         aside_table.move_to(new).await?;
     }

@@ -63,7 +63,7 @@ async fn copy(
     sink.finish().await.map_err(pg_fault)
 }
 
-fn column_names(layout: &TableLayout) -> Vec<String> {
+pub(super) fn column_names(layout: &TableLayout) -> Vec<String> {
     layout
         .columns
         .iter()
@@ -240,7 +240,7 @@ fn with_staged_rows(layout: &TableLayout, statement: &str) -> String {
 /// the number of rows. Deletions are skipped. The statement reads the batch from `geoclaim_staged`,
 /// with the columns `id`, `digest`, and `c0` to the geometry. If `geometry_query` finds that
 /// geometry in the table, it is null, and the SQL column `is_held` is true.
-async fn in_batches(
+pub(super) async fn in_batches(
     session: &Session,
     layout: &TableLayout,
     change: &TableChange<'_>,

@@ -18,10 +18,10 @@ const ISOLATION: &str = "READ COMMITTED";
 const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Values are sent as text, with their times in UTC. A writer that holds a row for long ends the pull, and so
-/// does a policy that could hide a row.
+/// does a policy that could hide a row. The last setting tells the triggers that the rows are no manual edits.
 const SETTINGS: &str =
     "SET LOCAL timezone = 'UTC'; SET LOCAL extra_float_digits = 3; SET LOCAL jit = off; SET LOCAL row_security = off;
-  SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on";
+  SET LOCAL lock_timeout = '10min'; SET LOCAL synchronous_commit = on; SET LOCAL geoclaim.pull = 'on'";
 
 /// One attempt to lock tables. Autovacuum gives way after one second.
 const ATTEMPT: &str = "SAVEPOINT geoclaim_lock; SET LOCAL lock_timeout = '1200ms'";

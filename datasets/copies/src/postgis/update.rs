@@ -5,7 +5,7 @@ use geoclaim_common::postgres::has_code;
 use geoclaim_consumer::database::LayerTables;
 use tokio_postgres::error::SqlState;
 
-use super::{create, own, removal, reshape::Reshaping, rows, session::Session};
+use super::{create, edits, own, removal, reshape::Reshaping, rows, session::Session};
 use crate::{Dialect, Succession, TableChange, TableDifferences, TableLayout, TableStatus};
 
 /// Statements that drop and create each index that compares rows with each other, unless a foreign key needs it.
@@ -53,6 +53,18 @@ pub(super) async fn replace_all(
     columns.check_own_names(tables.name())?;
     create::restore_bookkeeping(session, tables).await?;
 
+    let mut edits = 0;
+    if change.keeps_edits {
+        edits = Box::pin(edits::set_aside(
+            session,
+            tables,
+            [old, layout],
+            columns,
+            change,
+        ))
+        .await?;
+    }
+
     let succession = Succession::new(change, before, old, layout, columns);
     let pairing = removal::pair_rows(session, tables, old, columns, succession).await?;
     let successors = pairing.as_ref().map(|pairing| &pairing.successors);
@@ -70,7 +82,8 @@ pub(super) async fn replace_all(
     };
     reshaping.lock().await?;
 
-    let own = own::before_change(session, tables, status, change, pairing.as_ref()).await?;
+    let mut own = own::before_change(session, tables, status, change, pairing.as_ref()).await?;
+    own.edits = edits;
     let id = removal::id_expression(old, columns);
     let extra = removal::remove_others(session, tables, &id, change, successors).await?;
 

@@ -8,7 +8,7 @@ use geoclaim_copies::{
     TableRow,
 };
 use geoclaim_shard::plumbing::Worker;
-use geoclaim_table::{Destination, Rows, TableHeights, TableKey, TableShape};
+use geoclaim_table::{Destination, LongNumbers, Rows, TableHeights, TableKey, TableShape};
 
 use super::{ExportTable, RowOrder, ahead::TablePrefetcher, cannot_write, columns::TableSchema};
 use crate::{
@@ -165,19 +165,29 @@ fn add_layer(
     let has_name = released
         .as_ref()
         .is_some_and(|released| !released.name.is_empty());
-    let shape = match released {
+    let mut shape = match released {
         Some(released) => released.schema.without_details(),
         None => infer_shape(&table.schema)?,
     };
-    let count_and_type = |rows: Result<Rows, Fault>| {
-        let rows = rows?;
-        worker.count_many(rows.len() as u64)?;
+    let typed = |rows: Result<Rows, Fault>| {
         if is_typed {
-            Ok(rows)
+            rows
         } else {
-            table.schema.conformed(&rows)
+            table.schema.conformed(&rows?)
         }
     };
+    let count_and_type = |rows: Result<Rows, Fault>| {
+        let rows = typed(rows)?;
+        worker.count_many(rows.len() as u64)?;
+        Ok(rows)
+    };
+    if shape.has_exact_numbers() {
+        let mut numbers = LongNumbers::default();
+        for rows in table.rows.all() {
+            numbers.add(&typed(rows)?);
+        }
+        shape.widen(&numbers.wider_types(&shape));
+    }
 
     let change = TableChange {
         expected: None,
@@ -187,6 +197,8 @@ fn add_layer(
         ids: &IdOrigin::default(),
         lineage: &LayerLineage::default(),
         scope: RowScope::Whole,
+        keeps_edits: false,
+        is_withheld: &|_| false,
         // The rows get the salt 0, because the layer keeps no digests for a later pull.
         rows: &|| TableRow::all(table.rows.all().map(count_and_type), 0),
         row_count: table.len(),

@@ -83,8 +83,10 @@ impl TableTypes {
         for (name, merged) in &mut types.columns {
             merged.is_typed_per_file = is_typed_per_file(name, &merged.decimals, opening);
             // A column that has been published as numbers stays so, until two values would be one.
+            // So does one that enters ids from the content, which must be those of earlier versions.
             let former = opening.run.earlier.former_types.get(name);
             let keeps_numbers = merged.is_typed_per_file
+                || opening.run.id_rule == IdRule::Content
                 || former.is_some_and(|kind| !matches!(kind, ColumnType::Text | ColumnType::Null));
             merged.has_codes = merged.decimals.code().is_some()
                 && (!keeps_numbers || merged.decimals.may_collide());
