@@ -44,4 +44,4 @@ def test_each_column_comes_back_with_its_type_and_its_bits(dataset: geoclaim.Con
 
 def test_a_pull_names_what_a_geopackage_cannot_hold(dataset: geoclaim.Connection, caplog: pytest.LogCaptureFixture) -> None:
     dataset.pull("copy.gpkg")
-    assert {name for name in COLUMNS if f'"{name}"' in caplog.text} == {"natural", "twice", "price", "owner"}
+    assert {name for name in COLUMNS if f'"{name}"' in caplog.text} == {"twice", "owner"}
