@@ -1,8 +1,11 @@
 //! The choice of columns of a topic, which the file of its writer remembers.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use geoclaim_common::{
@@ -59,6 +62,8 @@ impl PublishJob {
 #[derive(Clone, Debug)]
 pub(super) struct TopicColumns {
     pub(super) ledger: ColumnLedger,
+    /// The undecided columns that a notice has named.
+    pub(super) named: Arc<Mutex<BTreeSet<String>>>,
     file: Arc<ChoiceFile>,
 }
 
@@ -103,11 +108,19 @@ impl TopicColumns {
             stored: Mutex::new(entry.columns.clone()),
             has_stored: AtomicBool::new(false),
         });
+        if job.deletes_missing && remembered.kept.is_none() && remembered.published.is_none() {
+            // No whole input has checked these names, so they can be mistyped.
+            remembered.dropped.clear();
+        }
         let mut ledger = ColumnLedger::new(choice, &remembered);
         if stores_early {
             ledger = ledger.with_memory(Arc::clone(&file) as _);
         }
-        Self { ledger, file }
+        Self {
+            ledger,
+            named: Arc::default(),
+            file,
+        }
     }
 
     /// Stores the choice, unless the file has it.
@@ -124,11 +137,7 @@ impl TopicColumns {
     /// Names the undecided columns that no notice of the job has named yet.
     pub(super) fn report(&self, notices: &NoticeList) {
         let mut columns = self.ledger.undecided();
-        for notice in notices.all() {
-            if let Notice::UndecidedColumns { columns: named, .. } = notice {
-                columns.retain(|name| !named.contains(name));
-            }
-        }
+        columns.retain(|name| self.named.lock().insert(name.clone()));
         if columns.is_empty() {
             return;
         }

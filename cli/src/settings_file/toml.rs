@@ -316,6 +316,10 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     if name == "order" && ["consume", "verify"].contains(&command.get_name()) {
         return None;
     }
+    // A system for pulls and exports is none that a stream's sink could take.
+    if name == "to-crs" && ["consume", "verify"].contains(&command.get_name()) {
+        return None;
+    }
     // These ports are those of the live map and of a consumer, which a publisher beside them must not take.
     if ["listen", "metrics"].contains(&name) && command.get_name() == "publish" {
         return None;

@@ -325,7 +325,8 @@ fn key_part(value: &Value, schema: &Value) -> Option<String> {
     let is_decimal = !value.is_number()
         && text.starts_with(|first: char| first == '-' || first.is_ascii_digit());
     if !is_decimal {
-        return scalar(&serde_json::from_str(&text).ok()?);
+        // A date or a time stays the connector's number, under which topics have these features.
+        return scalar(value);
     }
 
     // A decimal is spelled as any other number, unless a float would lose some of its digits.

@@ -11,6 +11,20 @@ pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<St
     })
 }
 
+/// Returns the columns of a key in JSON whose values are an id, or parts of it.
+pub(crate) fn columns_of_id(key: &[u8], id: &str) -> Vec<String> {
+    let payload = Members::of(key).and_then(|key| key.payload());
+    let members = Members::of(payload.map_or(key, str::as_bytes));
+    let parts = format!(":{id}:");
+    let is_part = |json| simple_id(json).is_ok_and(|value| parts.contains(&format!(":{value}:")));
+    members
+        .into_iter()
+        .flat_map(|members| members.0)
+        .filter(|(_, value)| is_part(value.get()))
+        .map(|(name, _)| name.into_owned())
+        .collect()
+}
+
 /// Returns the feature id in the key of a record. `property` is the member with the id, if the key
 /// is a JSON object. An error says what is wrong with the key.
 fn find_id(key: &[u8], property: Option<&str>) -> Result<String, &'static str> {

@@ -26,7 +26,11 @@ use serde_json::{Map, Value, value::RawValue};
 
 use pointer::{Flagged, Pointer};
 #[cfg(feature = "kafka")]
-pub(crate) use {debezium::RowOutline, key::id_in_key, toast::lacking_column};
+pub(crate) use {
+    debezium::RowOutline,
+    key::{columns_of_id, id_in_key},
+    toast::lacking_column,
+};
 
 /// Record of another system.
 #[derive(Clone, Copy, Debug)]

@@ -191,6 +191,18 @@ impl ColumnFilter {
         Ok(())
     }
 
+    /// Checks the columns that an id is made of.
+    ///
+    /// # Errors
+    /// Returns the problem if one of them is withheld.
+    pub fn check_key(&self, mut columns: Vec<String>) -> Result<(), String> {
+        columns.retain(|name| !self.choice.has(name) && is_private_id(&self.choice, name));
+        if columns.is_empty() {
+            return Ok(());
+        }
+        Err(private_ids(&columns))
+    }
+
     /// Returns the withheld properties that the members `id` repeat, although they must not.
     pub(super) fn copied_properties(&self) -> Vec<String> {
         let names = self.id_copies.names();

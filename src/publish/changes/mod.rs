@@ -204,27 +204,15 @@ impl ChangeGate {
     }
 
     /// Notes a change that is not sent because of its version. A lower version is meant to lose. The same
-    /// version leaves the topic unlike a source that claims to be the current one, so a follower rejects that row.
-    fn note_hidden(
-        &self,
-        inner: &mut GateState,
-        envelope: &Envelope,
-        entry: &StateEntry,
-    ) -> Result<(), Fault> {
+    /// version leaves the topic unlike a source that claims to be the current one, so a whole input fails at its end.
+    fn note_hidden(&self, inner: &mut GateState, envelope: &Envelope, entry: &StateEntry) {
         let id = &envelope.feature_id;
         let is_correction = envelope.version == entry.versions().highest && entry.content.is_some();
-        if is_correction && inner.losses.is_some() {
-            return Err(Fault::new(
-                FaultKind::Rejected,
-                format!("{id:?} has changed, but {CORRECTED}"),
-            ));
-        }
         if is_correction && self.mode.is_whole {
             inner.corrections.get_or_insert_with(|| (0, id.clone())).0 += 1;
         }
         self.counts.lock().hidden += 1;
         inner.first_hidden.get_or_insert_with(|| id.clone());
-        Ok(())
     }
 
     /// Checks by count and checksum that the state has exactly the input, apart from the features that
@@ -404,7 +392,7 @@ impl ChangeGate {
             && is_hidden
             && !is_repeated
         {
-            self.note_hidden(inner, envelope, entry)?;
+            self.note_hidden(inner, envelope, entry);
         } else if !is_repeated {
             let mut counts = self.counts.lock();
             if is_same && !encounter.is_stale {

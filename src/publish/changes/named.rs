@@ -65,7 +65,7 @@ impl ChangeGate {
             || (encounter.content.is_some()
                 && inner.is_equal(&entry, envelope, stored_text).await?);
         if ruling == Ruling::Loses && !is_same {
-            self.note_hidden(inner, envelope, &entry)?;
+            self.note_hidden(inner, envelope, &entry);
             return Ok(false);
         }
 

@@ -74,7 +74,9 @@ impl TableFollower {
         let stores_early = true;
         // A request for all columns holds for those of the first reading, and not for later ones.
         self.job.forgets_columns &= !self.columns.is_stored();
-        self.columns = TopicColumns::new(&self.job, topic_writer, &entry, stores_early);
+        let mut columns = TopicColumns::new(&self.job, topic_writer, &entry, stores_early);
+        columns.named = Arc::clone(&self.columns.named);
+        self.columns = columns;
         // The deletions that another follower has held back, or this one before a restart, keep waiting.
         if let Some(held) = entry.held {
             self.hold

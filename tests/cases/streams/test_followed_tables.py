@@ -297,6 +297,14 @@ def test_a_setting_for_pulls_does_not_make_a_publisher_follow(program):
     program.run("publish", "points.csv").says("published 1 of 1")
 
 
+def test_a_system_for_pulls_does_not_concern_a_consumer(program):
+    (program.folder / "geoclaim.toml").write_text('to-crs = "EPSG:2056"\n')
+    (program.folder / "points.csv").write_text("id,lon,lat\n1,8,47\n")
+    program.run("publish", "points.csv")
+    run = program.run("consume", "--aoi=5,45,10,48", "--sink=stdout:", "--until-end")
+    assert '"coordinates":[8' in run.printed
+
+
 def test_the_guide_goes_from_the_table_to_a_region(program):
     zones, region = Zones("SELECT"), Zones("SELECT")
     role = f"reader_{zones.name}"

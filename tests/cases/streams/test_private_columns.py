@@ -125,6 +125,12 @@ def test_a_mistyped_name_is_refused_each_time_and_changes_no_memory(program, fee
     publish(program, source, WHOLE, "--resend")
 
 
+def test_a_mistyped_name_of_an_endless_input_does_not_excuse_a_whole_one(program, feed):
+    publish(program, stations(site="Weir"), "--drop-columns=kepper", is_piped=True)
+
+    publish(program, stations(site="Weir", keeper=MARKER), WHOLE, "--drop-columns=kepper", code=1).says('no column "kepper"')
+
+
 @pytest.mark.parametrize("choice", [DROP, "--columns=site"])
 def test_foreign_members_go(program, feed, choice):
     part = {"type": "Point", "coordinates": [1, 1], "contact": MARKER}
@@ -250,6 +256,7 @@ def test_the_records_of_another_topic_lose_what_is_withheld(program):
         relay.publish([("a", json.dumps(feature))], DROP),
         relay.publish([row({"id": "b"}, site="Mill", keeper=MARKER)]),
         relay.publish([row({"keeper": MARKER, "year": 2020}, site="Ford")], code=1).says('["keeper"]'),
+        relay.publish([(json.dumps({"keeper": MARKER}), json.dumps({"op": "d", "before": {}}))], code=1).says('["keeper"]'),
         relay.publish([row({"id": "c"}, site="Dam", keeper_mail=MARKER)], "--columns=site"),
     ]
 

@@ -23,7 +23,8 @@ use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
     IdRule, Source,
     foreign::{
-        ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, convert_with, pointer::Pointer,
+        ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, columns_of_id, convert_with,
+        pointer::Pointer,
     },
     publish::{
         Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
@@ -90,6 +91,7 @@ impl TopicRun {
         // tombstone or was unreadable, and other settings can help with both.
         events.is_beyond_repair = converted.is_err() && record.value.is_some();
         let prefixed = converted.and_then(|event| {
+            self.check_key(&foreign, &event.change)?;
             // The prefix can need a table name, which a record without a change may lack.
             if event.change != ForeignChange::Nothing {
                 events.prefix = self.publisher.prefix_for(&foreign)?;
@@ -115,6 +117,20 @@ impl TopicRun {
             Err(ConversionError::Failed(fault)) => return Err(fault),
         }
         Ok((record.ticket, events))
+    }
+
+    /// Fails if the id of a change comes from a withheld column of its record's key. A deletion has
+    /// no properties that would show that.
+    fn check_key(&self, record: &ForeignRecord<'_>, change: &ForeignChange) -> Result<(), String> {
+        let id = match change {
+            ForeignChange::Deleted(id) => Some(id),
+            ForeignChange::Feature(feature) => feature.id.as_ref(),
+            _ => None,
+        };
+        match (&self.publisher.filter, record.key, id) {
+            (Some(filter), Some(key), Some(id)) => filter.lock().check_key(columns_of_id(key, id)),
+            _ => Ok(()),
+        }
     }
 
     /// Adds the envelopes of an event.
