@@ -161,6 +161,15 @@ pub(super) fn is_unreadable(value: &Cell<'_>, other: &Cell<'_>) -> bool {
         (Cell::Text(_), _) if other.instant().is_some() || double(other).is_some() => {
             loose_order(value, other).is_none()
         }
+        // A code such as `2024-05-01-A` only begins like a date.
+        (_, Cell::Text(text))
+            if text
+                .as_bytes()
+                .get(10)
+                .is_some_and(|next| !b"T ".contains(next)) =>
+        {
+            false
+        }
         _ => is_date(other) && !is_date(value),
     }
 }
