@@ -55,7 +55,9 @@ fn foreign_in(root: &Path, path: &Path) -> io::Result<Option<PathBuf>> {
         // Locks and the entries of topics have free names, and no content.
         let is_mark = metadata.len() == 0
             && (path.starts_with(root.join("topics")) || path.to_string_lossy().ends_with(".lock"));
-        let is_ours = path == root || is_mark || is_own_path(root, path);
+        // The file of a topic's writer has a free name too.
+        let is_writer = path.starts_with(root.join("topics/state/writers"));
+        let is_ours = path == root || is_mark || is_writer || is_own_path(root, path);
         return Ok((!is_ours).then(|| path.to_owned()));
     }
     for entry in std::fs::read_dir(path)? {
