@@ -90,7 +90,7 @@ STEPS = {
 @pytest.mark.parametrize("seed", range(int(os.environ.get("TEST_SEEDS", "3"))))
 def test_another_format_changes_nothing_and_the_smallest_step_changes_one_feature(topic, seed):
     def changes(name, frame):
-        report = topic.publish(FORMATS[name](frame), id="id", delete_missing=True)
+        report = topic.publish(FORMATS[name](frame), id="id", delete_missing=True, writer="files")
         return report.added, report.changed, report.deleted
 
     chance = random.Random(seed)

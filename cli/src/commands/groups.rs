@@ -96,7 +96,7 @@ mod tests {
         for start in [
             "Datasets:\n  push ",
             "Streams:\n  publish ",
-            "Operating a stream:\n  snapshot ",
+            "Operating a stream:\n  writer ",
         ] {
             assert!(help.contains(start), "{help}");
         }

@@ -403,7 +403,7 @@ def test_a_table_can_lose_its_geometry_and_gain_one(town, office):
     for shape in [None, "POINT"]:
         town.tables["trees"].shape = shape
         town.refuses().says(ALLOW)
-        town.push(ALLOW)
+        town.push(ALLOW, "--max-delete=100%")
         town.program.pull(office)
         town.assert_in(office, box=NORTH)
     office.assert_indexed("trees")

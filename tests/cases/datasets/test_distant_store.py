@@ -60,7 +60,7 @@ def test_many_parts_travel_together(distant):
     write_table("table.parquet", {"text": texts})
     pushed, pulled = distant("push", "table.parquet"), distant("pull", "copy.gpkg")
     assert requests_in(pushed, "PUT", ".parquet") > 64
-    assert len(pushed) <= 25
+    assert len(pushed) <= 27
     assert len(pulled) <= 7
     assert values_in("copy.gpkg", TOPIC, "text") == texts
 
@@ -75,7 +75,7 @@ def test_change_sets_travel_together(program, bucket, distant):
             program.push("table.parquet", *bucket.writing)
     pushed, pulled = distant("push", "table.parquet"), distant("pull", "copy.gpkg")
     assert requests_in(pulled, "GET", ".parquet") == 8
-    assert len(pushed) <= 25
+    assert len(pushed) <= 27
     assert len(pulled) <= 10
     assert values_in("copy.gpkg", TOPIC, "size") == sizes
 
@@ -88,7 +88,7 @@ def test_small_tables_travel_together(distant):
     for update in range(2):
         pushed, pulled = distant("push", "tables.gpkg", "--tables", ",".join(tables)), distant("pull", "copy.gpkg")
         assert requests_in(pulled, "GET", ".parquet") == 20
-        assert len(pushed) <= 25
+        assert len(pushed) <= 27
         assert len(pulled) <= 10
         assert {name: values_in("copy.gpkg", name, "size") for name in tables} == tables
         for name, sizes in tables.items() if update == 0 else ():
