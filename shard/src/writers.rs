@@ -23,6 +23,8 @@ use crate::stored_json::{JsonContent, StoredJson};
 pub struct WriterEntry {
     /// Name of the writer; `None` until one has entered its name.
     pub name: Option<String>,
+    /// How often the topic was handed to another writer. The topic can then have features that are not its writer's.
+    pub hand_overs: u64,
     /// Deletions that a follower holds back.
     pub held: Option<HeldDeletions>,
     /// [Digest](HeldDeletions::digest) of those that a person has confirmed, until the follower has sent them.
@@ -126,7 +128,7 @@ impl WriterFile {
         let topic = &self.topic;
         Fault::configuration(format!(
             "cannot write to topic {topic} as {name:?}: {cause}; hint: give each source a topic of its own; \
-             hint: to replace its writer, stop that, and run geoclaim writer --topic {topic} --hand-over {}",
+             hint: to replace its writer, stop that, take the connection options of this job, and run geoclaim writer --topic {topic} --hand-over {}",
             shell_word(name)
         ))
     }

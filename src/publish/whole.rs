@@ -205,6 +205,8 @@ impl InputJudge for WholeInput {
     ) -> BoxFuture<'a, Result<bool, Fault>> {
         Box::pin(async move {
             if let Some(refusal) = self.find_refusal(&report, notes).await? {
+                // The missing features can be those of a writer that has come first.
+                self.deletions.topic_writer.check().await?;
                 self.refusal.get_or_init(|| refusal);
                 return Ok(false);
             }

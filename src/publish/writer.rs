@@ -71,6 +71,11 @@ impl TopicWriter {
         }
     }
 
+    /// Fails if the topic has another writer by now. Enters nothing.
+    pub(super) async fn check(&self) -> Result<(), Fault> {
+        self.checked(self.file.read().await?).map(drop)
+    }
+
     /// Returns the error of the job once the topic is handed to another writer.
     pub(super) async fn replaced(&self) -> Fault {
         if self.name.is_none() {
@@ -136,6 +141,7 @@ pub(crate) async fn hand_over(connection: Connection, name: String) -> Result<Wr
     }
     file.update(|entry| {
         if entry.name.replace(name.clone()).as_ref() != Some(&name) {
+            entry.hand_overs += 1;
             entry.held = None;
             entry.confirmed = None;
         }

@@ -65,6 +65,8 @@ fn a_shard_builds_no_sqlite_arrow_producer_or_reader() {
         assert_eq!(has("libsqlite3-sys "), has_sqlite, "{features}");
 
         tree.retain(|package| heavy.iter().any(|name| package.starts_with(name)));
+        // Parquet needs this small crate also without Arrow.
+        tree.retain(|package| !package.starts_with("arrow-bit-utils "));
         assert!(tree.is_empty(), "{features} brings {tree:?}");
     }
 }

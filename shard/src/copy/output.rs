@@ -33,6 +33,8 @@ pub(crate) struct Output {
     writer_file: WriterFile,
     /// Name of the consumer as the writer of the topic.
     writer: String,
+    /// How often the topic has changed its writer.
+    hand_overs: u64,
     /// Id of the topic when the run began. `None` if the broker has no ids for topics.
     topic_id: Mutex<Option<u128>>,
 }
@@ -73,6 +75,7 @@ impl Output {
             key: output_status(Digest::of(names.as_bytes())),
             writer_file,
             writer,
+            hand_overs: entry.hand_overs,
             topic_id: Mutex::default(),
         })
     }
@@ -116,7 +119,10 @@ impl Output {
     /// Returns the status of an output that agrees with a state.
     async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
         let id = span(&self.connection).await?.id;
-        let status = format!("{id} {} {}", state.basis(), context.selection.text());
+        let mut status = format!("{id} {} {}", state.basis(), context.selection.text());
+        if self.hand_overs > 0 {
+            status = format!("{} {status}", self.hand_overs);
+        }
         Ok(format!(
             "{}{}",
             partitions(state),
@@ -136,8 +142,9 @@ impl Output {
         if let Some(stored) = self.stored(context).await? {
             return Ok(stored != status);
         }
-        // An output of an earlier release counts as right.
-        let is_outdated = has_read && context.sink.features(0).await?.is_empty();
+        // An output of an earlier release counts as right, unless another writer has had it.
+        let is_outdated =
+            self.hand_overs > 0 || (has_read && context.sink.features(0).await?.is_empty());
         if !is_outdated {
             self.store(context, status).await;
         }

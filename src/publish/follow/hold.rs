@@ -102,7 +102,7 @@ impl DeletionHold {
         };
         let detail = format!(
             "cannot delete missing features: the table lacks {count} of {}, and {why}; \
-             hint: if you have deleted them on purpose, run geoclaim writer --topic {topic} --confirm-deletions",
+             hint: if you have deleted them on purpose, take the connection options of this job, and run geoclaim writer --topic {topic} --confirm-deletions",
             self.existing
         );
         Fault::malformed(detail).about(Setting::MaxDelete)

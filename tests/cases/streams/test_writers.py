@@ -116,7 +116,7 @@ def test_of_writers_that_start_together_exactly_one_sends(program, place):
     names = ["a", "b", "c", "d"]
     with contextlib.ExitStack() as jobs:
         files = {name: topic.file(points([name]), f"{name}.geojsonl") for name in names}
-        options = ["--delete-missing", "--max-delete=100%", *topic.options]
+        options = ["--delete-missing", *topic.options]
         runs = {name: jobs.enter_context(program.start("publish", files[name], f"--writer={name}", *options)) for name in names}
         [winner] = [name for name, run in runs.items() if run.end((0, 2)).code == 0]
 
@@ -217,6 +217,19 @@ def test_a_kafka_sink_whose_output_is_handed_over_ends(kafka):
         kafka.program.run("writer", f"--topic={output}", "--hand-over=files")
 
         sink.end(2).says('belongs to the writer "files"')
+
+
+@pytest.mark.kafka
+def test_an_output_that_is_handed_over_has_only_the_features_of_its_new_writer(kafka):
+    kafka.whole([point("west", 1, 1), point("east", 8, 1)])
+    output = f"{kafka.kafka.name}.out"
+    kafka.program.run(*into(output, "west", "--aoi=0,0,4,4"))
+
+    for side, area in [("east", "--aoi=5,0,9,4"), ("west", "--aoi=0,0,4,4")]:
+        kafka.program.run("writer", f"--topic={output}", f"--hand-over={kafka.kafka.name}/{output}-{side}")
+        kafka.program.run(*into(output, side, area))
+        kafka.program.run("export", f"--topic={output}", copy := kafka.program.folder / f"{side}.geojson")
+        assert [feature["id"] for feature in json.loads(copy.read_text())["features"]] == [side]
 
 
 @pytest.mark.kafka

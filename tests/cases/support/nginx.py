@@ -27,7 +27,17 @@ http {{
 
 def certify(folder):
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-    tool(*new, "-subj", "/CN=Tests", "-keyout", folder / "authority.key", "-out", folder / "authority.pem")
+    tool(
+        *new,
+        "-subj",
+        "/CN=Tests",
+        "-addext",
+        "keyUsage=keyCertSign",
+        "-keyout",
+        folder / "authority.key",
+        "-out",
+        folder / "authority.pem",
+    )
     signed = ["-CA", folder / "authority.pem", "-CAkey", folder / "authority.key"]
     signed += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
     tool(*new, *signed, "-subj", "/CN=127.0.0.1", "-keyout", folder / "server.key", "-out", folder / "server.pem")
