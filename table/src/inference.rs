@@ -24,7 +24,10 @@ pub fn inferred_type<'a>(
         ColumnType::Json if column.typed().kind != CellType::Json => None,
         _ => Some(column.kind.usual()).filter(|kind| values.fit(kind)),
     });
-    let kind = known_type.unwrap_or(observed);
+    let kind = match known_type.unwrap_or(observed) {
+        CellType::Int64 | CellType::Float64 if values.has_long_decimals() => CellType::Numeric,
+        kind => kind,
+    };
 
     // As text, a time keeps its offset for a topic.
     SchemaColumn::of(Column::new("", kind)).loosely_typed().kind

@@ -17,7 +17,11 @@ use std::io::Write as _;
 use geoclaim_geometry::geojson::Cursor;
 use serde_json::value::RawValue;
 
-use super::{PropertyValue, members, members::valid_members, numbers::SAFE_DIGITS};
+use super::{
+    PropertyValue, members,
+    members::valid_members,
+    numbers::{SAFE_DIGITS, significant, spells_double},
+};
 use crate::{Digest, digest::Digester};
 
 /// Depth below which values are compared as text. Each level reads its text once more.
@@ -286,22 +290,8 @@ impl<'a> CanonicalForm<'a> {
             return Some(());
         }
 
-        let exact = significant(json)?;
-        let (digits, point) = &exact;
-        let has_same_digits = |text: String| significant(&text).as_ref() == Some(&exact);
-        let is_double = if json.contains(['.', 'e', 'E']) {
-            // The text can be the shortest form of the double, or the double rounded to as many
-            // digits as the text has. No double has over 767 digits, so 800 only limits the work.
-            let decimals = digits.len().saturating_sub(1).min(800);
-            has_same_digits(format!("{number:e}"))
-                || has_same_digits(format!("{number:.decimals$e}"))
-        } else {
-            // An integer is never taken as rounded: 4611686018427388000 differs from its double,
-            // 4611686018427387904.
-            has_same_digits(format!("{number:.0}"))
-        };
-
-        if is_double {
+        let (digits, point) = significant(json)?;
+        if spells_double(json, number) {
             self.double(number);
         } else {
             let sign = if json.starts_with('-') { "-" } else { "" };
@@ -316,20 +306,6 @@ impl<'a> CanonicalForm<'a> {
 #[inline]
 fn ends_word(byte: &u8) -> bool {
     matches!(byte, b'[' | b']' | b',' | ..=b' ')
-}
-
-/// Returns the digits of a number without zeros at either end, and the place of its point.
-fn significant(number: &str) -> Option<(String, i64)> {
-    let number = number.trim_start_matches('-');
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let (whole, decimals) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let all_digits = [whole, decimals].concat();
-    let digits = all_digits.trim_start_matches('0');
-    let point = i64::from(exponent.parse::<i32>().ok()?) + digits.len() as i64;
-    Some(match digits.trim_end_matches('0') {
-        "" => (String::new(), 0),
-        digits => (digits.to_owned(), point - decimals.len() as i64),
-    })
 }
 
 fn has_only_nulls(object: &str) -> bool {

@@ -24,7 +24,9 @@ pub use convert::BinaryText;
 pub use digest::{PROPERTIES_DIGEST, properties_digest, value_digest};
 pub use json::{JsonWriter, Spelling, decimal, gdal_digits};
 pub use members::{MemberList, members};
-pub use numbers::{is_double, not_finite, scaled, short, whole, without_last_zeros};
+pub use numbers::{
+    is_double, is_long_decimal, not_finite, scaled, short, whole, without_last_zeros,
+};
 pub use property::PropertyValue;
 pub use survey::{PropertySurvey, ValueTypes};
 pub use times::{TimeStyle, parse_time, respelled_time};

@@ -5,6 +5,9 @@ use std::borrow::Cow;
 /// Number of significant digits that each double keeps.
 pub(super) const SAFE_DIGITS: usize = 15;
 
+/// Number of significant digits that tell all doubles apart.
+const PRINTED_DIGITS: usize = 17;
+
 /// Returns an integer, however it is written.
 pub fn whole(text: &str) -> Option<i128> {
     if let Ok(integer) = text.parse() {
@@ -43,6 +46,51 @@ pub fn is_double(text: &str) -> bool {
         || digits
             .parse()
             .is_ok_and(|real: f64| real.to_string() == digits)
+}
+
+/// Returns the digits of a number without zeros at either end, and the place of its point.
+pub(super) fn significant(number: &str) -> Option<(String, i64)> {
+    let number = number.trim_start_matches('-');
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, decimals) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let all_digits = [whole, decimals].concat();
+    let digits = all_digits.trim_start_matches('0');
+    let point = i64::from(exponent.parse::<i32>().ok()?) + digits.len() as i64;
+    Some(match digits.trim_end_matches('0') {
+        "" => (String::new(), 0),
+        digits => (digits.to_owned(), point - decimals.len() as i64),
+    })
+}
+
+/// Returns whether a text is a spelling of `number`, which is its nearest double.
+pub(super) fn spells_double(text: &str, number: f64) -> bool {
+    let Some(exact) = significant(text) else {
+        return false;
+    };
+    let has_same_digits = |other: String| significant(&other).as_ref() == Some(&exact);
+    if text.contains(['.', 'e', 'E']) {
+        // The text can be the shortest form of the double, or the double rounded to as many
+        // digits as the text has. No double has over 767 digits, so 800 only limits the work.
+        let (digits, _) = &exact;
+        let decimals = digits.len().saturating_sub(1).min(800);
+        has_same_digits(format!("{number:e}")) || has_same_digits(format!("{number:.decimals$e}"))
+    } else {
+        // An integer is never taken as rounded: 4611686018427388000 differs from its double,
+        // 4611686018427387904.
+        has_same_digits(format!("{number:.0}"))
+    }
+}
+
+/// Returns whether a JSON number has more digits than a double needs, and is no spelling of one.
+/// Shorter numbers count as doubles, because programs differ in the last digit that they print.
+pub fn is_long_decimal(json: &str) -> bool {
+    let digits = json
+        .bytes()
+        .take_while(|byte| !b"eE".contains(byte))
+        .filter(u8::is_ascii_digit)
+        .skip_while(|digit| *digit == b'0');
+    digits.skip(PRINTED_DIGITS).any(|digit| digit != b'0')
+        && json.parse().is_ok_and(|real| !spells_double(json, real))
 }
 
 /// Returns a decimal number without the zeros at the end of its fraction.
@@ -113,6 +161,20 @@ mod tests {
         assert_eq!(scaled_of("-0.00"), Some(0));
         for text in ["1234", "0.001", "NaN", "1e9999", ""] {
             assert_eq!(scaled_of(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn no_spelling_of_a_double_is_a_long_decimal() {
+        for text in [
+            "0.10000000000000001",
+            "0.10000000000000000555",
+            "1.50000000000000000000",
+        ] {
+            assert!(!is_long_decimal(text), "{text}");
+        }
+        for text in ["1234567890123456.78", "-1.00000000000000001e-3"] {
+            assert!(is_long_decimal(text), "{text}");
         }
     }
 

@@ -8,7 +8,7 @@ use super::{
     MemberList, members,
     types::{FittingTypes, ValueType},
 };
-use crate::values::{CellType, Column, whole};
+use crate::values::{CellType, Column, is_long_decimal, whole};
 
 /// Maximum number of properties with a column of their own.
 const MAX_COLUMNS: usize = 1_000;
@@ -19,6 +19,8 @@ pub struct ValueTypes {
     types: FittingTypes,
     /// Whether a decimal number is not whole.
     has_fractions: bool,
+    /// Whether a double would round a decimal number.
+    has_long_decimals: bool,
     /// Whether a value is neither a list nor an object.
     has_scalars: bool,
 }
@@ -31,8 +33,10 @@ impl ValueTypes {
         }
         self.types.add(json);
         self.has_scalars |= !json.starts_with(['[', '{']);
-        if self.types.best() == Some(ValueType::Real) && !self.has_fractions {
-            self.has_fractions = whole(json).is_none_or(|number| i64::try_from(number).is_err());
+        if self.types.best() == Some(ValueType::Real) {
+            self.has_fractions = self.has_fractions
+                || whole(json).is_none_or(|number| i64::try_from(number).is_err());
+            self.has_long_decimals = self.has_long_decimals || is_long_decimal(json);
         }
     }
 
@@ -40,6 +44,7 @@ impl ValueTypes {
     pub fn merge(&mut self, other: Self) {
         self.types.merge(other.types);
         self.has_fractions |= other.has_fractions;
+        self.has_long_decimals |= other.has_long_decimals;
         self.has_scalars |= other.has_scalars;
     }
 
@@ -58,6 +63,11 @@ impl ValueTypes {
     /// Returns whether all numbers that need doubles are whole, such as `1.0`.
     pub fn are_whole(&self) -> bool {
         !self.has_fractions
+    }
+
+    /// Returns whether a double would round a decimal number.
+    pub fn has_long_decimals(&self) -> bool {
+        self.has_long_decimals
     }
 
     /// Returns whether only JSON holds the values, although they are not all lists or objects.

@@ -16,7 +16,10 @@ use std::{
     fmt,
 };
 
-use geoclaim_common::{telemetry, values::PropertyValue};
+use geoclaim_common::{
+    telemetry,
+    values::{PropertyValue, is_long_decimal},
+};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -62,7 +65,7 @@ impl AttributeType {
         match PropertyValue::of(json) {
             PropertyValue::Boolean(_) => Self::Boolean,
             PropertyValue::Whole(whole) if i64::try_from(whole).is_ok() => Self::Integer,
-            PropertyValue::Real(real) if real.is_subnormal() => Self::Text,
+            PropertyValue::Real(real) if real.is_subnormal() || is_long_decimal(json) => Self::Text,
             number if number.fits_double() => Self::Real,
             PropertyValue::Date(date) if date.year() > 0 => Self::Date,
             PropertyValue::Moment { time, zone }

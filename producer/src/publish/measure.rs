@@ -211,7 +211,7 @@ impl Publisher {
                 if record.envelope.suspect {
                     self.check_long_edges(raw, crs)?;
                 }
-                note_other_members(&raw.bytes, &members, &self.notes, |_| true);
+                note_other_members(&raw.bytes, &members, &self.notes, false, |_| true);
                 Ok((record, chunks))
             })
         });

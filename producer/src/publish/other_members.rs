@@ -30,10 +30,12 @@ pub fn outline_of(body: &[u8], mut values: [Option<Range<usize>>; 3]) -> Option<
 }
 
 /// Counts a valid body in the notes if it is a feature with another member that is kept.
+/// With a choice of columns, none of its geometry is.
 pub(super) fn note_other_members(
     body: &[u8],
     ranges: &MemberRanges,
     notes: &InputNotes,
+    has_column_choice: bool,
     is_kept: impl Fn(&str) -> bool,
 ) {
     if ranges.kind != GeoJsonType::Feature {
@@ -48,7 +50,7 @@ pub(super) fn note_other_members(
         .filter(|(name, value)| is_kept(name) && is_other(name, value))
         .map(|(name, _)| name.to_string())
         .collect();
-    if let Some(geometry) = ranges.geometry.clone() {
+    if !has_column_choice && let Some(geometry) = ranges.geometry.clone() {
         add_members_of_geometry(&body[geometry], &mut names);
     }
 

@@ -216,7 +216,8 @@ impl TableReader {
                 Problem::of_body(&source.name, cause, has_no_id)
             })?;
 
-        note_other_members(&body.raw.bytes, &members, &self.notes, |name| {
+        let has_choice = body.has_column_choice();
+        note_other_members(&body.raw.bytes, &members, &self.notes, has_choice, |name| {
             body.keeps_member(name)
         });
         Ok(AcceptedBody {

@@ -47,6 +47,12 @@ impl InputBody {
         }
     }
 
+    /// Returns whether a choice of columns applies, which withholds all foreign members of the geometry.
+    #[doc(hidden)]
+    pub fn has_column_choice(&self) -> bool {
+        self.cut.is_some()
+    }
+
     /// Returns whether a push stores a member of the feature.
     #[doc(hidden)]
     pub fn keeps_member(&self, name: &str) -> bool {

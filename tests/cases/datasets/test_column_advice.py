@@ -162,6 +162,12 @@ def test_foreign_members_follow_the_choice_also_in_a_rollback(program, choice):
     register.push().says("no changes")
 
 
+def test_a_withheld_member_of_a_geometry_gives_no_warning(program):
+    geometry = {"type": "Point", "coordinates": [8, 47], "k": "SECRET"}
+    Path("a.geojson").write_text(json.dumps({"type": "Feature", "id": 1, "properties": {"k": "n"}, "geometry": geometry}))
+    assert "each reader" not in Register(program, "a.geojson").push("--columns=k").said
+
+
 def test_withheld_members_leave_the_ids_from_content_as_they_were(program):
     register = Register(program, "a.geojsonl")
     feature = {"type": "Feature", "properties": {"name": "n"}, "geometry": {"type": "Point", "coordinates": [8, 47]}}

@@ -71,6 +71,34 @@ def test_a_column_of_numbers_stays_until_two_values_would_be_one(program, file):
     assert values(file) == ["7.1", "7.10"]
 
 
+def test_changes_warn_of_a_number_that_can_be_a_code(program):
+    program.push(write_csv(["7.1", "7.2"]), *STORE)
+    Path("new.csv").write_text("id,v,lon,lat\nr2,7.10,8,47\n")
+    program.run("push", "--changes", "new.csv", *STORE).says('"7.10" loses its last zero')
+
+
+@pytest.mark.parametrize("source", ["t.csv", "t.geojsonl"])
+@pytest.mark.parametrize(
+    ("written", "kind"),
+    [(["1234567890123456.78", "1234567890123456.79"], str), (["0.10000000000000001", "0.10000000000000000555"], float)],
+)
+def test_long_decimals_of_a_text_file_stay_apart_and_doubles_stay_doubles(program, file, source, written, kind):
+    write_csv(written)
+    feature = '{"type":"Feature","id":"rN","geometry":{"type":"Point","coordinates":[8,47]},"properties":{"id":"rN","v":V}}\n'
+    Path("t.geojsonl").write_text("".join(feature.replace("N", str(at)).replace("V", it) for at, it in enumerate(written)))
+    expected = list(map(kind, written))
+
+    program.push(source, *STORE)
+    program.pull(file, *STORE)
+    assert values(file) == expected
+    program.run("verify", file)
+
+    stream = GeoPackage("stream.gpkg")
+    program.run("publish", source, "--local=feed")
+    program.run("consume", "--local=feed", "--sink", stream, WORLD, "--until-end")
+    assert [value for (value,) in stream.query("SELECT v FROM features ORDER BY feature_id")] == expected
+
+
 def test_thousands_are_no_codes(program, file):
     program.push(write_csv(["12.500", "1.250,5"], ";"), *STORE, "--decimal-mark=comma")
     program.pull(file, *STORE)

@@ -84,7 +84,9 @@ def test_a_mistyped_dataset_does_not_release_what_its_neighbour_withholds(progra
     source = csv("id,lon,lat,site,keeper", f"h1,8,47,Barn,{MARKER}")
     push(program, source, *HIVES, choice)
 
-    push(program, source, STORE, "--dataset=hive", code=1).says('["keeper"]', '"hives"')
+    run = push(program, source, STORE, "--dataset=hive", code=1)
+    run.says('["keeper"]', '"hives"')
+    assert run.said.index("correct the name") < run.said.index("--columns")
 
     push(program, source, STORE, "--dataset=hive", choice)
     push(program, csv("id,lon,lat,species", "b1,8,47,Owl"), STORE, "--dataset=birds")

@@ -100,12 +100,10 @@ pub(super) async fn refusal_by_neighbours(
                 let choice = other.column_choice();
                 disclosure.copied_columns(other, |name| is_same && !choice.has(name))
             })?;
-            Some(format!(
-                "{cause} under the name {dataset:?} in this store, so check the name"
-            ))
+            Some(format!("{cause} under the name {dataset:?} in this store"))
         });
         if let Some(cause) = cause {
-            refusals.add(&table.name, disclosure.refusal(&cause));
+            refusals.add(&table.name, disclosure.refusal_of_name(&cause));
         }
     }
     Ok(refusals.check(OF_INPUT).err())
@@ -152,6 +150,15 @@ impl<'a> Disclosure<'a> {
         let advice = advice_to_release(self.table, &self.unrequested);
         let detail = format!(
             "cannot push the input: {cause}; nothing was sent; hint: {advice}\nhint: otherwise, leave out the private columns too"
+        );
+        Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
+    }
+
+    /// Returns the refusal of a dataset whose name can be mistyped. The safe way out comes first.
+    fn refusal_of_name(&self, cause: &str) -> Fault {
+        let advice = advice_to_release(self.table, &self.unrequested);
+        let detail = format!(
+            "cannot push the input: {cause}; nothing was sent; hint: if you mean that dataset, correct the name\nhint: {advice}\nhint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
     }

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     identity::IdRule,
     read::NoteKind,
-    source::{DecimalMark, Opening},
+    source::{DecimalMark, InputRole, Opening},
 };
 
 /// What all files show about a column.
@@ -259,11 +259,12 @@ impl CsvColumn {
     /// Warns if a column has codes that are read as numbers, or numbers that are read as text.
     fn warn_of_doubtful_type(&self, file: &SurveyedFile, merged: &MergedColumn, opening: &Opening) {
         let column = format!("column {:?} of {}", self.name, file.name);
+        // Upserts do not show how the other rows of their table are written.
+        let may_have_codes =
+            merged.decimals.code().is_some() || opening.run.earlier.role == InputRole::Upserts;
 
         match &self.csv_type {
-            CsvType::Number(mark)
-                if self.declared.is_none() && merged.decimals.code().is_some() =>
-            {
+            CsvType::Number(mark) if self.declared.is_none() && may_have_codes => {
                 if let Some(code) = &file.survey.decimals(self.index, *mark).padded {
                     let detail =
                         format!("{column} is read as numbers, so {code:?} loses its last zero");
