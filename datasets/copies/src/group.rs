@@ -20,6 +20,8 @@ pub struct GroupChange<'a> {
     pub dropped: &'a [TableStatus],
     /// What identifies the features of each of these.
     pub dropped_scopes: &'a [FeatureScope],
+    /// The names of those whose tables the publisher withholds now.
+    pub withheld: &'a [String],
     /// Whether the layers are the tables of one database. A foreign key between their columns then describes the
     /// release: it needs no care while the rows change, and never changes a row.
     pub are_related: bool,
@@ -36,7 +38,7 @@ pub struct GroupOutcome {
     pub remarks: Vec<String>,
     /// For each dropped layer, the number of the user's values that it has set aside.
     pub set_aside: Vec<u64>,
-    /// Whether a GeoPackage has lost a column or a layer, which the dataset may withhold now.
+    /// Whether a GeoPackage has lost a column, the edits of one, or a layer, which the dataset may withhold now.
     pub has_lost_columns: bool,
 }
 

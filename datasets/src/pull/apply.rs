@@ -505,6 +505,7 @@ fn write_layers(
         changes: &changes,
         dropped: &group.dropped,
         dropped_scopes: &scopes,
+        withheld: &group.withheld,
         are_related: staged
             .iter()
             .any(|change| change.plan.metadata.table.is_some())

@@ -2,7 +2,7 @@
 //!
 //! Only the release that a layer has tells an edit from a change by the publisher. So the layer is
 //! first pulled at that release, in a transaction of its own. If that cannot be done, the main pull
-//! sets aside each value that it overwrites.
+//! sets aside each value that it overwrites and, if the triggers have seen an edit, each that it deletes.
 
 use std::sync::Arc;
 
@@ -80,6 +80,7 @@ impl PullJob {
         let group = GroupPlan {
             layers,
             dropped: Vec::new(),
+            withheld: Vec::new(),
             stamp: release.stamp(&metadata.topic),
             metadata: metadata.clone(),
         };

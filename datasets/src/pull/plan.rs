@@ -64,6 +64,8 @@ pub(super) struct GroupPlan {
     pub(super) layers: Vec<Arc<PullPlan>>,
     /// Those whose tables the copy no longer gets.
     pub(super) dropped: Vec<TableStatus>,
+    /// The names of those whose tables the publisher withholds now.
+    pub(super) withheld: Vec<String>,
     /// The metadata that all layers share.
     pub(super) metadata: LayerMetadata,
     /// Last line of their descriptions.

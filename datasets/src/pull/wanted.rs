@@ -273,6 +273,15 @@ impl PullJob {
             return Ok(None);
         };
         let dropped = ExistingLayer::all(pairing.dropped.clone())?;
+        let withheld = dropped
+            .iter()
+            .filter(|layer| {
+                layer.metadata.dataset == release.dataset
+                    && release.table(layer.table()).is_none()
+                    && release.rules.passes(layer.table())
+            })
+            .map(|layer| layer.status.layer.clone())
+            .collect();
         let mut returning = self.record_absences(&mut shared, &names, dropped);
 
         let mut layers = Vec::new();
@@ -305,6 +314,7 @@ impl PullJob {
         Ok(Some(GroupPlan {
             layers,
             dropped: pairing.dropped,
+            withheld,
             stamp: release.stamp(&shared.topic),
             metadata: shared,
         }))

@@ -9,8 +9,8 @@ import pytest
 
 from copies import GeoPackage, PostGis
 from dataset import parcel
-from places import TOPIC
-from program import changes, wait_until
+from places import TOPIC, Directory
+from program import changes, tool, wait_until
 from test_guest import open_transaction, role_in
 from test_own_values import PLACE, annotate, aside, noted, sql
 
@@ -72,6 +72,23 @@ def test_an_edit_outlives_the_release_that_the_copy_has(dataset, copy):
     assert CORRECTED[0] in aside(dataset.program, copy)
 
 
+@pytest.mark.parametrize("leaving", ["row", "column", "dataset"])
+def test_an_edit_in_what_leaves_outlives_the_release_that_the_copy_has(dataset, copy, leaving):
+    dataset.pull(copy)
+    copy.execute(CORRECTION)
+    if leaving == "dataset":
+        dataset.place = Directory(dataset.program.folder / "other")
+    elif leaving == "row":
+        del dataset.rows["p1"]
+    dataset.change("p2")
+    dataset.program.run("sweep", *dataset.place.writing, "--delete", "--keep-releases=1")
+
+    dataset.pull(copy, *{"row": [], "column": ["--columns=size"], "dataset": ["--replace"]}[leaving])
+
+    assert CORRECTED[0] in aside(dataset.program, copy)
+    dataset.program.run("verify", copy)
+
+
 def test_a_withheld_column_leaves_what_is_set_aside(dataset, copy):
     dataset.pull(copy)
     copy.execute("UPDATE parcels SET name = 'Corrected', size = 7 WHERE id = 'p1'")
@@ -82,6 +99,37 @@ def test_a_withheld_column_leaves_what_is_set_aside(dataset, copy):
     dataset.program.pull(copy, "--all")
 
     assert aside(dataset.program, copy) == [("p1", "size", "7")]
+
+
+def test_a_withheld_column_that_the_copy_does_not_select_leaves_what_is_set_aside(dataset, copy):
+    dataset.pull(copy)
+    copy.execute("UPDATE parcels SET name = 'Corrected', size = 7 WHERE id = 'p1'")
+    dataset.program.pull(copy, "--columns=size")
+    assert len(aside(dataset.program, copy)) == 2
+
+    dataset.push("--drop-columns=name", "--allow-schema-change")
+    dataset.program.pull(copy)
+
+    assert aside(dataset.program, copy) == [("p1", "size", "7")]
+    assert not isinstance(copy, GeoPackage) or b"Corrected" not in copy.path.read_bytes()
+
+
+def test_a_withheld_table_leaves_what_is_set_aside(program, copy):
+    for table in ["parcels", "staff"]:
+        Path(f"{table}.csv").write_text("id,name,lon,lat\np1,One,8,47\np2,Two,9,47\n")
+    for table, options in [("parcels", []), ("staff", ["-update"])]:
+        tool("ogr2ogr", *options, "source.gpkg", f"{table}.csv", "-nln", table)
+    program.push("source.gpkg", *PLACE, "--tables=parcels,staff")
+    program.pull(copy, *PLACE)
+    copy.execute(CORRECTION)
+    copy.execute("UPDATE staff SET name = 'Private' WHERE id = 'p2'")
+    program.pull(copy)
+    assert len(aside(program, copy)) == 2
+
+    program.push("source.gpkg", *PLACE, "--tables=parcels", "--allow-schema-change")
+    program.pull(copy)
+
+    assert [value for *_, value in aside(program, copy)] == ["Corrected"]
 
 
 def test_edits_of_own_columns_cost_no_download(dataset, copy):

@@ -53,17 +53,20 @@ pub(super) fn read_marks(connection: LayerConnection<'_>) -> Result<(bool, bool)
 }
 
 /// Sets aside the rows that were added by hand, and the cells that differ from the rows of a change.
-/// The table has the layout `old`. Returns the number of values.
+/// If the triggers have marked the layer, also sets aside the rows and the columns that leave. The
+/// table has the layout `old`. Returns the number of values.
 pub(super) fn set_aside(
     connection: LayerConnection<'_>,
     old: &TableLayout,
     layout: &TableLayout,
     columns: &TableColumns,
     change: &TableChange<'_>,
+    is_marked: bool,
 ) -> Result<u64, RowFailure> {
     let LayerConnection { file, tables } = connection;
     let layer = run_blocking(OwnLayer::new(file, tables, old, columns))?;
-    let mut edited = run_blocking(EditedLayer::new(layer, change))?;
+    let is_comparable = change.ids == change.ids_before;
+    let mut edited = run_blocking(EditedLayer::new(layer, change, is_marked, is_comparable))?;
 
     // The parameters are those of a `BoundRow`. SQLite counts them up to the last that is used.
     let names = value_names(layout);
@@ -76,12 +79,15 @@ pub(super) fn set_aside(
         query += &match index {
             Some(index) if is_real => format!(", {column} IS NOT CAST(?{} AS REAL)", index + 2),
             Some(index) => format!(", {column} IS NOT ?{}", index + 2),
+            None if is_marked && type_in(&columns.wanted, name).is_none() => {
+                format!(", {column} IS NOT NULL")
+            }
             None => ", FALSE".to_owned(),
         };
     }
     query += &format!(" FROM {} WHERE _rowid_ = ?1", connection.features());
 
-    if change.ids == change.ids_before {
+    if is_comparable {
         let mut compare = file.prepare(&query)?;
         let width = compare.column_count();
         let mut find_key = connection.prepare_cached(FIND_KEY)?;

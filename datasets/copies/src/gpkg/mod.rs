@@ -39,7 +39,11 @@ use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::{
     AsideCell, AsideRequest, DescriptionMerge, Dialect, GroupChange, GroupOutcome, RowScope,
-    TableChange, TableDifferences, TableLayout, TableStatus, own::restore,
+    TableChange, TableDifferences, TableLayout, TableStatus,
+    own::{
+        edits::{purge, purge_withheld},
+        restore,
+    },
 };
 use rows::RowFailure;
 
@@ -527,6 +531,9 @@ fn write_all(
             return Ok(None);
         }
         let tables = &tables_of(file, &dropped.layer)?.among(Arc::clone(&peers));
+        if group.withheld.contains(&dropped.layer) {
+            own::run_blocking(purge(file, tables, |_| true))?;
+        }
         let set_aside = departure::drop_layer(LayerConnection { file, tables }, dropped, scope)?;
         outcome.set_aside.push(set_aside);
     }
@@ -544,8 +551,9 @@ fn write_all(
     }
 
     for (index, (layer, change)) in group.changes.iter().enumerate() {
+        let tables = &tables_of(file, layer)?;
+        outcome.has_lost_columns |= own::run_blocking(purge_withheld(file, tables, change))?;
         if restore::may_restore_values(change, before[index].as_ref()) {
-            let tables = &tables_of(file, layer)?;
             own::after_change(
                 LayerConnection { file, tables },
                 change,

@@ -14,7 +14,6 @@ use crate::{
     own::{
         aside_table::AsideTable,
         database::{OwnColumn, OwnDatabase, TextRow},
-        edits,
         layer::OwnLayer,
         leave, restore,
     },
@@ -204,7 +203,6 @@ pub(super) fn after_change(
 
     let LayerConnection { file, tables } = connection;
     let layer = run_blocking(OwnLayer::new(file, tables, &layout, &columns))?;
-    run_blocking(edits::purge_withheld(&layer, change))?;
     run_blocking(restore::after_change(
         layer,
         &change.lineage.now,

@@ -59,7 +59,14 @@ pub(super) fn replace_all(
 
     let mut edits = 0;
     if change.keeps_edits {
-        edits = edits::set_aside(old_connection, &old, layout, &columns, change)?;
+        edits = edits::set_aside(
+            old_connection,
+            &old,
+            layout,
+            &columns,
+            change,
+            status.is_edited,
+        )?;
     }
 
     // Delete the rows that leave while the table has its old columns.

@@ -5,9 +5,10 @@
 use std::collections::HashMap;
 
 use geoclaim_common::Fault;
+use geoclaim_consumer::database::LayerTables;
 
 use super::{
-    super::{change::TableChange, ownership::FeatureScope},
+    super::{change::TableChange, layout::TableLayout, ownership::FeatureScope},
     aside_table::AsideTable,
     database::OwnDatabase,
     layer::{FilledRow, OwnLayer},
@@ -24,10 +25,15 @@ pub(crate) struct EditedLayer<'a, D> {
 }
 
 impl<'a, D: OwnDatabase> EditedLayer<'a, D> {
-    /// Finds the rows that were added by hand. Other writers of the layer wait from now on.
+    /// Finds the rows that are set aside whole. Other writers of the layer wait from now on.
+    ///
+    /// These are the rows that were added by hand. If the triggers have marked the layer, any row can
+    /// have an edit, so they are all rows that leave, and all rows unless they can be compared by id.
     pub(crate) async fn new(
         mut layer: OwnLayer<'a, D>,
         change: &TableChange<'_>,
+        is_marked: bool,
+        is_comparable: bool,
     ) -> Result<Self, Fault> {
         let names: Vec<_> = layer
             .columns
@@ -37,20 +43,26 @@ impl<'a, D: OwnDatabase> EditedLayer<'a, D> {
             .collect();
         layer.own_columns = layer.database.own_columns(layer.tables, &names).await?;
 
-        // A record that was rebuilt from the table has the digest 0.
-        let unknown = layer.filled_where("coalesce(notes.digest, 0) = 0").await?;
-        let mut added: HashMap<_, _> = unknown
-            .into_iter()
-            .map(|row| (row.id.clone(), row))
-            .collect();
-        if !added.is_empty() {
+        let rows = if is_marked {
+            layer.filled_rows().await?
+        } else {
+            // A record that was rebuilt from the table has the digest 0.
+            layer.filled_where("coalesce(notes.digest, 0) = 0").await?
+        };
+        if is_marked && !is_comparable {
+            return Ok(Self { layer, rows });
+        }
+
+        let mut leaving: HashMap<_, _> =
+            rows.into_iter().map(|row| (row.id.clone(), row)).collect();
+        if !leaving.is_empty() {
             for row in (change.rows)() {
-                added.remove(&row?.id);
+                leaving.remove(&row?.id);
             }
         }
         Ok(Self {
             layer,
-            rows: added.into_values().collect(),
+            rows: leaving.into_values().collect(),
         })
     }
 
@@ -86,21 +98,42 @@ impl<'a, D: OwnDatabase> EditedLayer<'a, D> {
 }
 
 /// Deletes the edits in the columns that the publisher withholds now. They can have private values.
+/// Returns whether there were any.
 pub(crate) async fn purge_withheld<D: OwnDatabase>(
-    layer: &OwnLayer<'_, D>,
+    database: &D,
+    tables: &LayerTables,
     change: &TableChange<'_>,
-) -> Result<(), Fault> {
-    let Some(AsideTable { database, table }) =
-        AsideTable::find(layer.database, layer.tables).await?
-    else {
-        return Ok(());
+) -> Result<bool, Fault> {
+    let layout = TableLayout::new(change.shape, D::DIALECT);
+    let wanted: Vec<_> = layout
+        .columns
+        .iter()
+        .map(|column| &*column.name)
+        .chain(layout.geometry_name())
+        .map(|name| (name.to_owned(), String::new()))
+        .collect();
+    purge(database, tables, |name| {
+        (change.is_withheld)(name) && !D::DIALECT.has(&wanted, name)
+    })
+    .await
+}
+
+/// Deletes the edits in the columns whose names match. Returns whether there were any.
+pub(crate) async fn purge<D: OwnDatabase>(
+    database: &D,
+    tables: &LayerTables,
+    matches: impl Fn(&str) -> bool,
+) -> Result<bool, Fault> {
+    let Some(AsideTable { table, .. }) = AsideTable::find(database, tables).await? else {
+        return Ok(false);
     };
-    let names = format!("SELECT DISTINCT name FROM {table} WHERE origin = '{ORIGIN}'");
-    let purge = format!("DELETE FROM {table} WHERE origin = '{ORIGIN}' AND name = $1");
-    for name in database.query_all(&names, &[]).await?.concat() {
-        if (change.is_withheld)(&name) && !D::DIALECT.has(&layer.columns.wanted, &name) {
-            database.query_all(&purge, &[&name]).await?;
-        }
+    let query = format!("SELECT DISTINCT name FROM {table} WHERE origin = '{ORIGIN}'");
+    let mut names = database.query_all(&query, &[]).await?.concat();
+    names.retain(|name| matches(name));
+
+    let delete = format!("DELETE FROM {table} WHERE origin = '{ORIGIN}' AND name = $1");
+    for name in &names {
+        database.query_all(&delete, &[name]).await?;
     }
-    Ok(())
+    Ok(!names.is_empty())
 }

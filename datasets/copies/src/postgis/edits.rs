@@ -90,29 +90,34 @@ pub(super) async fn is_edited(session: &Session, tables: &LayerTables) -> Result
 }
 
 /// Sets aside the rows that were added by hand, and the cells that differ from the rows of a change.
-/// The table has the layout `old`. Returns the number of values.
+/// If the triggers have marked the layer, also sets aside the rows and the columns that leave. The
+/// table has the layout `old`. Returns the number of values.
 pub(super) async fn set_aside(
     session: &Session,
     tables: &LayerTables,
     [old, layout]: [&TableLayout; 2],
     columns: &TableColumns,
     change: &TableChange<'_>,
+    is_marked: bool,
 ) -> Result<u64, Fault> {
     // Without its key, no row can be told from another.
     let Some(key_type) = type_in(&columns.present, &old.key_name) else {
         return Ok(0);
     };
     let layer = OwnLayer::new(session, tables, old, columns).await?;
-    let mut edited = EditedLayer::new(layer, change).await?;
-
     let key = layout.id_column();
-    if change.ids == change.ids_before && key.name == old.key_name && key.declared == key_type {
+    let is_comparable =
+        change.ids == change.ids_before && key.name == old.key_name && key.declared == key_type;
+    let mut edited = EditedLayer::new(layer, change, is_marked, is_comparable).await?;
+
+    if is_comparable {
         let names = rows::column_names(layout);
         let flags: Vec<_> = edited
             .columns()
             .map(quoted)
             .map(|name| match names.iter().position(|other| *other == name) {
                 Some(index) => format!("held.{name}::text IS DISTINCT FROM staged.c{index}::text"),
+                None if is_marked => format!("held.{name} IS NOT NULL"),
                 None => "false".to_owned(),
             })
             .collect();

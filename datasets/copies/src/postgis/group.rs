@@ -16,7 +16,11 @@ use super::{
 };
 use crate::{
     DescriptionMerge, Dialect, FeatureScope, GroupChange, GroupOutcome, PostgisServer, RowScope,
-    TableDifferences, TableLayout, TableStatus, blocked_drop_fault, own::restore,
+    TableDifferences, TableLayout, TableStatus, blocked_drop_fault,
+    own::{
+        edits::{purge, purge_withheld},
+        restore,
+    },
 };
 
 /// Applies a change. Returns `None` if another writer has changed a layer since it was made.
@@ -67,6 +71,10 @@ pub(crate) async fn apply(
         if edits::is_edited(&session, tables).await? {
             return session.rollback(None).await;
         }
+        // Each pull tries this, so a role without rights to those values leaves it to a later one.
+        let _ = session
+            .in_savepoint(purge_withheld(&session, tables, change))
+            .await?;
         if restore::may_restore_values(change, before[index].as_ref()) {
             own::after_change(
                 &session,
@@ -134,6 +142,11 @@ async fn write_related(
         session.run("SET CONSTRAINTS ALL IMMEDIATE").await?;
     }
     for (dropped, scope) in group.dropped.iter().zip(group.dropped_scopes) {
+        if group.withheld.contains(&dropped.layer) {
+            purge(session, &LayerTables::of_postgis(&dropped.layer)?, |_| true)
+                .await
+                .map_err(|fault| with_layer_context(&dropped.layer, fault))?;
+        }
         outcome
             .set_aside
             .push(drop_layer(session, dropped, scope).await?);

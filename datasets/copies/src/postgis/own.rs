@@ -16,7 +16,6 @@ use crate::{
     own::{
         aside_table::AsideTable,
         database::{OwnColumn, OwnDatabase, TextRow},
-        edits,
         layer::OwnLayer,
         leave, restore,
     },
@@ -193,7 +192,6 @@ pub(super) async fn after_change(
         .collect::<Result<Vec<_>, _>>()?;
 
     let layer = OwnLayer::new(session, tables, &layout, &columns).await?;
-    edits::purge_withheld(&layer, change).await?;
     Box::pin(restore::after_change(
         layer,
         &change.lineage.now,

@@ -61,6 +61,7 @@ pub(super) async fn replace_all(
             [old, layout],
             columns,
             change,
+            status.is_edited,
         ))
         .await?;
     }
