@@ -32,7 +32,7 @@ def shard(program):
 
 def publish_whole(shard):
     rows = [feature(name, POINTS[area], event=event) for name, (area, event) in shard.source.items()]
-    shard.world.publish(rows, "--delete-missing")
+    shard.world.publish(rows, "--delete-missing", "--max-delete=100%")
 
 
 def begin_anew(shard):
