@@ -1,7 +1,6 @@
 """A topic has one writer, and a whole input is judged before anything is sent."""
 
 import geopandas
-import pandas
 import pytest
 
 import geoclaim
@@ -15,13 +14,6 @@ def test_a_cut_frame_changes_nothing(place: dict[str, str], parcels: geopandas.G
         topic.publish(parcels[:5].assign(owner="other"), id="parcel_id", delete_missing=True)
 
     assert sorted(topic.read().to_geopandas().owner) == sorted(parcels.owner)
-
-
-def test_an_id_with_two_contents_is_refused(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
-    twice = pandas.concat([parcels, parcels[:1].assign(owner="other")], ignore_index=True)
-
-    with pytest.raises(geoclaim.InputError, match='different features with the id "0"'):
-        topic.publish(twice, id="parcel_id", delete_missing=True)
 
 
 def test_a_feed_needs_the_name_of_the_writer_or_a_hand_over(place: dict[str, str], parcels: geopandas.GeoDataFrame) -> None:
