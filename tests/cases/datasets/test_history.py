@@ -261,7 +261,7 @@ def test_no_output_replaces_an_input_or_a_copy(dataset, file):
     assert Path("in.geojson").read_text() == text
 
 
-def test_a_running_consumer_stops_at_a_release_that_its_filter_does_not_fit(program, file):
+def test_a_running_consumer_keeps_its_rows_at_a_release_that_its_filter_does_not_fit(program, file):
     dataset = Dataset(program, Local(program.folder / "data"))
     dataset.rows["p1"] = parcel(1, size=101)
     dataset.push()
@@ -272,8 +272,9 @@ def test_a_running_consumer_stops_at_a_release_that_its_filter_does_not_fit(prog
             assert any("waiting for events" in line for line in running.stderr)
             dataset.rows = {name: parcel(1, size="none") for name in dataset.rows}
             dataset.push(*RAISED)
-            assert running.wait(120) == 2 and '"size" is a text' in running.stderr.read()
+            assert any('has the value \\"none\\"' in line for line in running.stderr)
         finally:
             running.kill()
+    program.run("consume", *sink, "--until-end", code=1).says("the copy is incomplete")
     with closing(sqlite3.connect(str(file))) as copy:
         assert ("p1",) in copy.execute("SELECT feature_id FROM features").fetchall()

@@ -161,7 +161,7 @@ def test_the_columns_and_the_crs_hold_in_each_round(program):
         zones.execute(insert.format(2))
         wait_until(lambda: len(handler.changes()) == 2)
         assert [it["properties"] for it in handler.changes()] == [{"id": 1, "name": "open"}, {"id": 2, "name": "open"}]
-        assert "3857" in handler.changes()[1]["crs"]["properties"]["name"]
+        assert handler.changes()[1]["geometry"]["coordinates"] == pytest.approx([1.5, 2.5])
 
 
 def test_an_edit_of_a_large_zone_has_a_patch(program):

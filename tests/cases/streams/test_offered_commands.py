@@ -108,7 +108,7 @@ def test_the_example_of_the_help_repairs_only_the_copy_of_its_group(regions):
     examples = program.run("verify", "--help").printed.replace("\\\n", "")
     [example] = re.findall(r"geoclaim (verify .*postgres://.*--repair)", examples)
     example = example.replace("postgres://me@db/gis", str(regions.database))
-    example = example.replace("alps.geojson", str(regions.world.file_of({"north": AREAS["north"]})))
+    example = example.replace("alps.geojson", shlex.quote(AREAS["north"].wkt))
     regions.database.execute("DELETE FROM features WHERE feature_id = 'zone-53'")
 
     program.run(*shlex.split(example), code=2)
