@@ -119,15 +119,21 @@ impl Output {
     /// Returns the status of an output that agrees with a state.
     async fn status(&self, context: &CopyContext, state: &CurrentState) -> Result<String, Fault> {
         let id = span(&self.connection).await?.id;
-        let mut status = format!("{id} {} {}", state.basis(), context.selection.text());
-        if self.hand_overs > 0 {
-            status = format!("{} {status}", self.hand_overs);
-        }
+        let status = format!("{id} {} {}", state.basis(), context.selection.text());
         Ok(format!(
-            "{}{}",
+            "{}{}{}",
             partitions(state),
-            Digest::of(status.as_bytes())
+            Digest::of(status.as_bytes()),
+            self.hand_over_mark()
         ))
+    }
+
+    /// Returns the end of a status that was stored since the last hand-over.
+    fn hand_over_mark(&self) -> String {
+        match self.hand_overs {
+            0 => String::new(),
+            count => format!(" {count}"),
+        }
     }
 
     /// Returns whether the output must be [resynced](Self::resync). `has_read` says that the records
@@ -201,10 +207,15 @@ impl Output {
         let is_complete = region.reader.is_complete();
         let status = self.status(context, &state).await?;
         let stored = self.stored(context).await?;
+        // No event of the input removes the features of another writer.
+        let is_handed_over = !stored
+            .clone()
+            .unwrap_or_default()
+            .ends_with(self.hand_over_mark().as_bytes());
         // Since partitions were added, only the state has the events of a feature in their order.
         let is_ordered =
             stored.is_some_and(|status| status.starts_with(partitions(&state).as_bytes()));
-        if is_recreated || !(is_ordered || state.is_log_enough()) {
+        if is_recreated || is_handed_over || !(is_ordered || state.is_log_enough()) {
             next = state.span.ends();
         }
 
