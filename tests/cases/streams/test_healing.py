@@ -150,13 +150,15 @@ def test_a_static_member_whose_calls_outlast_a_rebalance_also_lists_those_of_the
 
 def test_a_member_that_stands_still_while_idle_repeats_nothing(deployment):
     idle, other = start_two(deployment)
+    # The rebalance at the start can repeat calls.
+    before = len(deployment.service.requests)
     idle.process.send_signal(signal.SIGSTOP)
     deployment.put(FEATURES, "west")
     wait_until(deployment.is_right, 0.2)
     idle.process.send_signal(signal.SIGCONT)
     deployment.wait_for(idle, other)
     deployment.end(idle, other)
-    assert len(deployment.service.requests) == 2 * len(FEATURES)
+    assert len(deployment.service.requests) == before + len(FEATURES)
 
 
 def test_the_list_of_a_late_member_that_is_stopped_waits_for_the_next_takeover(deployment):

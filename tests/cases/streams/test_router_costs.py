@@ -101,9 +101,8 @@ def test_two_routers_fill_topics_with_other_partitions_and_keep_their_snapshots(
     world.areas = grid(11)
     world.route().says("has one partition", "--regional-partitions")
     assert partitions(world) == [PARTITIONS, 5, *[1] * 9]
-    program.run("consume", "--aoi=0,0,1,1", f"--sink=kafka:{world.name}.out", "--regional-partitions=2", code=2).says(
-        "only a router"
-    )
+    sink = [f"--sink=kafka:{world.name}.out", f"--group={world.name}.out"]
+    program.run("consume", "--aoi=0,0,1,1", *sink, "--regional-partitions=2", code=2).says("only a router")
 
     random = Random(2)
     used = ["r0", "r1", "r2"]
