@@ -223,8 +223,8 @@ impl Output {
             ranges: next.iter().map(|(id, next)| (*id, 0..*next)).collect(),
             includes_older: true,
             includes_deletions: false,
-            // The ledger has forgotten events that copies behind the output remember.
-            renames_events: is_trimmed,
+            // The ledger has forgotten events that copies behind the output remember, or another writer has undone them.
+            renames_events: is_trimmed || is_handed_over,
             written: Some(written),
         };
         context.resync(region, resync).await?;

@@ -3,7 +3,11 @@
 //! The sink gets last changes with their own event ids, which pass its ledger like any event. So nothing
 //! is repeated that the sink has had.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::Range,
+    sync::Arc,
+};
 
 use geoclaim_common::{Envelope, Fault, clock::new_run, stream::LogPosition};
 use geoclaim_consumer::RowPurpose;
@@ -71,14 +75,26 @@ impl CopyContext {
         let held = self.sink.features(0).await?;
         // Removals need the whole index.
         let removes = resync.includes_deletions || !held.is_empty();
-        let may_hold = held.into_test();
+        let is_listed = held.into_test();
 
         let produce = move |rows: &mut RowSender, worker: &Worker| {
             worker.begin("features compared");
+            // The ledger of an output lacks the features of its former writer.
+            let mut unlisted = HashSet::new();
+            if let Some(written) = &resync.written {
+                for entry in written.entries(worker)? {
+                    let entry = entry?;
+                    if entry.content.is_some() && !is_listed(&entry.feature_id) {
+                        unlisted.insert(entry.feature_id);
+                    }
+                }
+            }
+            let may_hold = |id: &str| is_listed(id) || unlisted.contains(id);
             let matters = |entry: &StateEntry| {
                 let is_deletion = resync.includes_deletions && entry.content.is_none();
                 resync.includes(entry.position) && (is_deletion || may_hold(&entry.feature_id))
             };
+            let removes = removes || !unlisted.is_empty();
             let entries = removes.then(|| region.reader.entries(worker)).transpose()?;
             // Errors pass the filter, so that the loop below returns them.
             let held = entries
