@@ -115,14 +115,8 @@ async fn a_late_redrive_brings_back_no_feature_that_left_or_was_deleted() {
         ledger_retention: None,
         again: false,
     };
-    assert_eq!(
-        data.redrive(settings, true, |_, _| {})
-            .await
-            .unwrap()
-            .0
-            .sent,
-        3
-    );
+    let (report, _) = data.redrive(settings, true, |_, _| {}).await.unwrap();
+    assert_eq!((report.sent, report.outdated), (1, 2));
     assert_eq!(consume("early").await.1, ["kept"]);
     // This sink has loaded the state.
     assert_eq!(consume("late").await.1, ["kept"]);

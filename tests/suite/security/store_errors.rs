@@ -182,7 +182,7 @@ fn profiles_give_the_keys_the_region_and_the_endpoint() {
         (&[named("tool")], 0, ""),
         (&own_keys, 0, ""),
         (&[named("wrong")], 2, "SignatureDoesNotMatch"),
-        (&[named("broken")], 2, "nothing.json"),
+        (&[named("broken")], 2, "credential process failed"),
         (&[named("unknown")], 2, "correct AWS_PROFILE"),
     ] {
         let line = "publish - --local data --store s3://profiles";
