@@ -46,8 +46,9 @@ class JudgedTopic:
         return {name: feature["properties"] for name, feature in table_of(self.program).items()}
 
     def written(self):
-        """Returns all records and the names of all bodies."""
-        return self.program.run("inspect", "--json", "--limit=100000").printed, sorted(self.store.glob("geom/*/*"))
+        """Returns all records and the names of all bodies. Both are sorted, because partitions are read in any order."""
+        records = self.program.run("inspect", "--json", "--limit=100000").printed.splitlines(keepends=True)
+        return "".join(sorted(records)), sorted(self.store.glob("geom/*/*"))
 
     def writer(self):
         return self.program.run("writer", "--report=json").reports[0]["name"]
