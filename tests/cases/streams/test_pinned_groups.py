@@ -204,7 +204,9 @@ def test_the_router_sends_each_new_change_once_and_a_regional_group_continues(pr
 def test_a_new_group_starts_from_the_snapshot_that_the_router_has_written(program, commit):
     with use_kafka(program, commit, "routed"):
         east = REGIONS["east"]
-        run = handle(program, commit, "east", east, f"--topic=routed-{commit}.east", "--from-state")
+        # The router of the release has stopped before the third night, so the job waits for it in vain.
+        program.env["GEOCLAIM_TEST_SPEED"] = "25"
+        run = handle(program, commit, "east", east, f"--topic=routed-{commit}.east", "--from-state", code=1).says("router")
     # The log has two versions of the gate, and the features that the moved border has removed.
     assert changes_in(run.printed) == changes_through({}, source(2, east))
 
