@@ -150,8 +150,9 @@ def test_verify_and_export_refuse_an_area_that_is_not_routed(world):
 
     assert set(world.copy_of("west")) == exported(wide) == within(WIDE)
     route_west(world, NARROW)
-    for command in [verify, [*verify, "--repair"], ["export", "west.geojson", topic]]:
+    for command in [verify, ["export", "west.geojson", topic]]:
         program.run(*command, wide, code=2).says(OUTSIDE)
+    program.run(*verify, "--repair", "--aoi", world.file_of({"west": WIDE}), code=2).says(OUTSIDE)
     assert exported(narrow) == exported() == within(NARROW)
 
     route_west(world, None)
