@@ -12,6 +12,7 @@ pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<St
 }
 
 /// Returns the columns of a key in JSON whose values are an id, or parts of it.
+#[cfg(feature = "kafka")]
 pub(crate) fn columns_of_id(key: &[u8], id: &str) -> Vec<String> {
     let payload = Members::of(key).and_then(|key| key.payload());
     let members = Members::of(payload.map_or(key, str::as_bytes));

@@ -170,6 +170,7 @@ impl ChangeGate {
     }
 
     /// Holds lost geometries back from now on, unless `losses` releases them. Returns those so far.
+    #[cfg(feature = "postgis")]
     pub(super) async fn replace_losses(&self, losses: GeometryLosses) -> GeometryLosses {
         self.inner
             .lock()
