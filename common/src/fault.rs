@@ -4,7 +4,7 @@
 //! [`action_after`] turns a kind into an action. Its `match` is exhaustive, so a new kind does not
 //! compile without an action.
 
-use std::time::Duration;
+use std::{error::Error, io, time::Duration};
 
 use crate::{
     Setting, limits,
@@ -84,6 +84,16 @@ pub struct Fault {
     pub kind: FaultKind,
     /// Failed action, its cause, and what to do.
     pub detail: String,
+    /// Boxed, because each `Result` of the libraries has room for a fault.
+    facts: Box<FaultFacts>,
+}
+
+/// What decisions need to know about a fault, beside its kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct FaultFacts {
+    sql_state: Option<String>,
+    /// Whether the text is only that of a database, and does not say what has failed.
+    lacks_action: bool,
 }
 
 impl Fault {
@@ -92,6 +102,7 @@ impl Fault {
         Self {
             kind,
             detail: detail.into(),
+            facts: Box::default(),
         }
     }
 
@@ -116,6 +127,41 @@ impl Fault {
         }
     }
 
+    /// Keeps what is known about the error that has led to this fault. The text stays as it is.
+    #[must_use]
+    pub fn caused_by(mut self, error: &(dyn Error + 'static)) -> Self {
+        if let Some(inner) = error_chain(error).find_map(|error| error.downcast_ref::<Self>()) {
+            self.facts.sql_state.clone_from(&inner.facts.sql_state);
+        }
+        self
+    }
+
+    /// Returns the same fault with another kind.
+    #[must_use]
+    pub fn with_kind(self, kind: FaultKind) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// Returns the SQLSTATE, such as `55P03`, if the cause is an error of a PostgreSQL server.
+    pub fn sql_state(&self) -> Option<&str> {
+        self.facts.sql_state.as_deref()
+    }
+
+    /// Creates the fault for an error of PostgreSQL or its client, which names no action yet.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn of_postgres(kind: FaultKind, detail: String, sql_state: Option<&str>) -> Self {
+        let mut fault = Self::new(kind, detail);
+        fault.facts.sql_state = sql_state.map(str::to_owned);
+        fault.facts.lacks_action = true;
+        fault
+    }
+
+    /// Returns whether the text is only that of a database, and does not say what has failed.
+    #[doc(hidden)]
+    pub fn lacks_action(&self) -> bool {
+        self.facts.lacks_action
+    }
+
     /// Returns whether the cause is a full disk, in the words of the system, of SQLite or of
     /// PostgreSQL.
     #[doc(hidden)]
@@ -125,8 +171,9 @@ impl Fault {
 
     /// Names a setting whose change can remove the fault.
     #[must_use]
-    pub fn about(self, setting: Setting) -> Self {
-        Self::new(self.kind, setting.after(self.detail))
+    pub fn about(mut self, setting: Setting) -> Self {
+        self.detail = setting.after(self.detail);
+        self
     }
 
     /// Returns the settings whose change can remove the fault.
@@ -158,9 +205,10 @@ impl Fault {
     /// Adds a clause that continues the cause or the last hint.
     #[doc(hidden)]
     #[must_use]
-    pub fn adding(self, clause: &str) -> Self {
-        let longer = Self::new(self.kind, format!("{}; {clause}", self.message()));
-        self.settings().into_iter().fold(longer, Self::about)
+    pub fn adding(mut self, clause: &str) -> Self {
+        let end = self.message().len();
+        self.detail.insert_str(end, &format!("; {clause}"));
+        self
     }
 
     /// Returns the detail as one line for a log or a dead letter, without the marks of its hints.
@@ -191,8 +239,20 @@ impl Fault {
     }
 }
 
+/// Returns an error and its sources, including the error that an [`io::Error`] wraps.
+fn error_chain<'e>(
+    error: &'e (dyn Error + 'static),
+) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| {
+        match error.downcast_ref::<io::Error>() {
+            Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+            None => error.source(),
+        }
+    })
+}
+
 /// Returns the text of an error and of its sources. Often only the last source names the cause.
-pub fn with_sources(error: &dyn std::error::Error) -> String {
+pub fn with_sources(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

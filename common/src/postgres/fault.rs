@@ -12,24 +12,9 @@ pub fn fault_of(error: Error) -> Fault {
     describe(&error)
 }
 
-/// Start of the detail of a fault of [`fault_of`].
-const SERVER: &str = "PostgreSQL: ";
-
-/// Returns whether a fault of [`fault_of`] or [`cannot`] has this code. The code follows all words of
-/// the server, so no value in those can stand for it.
-#[doc(hidden)]
+/// Returns whether the cause of a fault is an error of the server with this code.
 pub fn has_code(fault: &Fault, code: &SqlState) -> bool {
-    fault.detail.ends_with(&label(code))
-}
-
-/// Returns whether a fault is one of [`fault_of`], which names no action yet.
-#[doc(hidden)]
-pub fn lacks_action(fault: &Fault) -> bool {
-    fault.detail.starts_with(SERVER)
-}
-
-fn label(code: &SqlState) -> String {
-    format!(" [{}]", code.code())
+    fault.sql_state() == Some(code.code())
 }
 
 /// Returns the words of the server with their code, or those of the client.
@@ -48,13 +33,13 @@ pub(super) fn cause_of(error: &Error) -> String {
         }
         _ => "",
     };
-    let code = label(database_error.code());
+    let code = database_error.code().code();
     let words = escape_marks(&database_error.message().replace('\n', " "));
-    format!("{words}{detail}{code}{advice}")
+    format!("{words}{detail} [{code}]{advice}")
 }
 
 fn describe(error: &Error) -> Fault {
-    let detail = format!("{SERVER}{}", cause_of(error));
+    let detail = format!("PostgreSQL: {}", cause_of(error));
     let kind = match error.as_db_error() {
         Some(answer) => match kind_of(answer.code()) {
             // The session has ended, as when a pooler loses its server. That says nothing about a row.
@@ -63,7 +48,7 @@ fn describe(error: &Error) -> Fault {
         },
         None => kind_without_code(error),
     };
-    Fault::new(kind, detail)
+    Fault::of_postgres(kind, detail, error.code().map(SqlState::code))
 }
 
 fn ends_session(answer: &DbError) -> bool {
@@ -84,7 +69,7 @@ pub fn cannot(what: &str, error: &Error) -> Fault {
     } else {
         FaultKind::Configuration
     };
-    Fault::new(kind, format!("cannot {what}: {}", fault.detail))
+    Fault::new(kind, format!("cannot {what}: {fault}")).caused_by(&fault)
 }
 
 fn kind_without_code(error: &Error) -> FaultKind {

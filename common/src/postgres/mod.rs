@@ -21,9 +21,7 @@ use std::{fmt, path::PathBuf, time::Duration};
 use crate::{Fault, platform, telemetry};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode};
 
-pub use fault::{cannot, fault_of};
-#[doc(hidden)]
-pub use fault::{has_code, lacks_action};
+pub use fault::{cannot, fault_of, has_code};
 #[allow(deprecated)]
 pub use query::QueryClient;
 

@@ -46,7 +46,7 @@ pub(super) fn refused(error: Error, config: &Config) -> Fault {
 
     let advice = advice.unwrap_or(general_advice);
     let detail = format!("cannot connect to PostgreSQL: {cause}; {advice}");
-    Fault::new(kind, detail)
+    Fault::new(kind, detail).caused_by(&fault)
 }
 
 /// Names the servers in the fault of a connection attempt that has reached none of them.
@@ -63,7 +63,7 @@ pub(super) fn naming_servers(fault: Fault, servers: &[DatabaseServer], config: &
         return fault;
     }
     let named = format!("PostgreSQL at {servers}:");
-    Fault::unavailable(fault.detail.replacen("PostgreSQL:", &named, 1))
+    Fault::unavailable(fault.detail.replacen("PostgreSQL:", &named, 1)).caused_by(&fault)
 }
 
 /// Returns the advice for a failure that can be temporary.

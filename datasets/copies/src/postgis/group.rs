@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::postgres::lacks_action;
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::database::LayerTables;
 use geoclaim_table::description::TableDescription;
@@ -217,7 +216,7 @@ async fn write_all(
 
 /// Adds the name of the layer and a hint to an error that does not yet say what to do.
 fn with_layer_context(layer: &str, fault: Fault) -> Fault {
-    if !lacks_action(&fault) {
+    if !fault.lacks_action() {
         return fault;
     }
     let advice = match fault.kind {
@@ -228,7 +227,7 @@ fn with_layer_context(layer: &str, fault: Fault) -> Fault {
         "cannot write the layer {layer:?}: {}; hint: {advice}",
         fault.detail
     );
-    Fault::new(fault.kind, detail)
+    Fault::new(fault.kind, detail).caused_by(&fault)
 }
 
 /// Drops a layer with its bookkeeping and its styles, unless that would lose or break something of the user.

@@ -48,7 +48,7 @@ const HOLDERS: &str = "SELECT string_agg(DISTINCT concat('the session ', pid, ' 
 pub(super) fn pg_fault(error: tokio_postgres::Error) -> Fault {
     match fault_of(error) {
         fault if fault.kind == FaultKind::Unavailable => fault,
-        fault => Fault::new(FaultKind::Rejected, fault.detail),
+        fault => fault.with_kind(FaultKind::Rejected),
     }
 }
 
