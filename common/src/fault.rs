@@ -3,11 +3,14 @@
 //! [`FaultKind`] says what an error means for the caller, whichever library raised it. Only
 //! [`action_after`] turns a kind into an action. Its `match` is exhaustive, so a new kind does not
 //! compile without an action.
+//!
+//! The text of a [`Fault`] is for people. Decisions use its values: the kind, the cause, PostgreSQL's
+//! code and the settings. [`Fault::caused_by`] passes them on to a fault with more context.
 
 use std::{error::Error, io, time::Duration};
 
 use crate::{
-    Setting, limits,
+    Setting, full_disk, limits,
     message::{MessageParts, unmarked},
 };
 
@@ -91,18 +94,33 @@ pub struct Fault {
 /// What decisions need to know about a fault, beside its kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct FaultFacts {
+    cause: Option<FaultCause>,
+    settings: Vec<Setting>,
     sql_state: Option<String>,
     /// Whether the text is only that of a database, and does not say what has failed.
     lacks_action: bool,
 }
 
+/// Causes for which some caller does more than the kind of the fault says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FaultCause {
+    FullDisk,
+    /// The store lacks a file of a release, or a body that the release refers to.
+    MissingFile,
+}
+
 impl Fault {
-    /// Creates a fault.
+    /// Creates a fault. If `detail` ends with [settings](Setting::after), it is about these.
     pub fn new(kind: FaultKind, detail: impl Into<String>) -> Self {
+        let detail = detail.into();
+        let facts = Box::new(FaultFacts {
+            settings: Setting::split(&detail).1,
+            ..FaultFacts::default()
+        });
         Self {
             kind,
-            detail: detail.into(),
-            facts: Box::default(),
+            detail,
+            facts,
         }
     }
 
@@ -116,23 +134,53 @@ impl Fault {
         Self::new(FaultKind::Malformed, detail)
     }
 
-    /// Creates a fault of kind [`FaultKind::Configuration`]. If `detail` names a full disk as the cause,
-    /// the kind is [`FaultKind::Unavailable`], because no setting is wrong.
+    /// Creates a fault of kind [`FaultKind::Configuration`].
     pub fn configuration(detail: impl Into<String>) -> Self {
-        let fault = Self::new(FaultKind::Configuration, detail);
-        if fault.is_full_disk() {
-            Self::unavailable(fault.detail)
-        } else {
-            fault
-        }
+        Self::new(FaultKind::Configuration, detail)
     }
 
     /// Keeps what is known about the error that has led to this fault. The text stays as it is.
+    ///
+    /// Another fault passes on its cause, its code and its settings. If the cause is a full disk,
+    /// [`FaultKind::Configuration`] becomes [`FaultKind::Unavailable`], because no setting is wrong.
     #[must_use]
     pub fn caused_by(mut self, error: &(dyn Error + 'static)) -> Self {
         if let Some(inner) = error_chain(error).find_map(|error| error.downcast_ref::<Self>()) {
+            self.facts.cause = inner.facts.cause;
             self.facts.sql_state.clone_from(&inner.facts.sql_state);
+            for setting in &inner.facts.settings {
+                self.add_setting(*setting);
+            }
         }
+        if self.is_full_disk() || error_chain(error).any(full_disk::is_error) {
+            return self.of_full_disk();
+        }
+        self
+    }
+
+    /// Recognises a full disk by the words of the system, for a fault whose error was only a text.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_quoted_cause(self) -> Self {
+        if self.facts.cause.is_none() && full_disk::is_cause_in(&self.detail) {
+            return self.of_full_disk();
+        }
+        self
+    }
+
+    pub(crate) fn of_full_disk(mut self) -> Self {
+        self.facts.cause = Some(FaultCause::FullDisk);
+        if self.kind == FaultKind::Configuration {
+            self.kind = FaultKind::Unavailable;
+        }
+        self
+    }
+
+    /// Records that the store lacks a file of a release, or a body that the release refers to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_missing_file(mut self) -> Self {
+        self.facts.cause = Some(FaultCause::MissingFile);
         self
     }
 
@@ -153,6 +201,9 @@ impl Fault {
         let mut fault = Self::new(kind, detail);
         fault.facts.sql_state = sql_state.map(str::to_owned);
         fault.facts.lacks_action = true;
+        if sql_state == Some(tokio_postgres::error::SqlState::DISK_FULL.code()) {
+            return fault.of_full_disk();
+        }
         fault
     }
 
@@ -162,23 +213,34 @@ impl Fault {
         self.facts.lacks_action
     }
 
-    /// Returns whether the cause is a full disk, in the words of the system, of SQLite or of
-    /// PostgreSQL.
-    #[doc(hidden)]
+    /// Returns whether the cause is a full disk, or a quota that is reached.
     pub fn is_full_disk(&self) -> bool {
-        crate::full_disk::is_cause_of(&self.detail)
+        self.facts.cause == Some(FaultCause::FullDisk)
+    }
+
+    /// Returns whether the cause is a [missing file](Self::of_missing_file).
+    #[doc(hidden)]
+    pub fn is_missing_file(&self) -> bool {
+        self.facts.cause == Some(FaultCause::MissingFile)
     }
 
     /// Names a setting whose change can remove the fault.
     #[must_use]
     pub fn about(mut self, setting: Setting) -> Self {
+        self.add_setting(setting);
         self.detail = setting.after(self.detail);
         self
     }
 
+    fn add_setting(&mut self, setting: Setting) {
+        if !self.facts.settings.contains(&setting) {
+            self.facts.settings.push(setting);
+        }
+    }
+
     /// Returns the settings whose change can remove the fault.
     pub fn settings(&self) -> Vec<Setting> {
-        Setting::split(&self.detail).1
+        self.facts.settings.clone()
     }
 
     /// Returns the detail without the names of the [settings](Self::settings).
@@ -432,6 +494,75 @@ mod tests {
             );
             assert!(pauses.len() > 40, "pauses must differ: {pauses:?}");
         }
+    }
+
+    /// Returns a fault with a further clause, in each way in which it can get one.
+    fn with_clauses(fault: &Fault) -> [Fault; 5] {
+        let mut edited = fault.clone();
+        edited.detail += ": and more";
+        let wrapper = Fault::new(fault.kind, format!("cannot pull: {fault}: and more"));
+        [
+            fault.clone().adding("then: more"),
+            fault.clone().advising("do: more"),
+            edited,
+            wrapper.clone().caused_by(fault),
+            wrapper.caused_by(&io::Error::other(fault.clone())),
+        ]
+    }
+
+    #[test]
+    fn a_further_clause_keeps_the_settings() {
+        let fault = Fault::malformed(Setting::Delete.after("no")).about(Setting::MaxDelete);
+        for longer in with_clauses(&fault) {
+            let settings = [Setting::Delete, Setting::MaxDelete];
+            assert_eq!(longer.settings(), settings, "{longer}");
+        }
+    }
+
+    #[test]
+    fn a_further_clause_keeps_the_cause() {
+        let error = io::Error::from(io::ErrorKind::StorageFull);
+        let full_disk = Fault::configuration("cannot write a").caused_by(&error);
+        for longer in with_clauses(&full_disk) {
+            assert!(longer.is_full_disk(), "{longer}");
+            assert_eq!(longer.kind, FaultKind::Unavailable);
+        }
+
+        let missing_file = Fault::new(FaultKind::Corrupt, "cannot read a").of_missing_file();
+        assert!(
+            with_clauses(&missing_file)
+                .iter()
+                .all(Fault::is_missing_file)
+        );
+    }
+
+    #[cfg(feature = "postgres")]
+    #[test]
+    fn a_further_clause_keeps_the_code_of_postgresql() {
+        let fault = Fault::of_postgres(FaultKind::Unavailable, "no".into(), Some("53100"));
+        for longer in with_clauses(&fault) {
+            assert_eq!(longer.sql_state(), Some("53100"), "{longer}");
+            assert!(longer.is_full_disk(), "{longer}");
+        }
+    }
+
+    #[test]
+    fn the_words_of_a_cause_or_a_code_are_neither() {
+        let fault = Fault::configuration("cannot read a: No space left on device [53100]")
+            .caused_by(&io::Error::from(io::ErrorKind::NotFound));
+        assert_eq!(fault.kind, FaultKind::Configuration);
+        assert_eq!((fault.is_full_disk(), fault.sql_state()), (false, None));
+    }
+
+    #[test]
+    fn a_quoted_cause_changes_only_a_fault_whose_cause_is_unknown() {
+        let quoted = Fault::configuration("cannot write a: No space left on device");
+        let recognised = quoted.with_quoted_cause();
+        assert!(recognised.is_full_disk());
+        assert_eq!(recognised.kind, FaultKind::Unavailable);
+
+        let not_retried = recognised.with_kind(FaultKind::Configuration);
+        assert_eq!(not_retried.clone().with_quoted_cause(), not_retried);
     }
 
     #[test]

@@ -1,13 +1,8 @@
-//! Recognises a full disk as the cause in a message.
-//!
-//! A [`Fault`](crate::Fault) has only a kind and a text, and callers build their own. So this cause
-//! can only be read from the words that the system or a database has for it.
+//! Recognises a full disk.
+
+use std::{error::Error, io};
 
 use crate::message::blank_quoted;
-
-/// Follows an I/O error of SQLite, which can also mean that a quota is reached.
-pub(crate) const FAILING_DISK: &str =
-    "; its disk is full or fails; hint: make room, or check the disk";
 
 /// Causes in the words of Linux, macOS, musl and SQLite.
 const CAUSES: [&str; 5] = [
@@ -18,16 +13,24 @@ const CAUSES: [&str; 5] = [
     "database or disk is full",
 ];
 
-/// Code of PostgreSQL for a full disk, as it follows the words of the server.
-const SQL_STATE: &str = " [53100]";
+/// Returns whether an error of the system or of SQLite reports a full disk.
+pub(crate) fn is_error(error: &(dyn Error + 'static)) -> bool {
+    #[cfg(feature = "sqlite")]
+    if let Some(error) = error.downcast_ref::<rusqlite::Error>() {
+        return error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull);
+    }
+    matches!(
+        error.downcast_ref::<io::Error>().map(io::Error::kind),
+        Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    )
+}
 
-/// Returns whether the cause of a message is a full disk. The same words in a name do not count.
-pub(crate) fn is_cause_of(message: &str) -> bool {
+/// Returns whether a text quotes a full disk as its cause. The same words in a name do not count.
+///
+/// This is for errors that arrive only as a text, such as those of GDAL or of a user's handler.
+pub(crate) fn is_cause_in(message: &str) -> bool {
     let message = blank_quoted(message);
     CAUSES.iter().any(|cause| has_last_cause(&message, cause))
-        || [FAILING_DISK, SQL_STATE]
-            .iter()
-            .any(|ending| message.split(ending).skip(1).any(is_last))
 }
 
 fn has_last_cause(message: &str, cause: &str) -> bool {
@@ -57,21 +60,19 @@ mod tests {
             "cannot write a: Disk quota exceeded (os error 122); hint: make room",
             r#"cannot spool: No space left on device (os error 28) at path "/a: b""#,
             "cannot use a.gpkg: database or disk is full; hint: make room on the disk of this file",
-            &format!("cannot use a.gpkg: disk I/O error{FAILING_DISK}"),
-            r#"cannot write: PostgreSQL: konnte Datei "a" nicht erweitern [53100]; hint: pull again"#,
         ] {
-            assert!(is_cause_of(message), "{message}");
+            assert!(is_cause_in(message), "{message}");
         }
     }
 
     #[test]
     fn the_same_words_in_a_name_do_not_count() {
-        for words in CAUSES.into_iter().chain([FAILING_DISK, SQL_STATE]) {
+        for words in CAUSES {
             for name in [words.to_owned(), format!("a: {words}.csv")] {
                 let of_file = format!("cannot read {name}: it is empty; hint: check it");
                 let of_feature = format!("cannot use the id {name:?}; hint: choose another");
-                assert!(!is_cause_of(&of_file), "{of_file}");
-                assert!(!is_cause_of(&of_feature), "{of_feature}");
+                assert!(!is_cause_in(&of_file), "{of_file}");
+                assert!(!is_cause_in(&of_feature), "{of_feature}");
             }
         }
     }

@@ -4,8 +4,8 @@
 //! sentence therefore never contains such a name. The names follow it, as in ``raise the limit
 //! (setting `body_bytes`)``, and [`Setting::split`] returns them as values.
 //!
-//! They travel in the text because callers build [`Fault`](crate::Fault) from its two fields, and
-//! because problems of features and findings of audits are plain strings. Only this file knows
+//! A [`Fault`](crate::Fault) also keeps them as values, which its decisions use. Problems of
+//! features, notes and findings are plain strings, and have only the names. Only this file knows
 //! their spelling. A message that ends with the text of a user or a server passes it through
 //! `Setting::inert`.
 

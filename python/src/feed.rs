@@ -194,7 +194,7 @@ impl Drop for PythonFeed {
 /// Returns the exception of a receipt. A feed that has ended is like an outage: the event can be sent again.
 fn failure(fault: Fault) -> PyErr {
     match fault.kind {
-        FaultKind::Fenced => exception(Fault::unavailable(fault.detail)),
+        FaultKind::Fenced => exception(fault.with_kind(FaultKind::Unavailable)),
         _ => exception(fault),
     }
 }

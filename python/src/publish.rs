@@ -155,6 +155,7 @@ fn spooled(
         Fault::configuration(format!(
             "cannot create a file in {directory}: {why}; give spool= another directory"
         ))
+        .caused_by(&why)
     })?;
     frame::write(batches, file.as_file(), control)
         .map_err(|why| Fault::malformed(format!("cannot read the table: {why}")))?;

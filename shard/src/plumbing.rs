@@ -43,9 +43,7 @@ pub use crate::{
             begin_reading, is_near, is_part_near, near_parts, near_rows, row_reaches, rows_by_box,
         },
         part::{ColumnReader, ColumnWriter, PartRow},
-        snapshots::{
-            MANIFEST_BYTES, MISSING_FILE, PART_BYTES, SnapshotList, Snapshots, damaged, missing,
-        },
+        snapshots::{MANIFEST_BYTES, PART_BYTES, SnapshotList, Snapshots, damaged, missing},
         sorted::{RowCursor, RowSorter, SortedRows, failed, first_of},
         spatial_order::{SIZE_CLASSES, class_of, enlarged, key_of_box},
         transfers::{LARGE_TRANSFERS, TRANSFERS, UploadQueue, transfers_for},

@@ -146,6 +146,8 @@ impl WriterFile {
             MessageParts::of(refusal.message()).statement,
             writer_key(&self.topic)
         );
-        Fault::configuration(detail).about(Setting::Store)
+        Fault::configuration(detail)
+            .caused_by(refusal)
+            .about(Setting::Store)
     }
 }

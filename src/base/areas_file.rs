@@ -123,8 +123,9 @@ fn area_sources(path: &Path) -> Result<Vec<Source>, Fault> {
     // An area has the id of its property `id` or `name`, and not the number of its row.
     let mut options = FileOptions::default();
     options.as_areas = true;
-    Source::files(path, &options)
-        .map_err(|fault| Fault::new(fault.kind, with_advice_for_areas(&fault.detail)))
+    Source::files(path, &options).map_err(|fault| {
+        Fault::new(fault.kind, with_advice_for_areas(&fault.detail)).caused_by(&fault)
+    })
 }
 
 /// Returns the GeoJSON of some sources.

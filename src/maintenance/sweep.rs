@@ -355,15 +355,13 @@ impl OpenSweep {
         let mut report = report?;
 
         // The advice to name or to forget topics is wrong for those that a router has just added.
-        if let Some(refusal) = &mut report.refused
-            && Setting::split(refusal)
-                .1
-                .contains(&Setting::ForgottenTopics)
+        if report.refusal_settings.contains(&Setting::ForgottenTopics)
             && StoreTopics::read(&store)
                 .await
                 .is_ok_and(|now| now != self.store_topics)
         {
-            *refusal = "cannot sweep: the store has got further topics since the sweep began; hint: run it again".to_owned();
+            report.refusal_settings.clear();
+            report.refused = Some("cannot sweep: the store has got further topics since the sweep began; hint: run it again".to_owned());
         }
 
         // The refusal of the sweep and the errors of the spared datasets become one message. Each

@@ -38,7 +38,7 @@ pub struct StoredRows {
 pub struct RowFile(ScratchFile);
 
 fn unusable(error: io::Error) -> Fault {
-    Fault::configuration(error.to_string())
+    Fault::configuration(error.to_string()).caused_by(&error)
 }
 
 impl EncodedRows {

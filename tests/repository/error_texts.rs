@@ -44,13 +44,13 @@ fn few_files_search_the_text_of_an_error() {
     let allowed = [
         // Rewords a message.
         "cli/src/args/areas.rs",
-        // Writes the code of PostgreSQL into a fault, and reads it back.
+        // Rewords a message of the server.
         "common/src/postgres/fault.rs",
         // Rewords a message, and reads one of the server.
         "common/src/postgres/refusal.rs",
         // Rewords a message.
         "datasets/src/base/selection/tables.rs",
-        // Has the texts that the scanner writes, and reads them back.
+        // Rewords a hint.
         "geometry/src/geojson/problems.rs",
         // Rewords a hint, whose text it takes from the function that writes it.
         "producer/src/publish/from_topic/batch.rs",

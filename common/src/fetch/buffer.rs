@@ -175,7 +175,7 @@ impl BodyBuffer {
                             "{}; the stored bytes are the declared ones, so the envelope is wrong",
                             fault.detail
                         );
-                        Fault::new(FaultKind::Mismatch, detail)
+                        Fault::new(FaultKind::Mismatch, detail).caused_by(&fault)
                     }
                     _ => fault,
                 })
@@ -232,5 +232,5 @@ impl Write for Target {
 }
 
 fn unavailable(error: &io::Error) -> Fault {
-    Fault::unavailable(error.to_string())
+    Fault::unavailable(error.to_string()).caused_by(error)
 }

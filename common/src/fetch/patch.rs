@@ -95,7 +95,7 @@ pub fn apply_patch(
         file.finish()
     });
     drop(result);
-    let bytes = moved.map_err(|error| Fault::unavailable(error.to_string()))?;
+    let bytes = moved.map_err(|error| Fault::unavailable(error.to_string()).caused_by(&error))?;
     verified(bytes, claim)
 }
 

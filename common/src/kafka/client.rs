@@ -313,7 +313,7 @@ pub(super) fn topic_metadata<'a>(
                 _ => "",
             };
             let detail = format!("cannot use topic {topic}: {why}{}", fault.detail);
-            Err(Fault::new(fault.kind, detail))
+            Err(Fault::new(fault.kind, detail).caused_by(&fault))
         }
     }
 }

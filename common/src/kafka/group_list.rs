@@ -47,7 +47,7 @@ pub fn list_groups(settings: &KafkaSettings) -> Result<Vec<ListedGroup>, Fault> 
             // Only closing the client ends a request that has no response.
             settings.discard(&client);
             let detail = format!("cannot list the groups of each broker: {}", fault.detail);
-            return Err(Fault::new(fault.kind, detail));
+            return Err(Fault::new(fault.kind, detail).caused_by(&fault));
         }
         std::thread::sleep(RETRY_PAUSE);
     }

@@ -345,8 +345,10 @@ fn create_topic(
     }
     let fault = match code {
         // Another topic has as many replicas, so brokers are down.
-        Code::InvalidReplicationFactor if replicas.is_some() => Fault::unavailable(fault.detail),
-        Code::InvalidRequest => Fault::configuration(fault.detail),
+        Code::InvalidReplicationFactor if replicas.is_some() => {
+            fault.with_kind(FaultKind::Unavailable)
+        }
+        Code::InvalidRequest => fault.with_kind(FaultKind::Configuration),
         Code::UnsupportedFeature => Fault::configuration(
             "the broker has no request CreateTopics; hint: create the topic with the tools of its provider",
         ),
@@ -360,7 +362,8 @@ fn cannot_create(name: &str, topic: &NewTopic, cause: &Fault) -> Fault {
     let fault = Fault::new(
         cause.kind,
         format!("cannot create topic {name}: {}", cause.detail),
-    );
+    )
+    .caused_by(cause);
     if fault.kind != FaultKind::Configuration || topic.settings.is_empty() {
         return fault;
     }

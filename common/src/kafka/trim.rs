@@ -76,6 +76,6 @@ pub fn delete_records(
             "cannot delete old records of topic {topic}: {}",
             fault.detail
         );
-        Fault::new(fault.kind, detail)
+        Fault::new(fault.kind, detail).caused_by(&fault)
     })
 }

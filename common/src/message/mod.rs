@@ -1,9 +1,8 @@
 //! The form of an error message: `cannot ACTION OBJECT: CAUSE; hint: WHAT TO DO`.
 //!
 //! Each further cause follows [`FURTHER_CAUSE`], and each hint [`HINT`]. A hint can end with a colon,
-//! and a command in an indented line; the next hint then follows [`HINT_LINE`]. These marks are in
-//! the text for the same reason as the [settings](crate::Setting) are. A front end either takes the
-//! message [apart](MessageParts), or shows it [`unmarked`].
+//! and a command in an indented line; the next hint then follows [`HINT_LINE`]. These marks only lay
+//! out the text. A front end either takes the message [apart](MessageParts), or shows it [`unmarked`].
 //!
 //! Text in double quotes is that of a user, such as a feature id, and has no meaning for the form.
 //! The words of a server that are not quoted pass through [`escape_marks`].

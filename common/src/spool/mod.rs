@@ -79,7 +79,7 @@ impl Spool {
     pub fn check(&self) -> Result<(), Fault> {
         self.begin()
             .map(drop)
-            .map_err(|error| Fault::configuration(error.to_string()))
+            .map_err(|error| Fault::configuration(error.to_string()).caused_by(&error))
     }
 }
 

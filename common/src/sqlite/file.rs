@@ -72,7 +72,7 @@ impl SqliteFile {
         path: &Path,
         prepare: impl FnOnce(&Connection) -> rusqlite::Result<T>,
     ) -> Result<(Self, T), Fault> {
-        let connection = open_copy_to_read(path).map_err(|error| cannot_open(path, &error, ""))?;
+        let connection = open_copy_to_read(path).map_err(|error| cannot_open(path, &*error, ""))?;
         let unusable = |error| fault_of(path, &error);
         let prepared = prepare(&connection).map_err(unusable)?;
         connection

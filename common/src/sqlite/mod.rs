@@ -138,7 +138,7 @@ fn open_fault(path: &Path, error: &rusqlite::Error) -> Fault {
         }
         _ => advice_for(error),
     };
-    cannot_open(path, error, advice)
+    with_disk_failure(cannot_open(path, error, advice), error)
 }
 
 /// Opens a connection that waits for other processes.
@@ -148,8 +148,9 @@ fn connect_with_timeout(path: &Path, flags: OpenFlags) -> rusqlite::Result<Conne
     Ok(connection)
 }
 
-fn cannot_open(path: &Path, error: &impl std::fmt::Display, advice: &str) -> Fault {
+fn cannot_open(path: &Path, error: &(dyn std::error::Error + 'static), advice: &str) -> Fault {
     Fault::configuration(format!("cannot open {}: {error}{advice}", path.display()))
+        .caused_by(error)
 }
 
 /// Opens an existing file so that neither it nor its log changes, and no other file is left.
@@ -248,7 +249,7 @@ pub fn content_tables(path: &Path) -> Result<Vec<String>, Fault> {
     if !path.exists() {
         return Ok(Vec::new());
     }
-    let file = open_copy_to_read(path).map_err(|error| cannot_open(path, &error, ""))?;
+    let file = open_copy_to_read(path).map_err(|error| cannot_open(path, &*error, ""))?;
     let names = file
         .prepare(NAMES)
         .and_then(|mut names| names.query_map([], |row| row.get(0))?.collect());
@@ -379,7 +380,16 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
     };
     let advice = advice_for(error);
     let detail = format!("cannot use {}: {error}{advice}", path.display());
-    Fault::new(kind, detail)
+    with_disk_failure(Fault::new(kind, detail).caused_by(error), error)
+}
+
+/// Counts an I/O error as a full disk. SQLite reports one if its shared memory cannot grow, or a
+/// quota is reached.
+fn with_disk_failure(fault: Fault, error: &rusqlite::Error) -> Fault {
+    match error.sqlite_error_code() {
+        Some(ErrorCode::SystemIoFailure) => fault.of_full_disk(),
+        _ => fault,
+    }
 }
 
 fn advice_for(error: &rusqlite::Error) -> &'static str {
@@ -388,8 +398,9 @@ fn advice_for(error: &rusqlite::Error) -> &'static str {
     }
     match error.sqlite_error_code() {
         Some(ErrorCode::DiskFull) => "; hint: make room on the disk of this file",
-        // SQLite also reports this if its shared memory cannot grow, or a quota is reached.
-        Some(ErrorCode::SystemIoFailure) => crate::full_disk::FAILING_DISK,
+        Some(ErrorCode::SystemIoFailure) => {
+            "; its disk is full or fails; hint: make room, or check the disk"
+        }
         _ => "",
     }
 }

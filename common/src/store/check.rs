@@ -62,7 +62,7 @@ pub async fn refuses_only(store: &Store, key: &Path, refusal: &Fault) -> bool {
     const LISTED: usize = 100_000;
     const TRIED: usize = 4;
 
-    // A fault does not keep its cause, so the body is requested once more.
+    // A fault does not keep the cause of a refusal, so the body is requested once more.
     let cause = match first_byte(store, key).await {
         Err(failure) if failure.fault.kind == refusal.kind => failure.cause,
         _ => return false,
@@ -198,5 +198,5 @@ fn refused(action: &str, permission: &str, error: &Error) -> Fault {
         _ => String::new(),
     };
     let detail = format!("cannot {action} the store: {}{advice}", fault.detail);
-    Fault::new(fault.kind, detail)
+    Fault::new(fault.kind, detail).caused_by(&fault)
 }

@@ -14,7 +14,7 @@ pub fn fault_of(error: &Error) -> Fault {
     }
 
     let text = ClientText::of(error);
-    Fault::new(kind_of(error, &text), explained(&text))
+    Fault::new(kind_of(error, &text), explained(&text)).caused_by(error)
 }
 
 /// Returns the kind of fault for an error of the store's client. `text` is its message.

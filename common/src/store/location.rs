@@ -99,7 +99,7 @@ fn open_local(path: &Path, creates: bool) -> Result<Store, Fault> {
     };
 
     if creates {
-        std::fs::create_dir_all(path).map_err(|error| cannot_open(&error))?;
+        std::fs::create_dir_all(path).map_err(|error| cannot_open(&error).caused_by(&error))?;
     } else if !path.is_dir() {
         return Err(cannot_open(
             &"it does not exist; hint: use the directory of the publisher, or a URL with its scheme",

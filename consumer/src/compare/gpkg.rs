@@ -69,7 +69,7 @@ impl GeoPackageFeatures {
 }
 
 fn failed(path: &Path, error: &rusqlite::Error) -> Fault {
-    Fault::configuration(format!("cannot read {}: {error}", path.display()))
+    Fault::configuration(format!("cannot read {}: {error}", path.display())).caused_by(error)
 }
 
 fn feature_in(row: &Row<'_>) -> rusqlite::Result<StoredFeature> {

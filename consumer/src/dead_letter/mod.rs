@@ -134,7 +134,7 @@ impl DeadLetters {
             let what = format!("cannot write the dead letter of {position}: {error}");
             let detail =
                 format!("{what}; the offset stays before the record, so that it is not lost");
-            Fault::new(error.kind, detail)
+            Fault::new(error.kind, detail).caused_by(&error)
         })
     }
 }

@@ -379,7 +379,9 @@ async fn write_to_sink(
     let effects = context
         .sink
         .apply_with_progress(Arc::clone(changes), progress(context, records))
-        .await?;
+        .await
+        // The sink or the handler of a user can give only the text of its error.
+        .map_err(Fault::with_quoted_cause)?;
     Effect::check_count(&effects, changes.len())?;
     Ok(effects)
 }

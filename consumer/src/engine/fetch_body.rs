@@ -198,7 +198,7 @@ impl EngineContext {
                 let DelayedRecord {
                     request, failure, ..
                 } = record;
-                let fault = Fault::new(FaultKind::Missing, failure.fault.detail);
+                let fault = failure.fault.with_kind(FaultKind::Missing);
                 return self
                     .give_up(request.in_flight, FinalFault { fault, ..failure })
                     .await;

@@ -44,6 +44,7 @@ impl GeoPackageLedger {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = connect_with_timeout(path, flags).map_err(|error| {
             Fault::configuration(format!("cannot read {}: {error}", path.display()))
+                .caused_by(&error)
         })?;
         Ok(Self {
             connection: Arc::new(Mutex::new(connection)),
@@ -92,9 +93,9 @@ fn connect_with_timeout(path: &Path, flags: OpenFlags) -> rusqlite::Result<Conne
 async fn blocking<T: Send + 'static>(
     query: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
-    task::blocking(move || Ok(query()))
-        .await?
-        .map_err(|error| Fault::unavailable(format!("cannot read the GeoPackage: {error}")))
+    task::blocking(move || Ok(query())).await?.map_err(|error| {
+        Fault::unavailable(format!("cannot read the GeoPackage: {error}")).caused_by(&error)
+    })
 }
 
 /// Log of all writes of features in a GeoPackage.

@@ -59,9 +59,10 @@ impl BodyCache {
     /// [`FaultKind::Configuration`] if the directory cannot be used.
     pub fn open(directory: &Path, max_bytes: u64) -> Result<Self, Fault> {
         let folder = directory.join(FOLDER);
-        let cache_fault = |error: &dyn std::fmt::Display| {
+        let cache_fault = |error: &(dyn std::error::Error + 'static)| {
             let directory = directory.display();
             Fault::configuration(format!("cannot use {directory} as a cache: {error}"))
+                .caused_by(error)
         };
         fs::create_dir_all(&folder).map_err(|error| cache_fault(&error))?;
         let files =

@@ -344,7 +344,7 @@ impl Resolver {
                         "cannot fetch the body: the store refuses it: {}",
                         fault.detail
                     );
-                    let fault = Fault::new(FaultKind::Missing, detail);
+                    let fault = Fault::new(FaultKind::Missing, detail).caused_by(&fault);
                     return Err(FetchFailure::Never(FinalFault { fault, attempts }));
                 }
                 FaultAction::DeadLetter

@@ -161,7 +161,10 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
         blocking(move || {
             state.lock().apply_batch(&batch).map_err(|error| {
                 let detail = format!("cannot write features to the output: {error}");
-                Fault::new(FaultKind::Configuration, detail)
+                // Also a full disk stops the job, because the output can end within a line.
+                Fault::configuration(detail)
+                    .caused_by(&error)
+                    .with_kind(FaultKind::Configuration)
             })
         })
         .await

@@ -294,11 +294,11 @@ impl ReadSide {
                 },
             )
             .await?;
-        if let Some(first) = report.first_unreadable {
+        if let Some(first) = report.first_fault {
             let detail = format!(
                 "cannot compare the feature {first}; hint: check that the store gives its body"
             );
-            return Err(Fault::new(FaultKind::Corrupt, detail));
+            return Err(Fault::new(FaultKind::Corrupt, detail).caused_by(&first));
         }
 
         let same_geometries = std::mem::take(&mut collector.lock().same_geometries);

@@ -61,6 +61,7 @@ pub(super) async fn remove_staged(
             Fault::configuration(format!(
                 "cannot clean {folder}: {error}; hint: check its permissions"
             ))
+            .caused_by(&error)
         };
         let mut files = own_staging_files(&root, &folder, &|_| true).map_err(cannot_clean)?;
         files.retain(|(file, _)| !is_exempt(file));

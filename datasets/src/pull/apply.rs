@@ -274,14 +274,14 @@ impl PullJob {
         };
         let report = reading.run_table(origin, Arc::new(take), produce).await?;
 
-        if let Some(first) = report.first_unreadable {
+        if let Some(first) = &report.first_fault {
             let detail = format!(
                 "cannot read {} of the features, such as {first}; hint: check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
                 report.unreadable
             );
-            return Err(
-                Fault::new(FaultKind::Corrupt, detail).about(geoclaim_common::Setting::Resend)
-            );
+            return Err(Fault::new(FaultKind::Corrupt, detail)
+                .caused_by(first)
+                .about(geoclaim_common::Setting::Resend));
         }
         Ok(report.bytes_fetched)
     }

@@ -175,7 +175,9 @@ impl LayerMetadata {
         let detail = format!(
             "{cause}; the URL had a token, which a copy does not store; hint: give the whole URL again"
         );
-        Fault::new(fault.kind, detail).about(Setting::Store)
+        Fault::new(fault.kind, detail)
+            .caused_by(&fault)
+            .about(Setting::Store)
     }
 
     /// Returns where the ids come from. `assumed` is the id rule to use if none is stored.

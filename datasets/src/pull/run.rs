@@ -139,6 +139,7 @@ impl PullJob {
                         "cannot check the log of {}: {error}; hint: check its permissions",
                         path.display()
                     ))
+                    .caused_by(&error)
                 })
             })
             .await?;

@@ -125,6 +125,7 @@ impl GeometryJudge {
         };
         judged.map_err(|why| {
             Fault::malformed(format!("cannot read the feature {:?}: {why}", head.id))
+                .with_quoted_cause()
         })
     }
 

@@ -21,7 +21,7 @@ mod table;
 
 use std::{fmt, sync::Arc};
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::{ConsumeSettings, areas::AreaSet, resolve::BodyCache};
 use geoclaim_shard::{
     Connection,
@@ -112,6 +112,9 @@ pub struct ReadReport {
     pub unreadable: u64,
     /// Id of the first of these features, and the cause.
     pub first_unreadable: Option<String>,
+    /// The fault whose text that is.
+    #[serde(skip)]
+    pub(crate) first_fault: Option<Fault>,
     /// For each column with values that the destination cannot hold as they are, what becomes of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<String>,
@@ -129,10 +132,9 @@ impl ReadReport {
     /// # Errors
     /// [`FaultKind::Missing`], with the reason why features can be missing.
     pub fn check(&self) -> Result<(), Fault> {
-        if let Some(first) = &self.first_unreadable {
+        if let Some(first) = &self.first_fault {
             // A limit has its own advice, and publishing again would not help.
-            let (_, settings) = Setting::split(first);
-            let advice = if settings.is_empty() {
+            let advice = if first.settings().is_empty() {
                 "; hint: publish them again"
             } else {
                 ""
@@ -142,7 +144,7 @@ impl ReadReport {
                 self.unreadable,
                 self.unreadable + self.features
             );
-            return Err(Fault::new(FaultKind::Missing, detail));
+            return Err(Fault::new(FaultKind::Missing, detail).caused_by(first));
         }
 
         if !self.state_complete {

@@ -23,7 +23,7 @@ use geoclaim_shard::plumbing::{FeatureRow, Selection, Worker};
 use parking_lot::Mutex;
 
 use super::ReadReport;
-use crate::{FeatureChange, RegionFeature, release::MISSING_BODY, topics::blocking};
+use crate::{FeatureChange, RegionFeature, release::missing_body, topics::blocking};
 
 /// Function that takes the next features. It may block.
 pub(crate) type TakeFeatures = dyn Fn(Vec<RegionFeature>) -> Result<(), Fault> + Send + Sync;
@@ -143,12 +143,17 @@ impl FeatureReceiver {
     pub(super) fn count_unreadable(&self, count: u64, id: &str, fault: &Fault) {
         let mut report = self.report.lock();
         report.unreadable += count;
-        report
-            .first_unreadable
-            .get_or_insert_with(|| match fault.kind {
-                FaultKind::Missing => format!("{id:?}: {MISSING_BODY}: {}", fault.marked_line()),
-                _ => format!("{id:?}: {}", fault.marked_line()),
-            });
+        if report.first_fault.is_some() {
+            return;
+        }
+
+        let mut cause = Fault::new(fault.kind, fault.marked_line()).caused_by(fault);
+        if fault.kind == FaultKind::Missing {
+            cause = missing_body(&cause);
+        }
+        let first = Fault::new(fault.kind, format!("{id:?}: {cause}")).caused_by(&cause);
+        report.first_unreadable = Some(first.detail.clone());
+        report.first_fault = Some(first);
     }
 
     /// Passes on a feature without coordinates. The engine would discard it, because it intersects no area.
@@ -204,7 +209,7 @@ fn is_selected(feature: &RegionFeature) -> bool {
 
 /// Gives a fault a kind that is not retried, because a retry would pass features on twice.
 fn not_retried(fault: Fault) -> Fault {
-    Fault::configuration(fault.detail)
+    Fault::configuration(&fault.detail).caused_by(&fault)
 }
 
 fn passes_filter(world: &AreaSet, id: &str, state: &FeatureState) -> Result<bool, Fault> {

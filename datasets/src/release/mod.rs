@@ -61,7 +61,7 @@ pub(crate) use store::damage::{AcceptedDamage, FileSizes};
 pub use store::damage::{DamagedFile, FileFlaw, FileRemedy};
 pub(crate) use store::files::{DOWNLOADS, ReleaseFiles, ReleasePointer, check_folder};
 pub use store::files::{datasets, no_dataset, released};
-pub(crate) use store::mirror::{MISSING_BODY, awaiting_mirror};
+pub(crate) use store::mirror::{awaiting_mirror, missing_body};
 pub(crate) use store::prefetch::{PrefetchPlan, Prefetcher};
 pub(crate) use write::from_staged::{LARGE_BYTES, Rewrite};
 pub(crate) use write::table::TableWriter;

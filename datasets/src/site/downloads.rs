@@ -87,7 +87,9 @@ impl DatasetSite {
         key: &Path,
         headers: Attributes,
     ) -> Result<u64, Fault> {
-        let cannot = |error| Fault::unavailable(format!("cannot write {key}: {error}"));
+        let cannot = |error: std::io::Error| {
+            Fault::unavailable(format!("cannot write {key}: {error}")).caused_by(&error)
+        };
         let mut upload = BufWriter::new(self.files.0.store.clone(), key.clone())
             .with_attributes(headers)
             .with_max_concurrency(geoclaim_shard::plumbing::LARGE_TRANSFERS);
@@ -110,7 +112,7 @@ impl DatasetSite {
         copies: Option<&mut StableFiles<'_>>,
     ) -> Result<u64, Fault> {
         let cannot = |error: std::io::Error| {
-            Fault::unavailable(format!("cannot write {}: {error}", file.key))
+            Fault::unavailable(format!("cannot write {}: {error}", file.key)).caused_by(&error)
         };
         let folder = tempfile::tempdir_in(&self.spool.directory).map_err(cannot)?;
         // The layer of a GeoPackage gets the name of the file.

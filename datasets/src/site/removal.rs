@@ -49,6 +49,7 @@ fn cannot_clean(path: &std::path::Path, error: &std::io::Error) -> Fault {
     Fault::configuration(format!(
         "cannot clean {name}: {error}; hint: check its permissions"
     ))
+    .caused_by(error)
 }
 
 impl DatasetSite {

@@ -241,10 +241,8 @@ impl<'a> Cursor<'a> {
                     let range = start..self.at;
                     if !is_ascii && let Err(error) = std::str::from_utf8(&self.bytes[range.clone()])
                     {
-                        return Err(ScanError::new(
-                            start + error.valid_up_to(),
-                            super::problems::INVALID_UTF_8,
-                        ));
+                        return Err(ScanError::new(start + error.valid_up_to(), "invalid UTF-8")
+                            .because(super::problems::ScanCause::InvalidUtf8));
                     }
                     self.at += 1;
                     return Ok(Key { range, has_escape });

@@ -4,11 +4,7 @@ use std::borrow::Cow;
 
 use super::{
     Cursor, GeoJsonType, GeometryType, MemberRanges, ScanError, ScanOptions, ScanResult, Visitor,
-    check_crs,
-    crs::shortened,
-    problems::{DUPLICATE_TYPE, MISSING_TYPE, UNKNOWN_TYPE},
-    run::PositionRun,
-    scalar_text,
+    check_crs, crs::shortened, problems::ScanCause, run::PositionRun, scalar_text,
 };
 use crate::limits;
 
@@ -80,7 +76,7 @@ fn missing_content(at: usize, kind: GeoJsonType) -> ScanError {
     if kind == GeoJsonType::FeatureCollection {
         problem += "; hint: if it has none, write \"features\": []";
     }
-    ScanError::new(at, problem)
+    ScanError::new(at, problem).because(ScanCause::MissingContent)
 }
 
 pub(super) struct Scanner<'a, V> {
@@ -130,7 +126,8 @@ impl<V: Visitor> Scanner<'_, V> {
                 .position(|member| member.as_bytes() == &*name);
             match (&*name, content) {
                 (b"type", _) if kind.is_some() => {
-                    return Err(ScanError::new(at, DUPLICATE_TYPE));
+                    return Err(ScanError::new(at, "duplicate member \"type\"")
+                        .because(ScanCause::DuplicateType));
                 }
                 (b"type", _) => kind = Some(self.kind(role)?),
                 (_, Some(content)) => {
@@ -170,7 +167,9 @@ impl<V: Visitor> Scanner<'_, V> {
             }
         }
 
-        let kind = kind.ok_or_else(|| ScanError::new(start, MISSING_TYPE))?;
+        let kind = kind.ok_or_else(|| {
+            ScanError::new(start, "missing member \"type\"").because(ScanCause::MissingType)
+        })?;
         if let Some(at) = repeated[content_of(kind)] {
             return Err(duplicate_member(at, content_of(kind)));
         }
@@ -217,9 +216,10 @@ impl<V: Visitor> Scanner<'_, V> {
             _ => scalar_text(quoted).unwrap_or_default().into(),
         };
 
-        let kind: GeoJsonType = name
-            .parse()
-            .map_err(|()| ScanError::new(at, format!("{UNKNOWN_TYPE} {:?}", shortened(&name))))?;
+        let kind: GeoJsonType = name.parse().map_err(|()| {
+            ScanError::new(at, format!("unknown GeoJSON type {:?}", shortened(&name)))
+                .because(ScanCause::UnknownType)
+        })?;
 
         match (role, kind) {
             (Role::Document, _)

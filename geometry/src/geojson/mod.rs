@@ -32,6 +32,8 @@ mod visit;
 
 use std::ops::Range;
 
+use problems::ScanCause;
+
 pub(crate) use coordinates::check_position;
 pub use crs::{BodyCrs, Epsg, check_crs, is_wgs84};
 pub use crs_name::crs_name;
@@ -51,6 +53,7 @@ pub struct ScanError {
     pub at: usize,
     /// The cause and, where it helps, what was expected.
     pub problem: String,
+    cause: ScanCause,
 }
 
 type ScanResult<T> = Result<T, ScanError>;
@@ -61,6 +64,7 @@ impl ScanError {
         Self {
             at,
             problem: problem.into(),
+            cause: ScanCause::Other,
         }
     }
 

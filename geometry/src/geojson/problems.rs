@@ -1,18 +1,18 @@
 //! Problems of a body that a reader can explain better than the scanner.
-//!
-//! Callers build a [`ScanError`] from its two fields, so it has no room for a cause. The scanner
-//! writes these texts, and only this file reads them.
 
 use super::ScanError;
 
-pub(super) const INVALID_UTF_8: &str = "invalid UTF-8";
-
-pub(super) const DUPLICATE_TYPE: &str = "duplicate member \"type\"";
-
-pub(super) const MISSING_TYPE: &str = "missing member \"type\"";
-
-/// The name of the type follows it.
-pub(super) const UNKNOWN_TYPE: &str = "unknown GeoJSON type";
+/// Why a body is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanCause {
+    InvalidUtf8,
+    DuplicateType,
+    MissingType,
+    UnknownType,
+    /// An object lacks the member that its type demands.
+    MissingContent,
+    Other,
+}
 
 /// Ends the problem of coordinates that are too large for degrees.
 pub(super) const DECLARE_CRS: &str =
@@ -20,15 +20,29 @@ pub(super) const DECLARE_CRS: &str =
 
 #[doc(hidden)]
 impl ScanError {
+    pub(super) fn because(self, cause: ScanCause) -> Self {
+        Self { cause, ..self }
+    }
+
     /// Returns whether the body is not UTF-8.
     pub fn is_of_encoding(&self) -> bool {
-        self.problem == INVALID_UTF_8
+        self.cause == ScanCause::InvalidUtf8
     }
 
     /// Returns whether an object has no single, known type, as in JSON of another format.
     pub fn is_of_type(&self) -> bool {
-        [DUPLICATE_TYPE, MISSING_TYPE].contains(&&*self.problem)
-            || self.problem.starts_with(UNKNOWN_TYPE)
+        matches!(
+            self.cause,
+            ScanCause::DuplicateType | ScanCause::MissingType | ScanCause::UnknownType
+        )
+    }
+
+    /// Returns whether an object lacks a member that it must have.
+    pub fn is_of_missing_member(&self) -> bool {
+        matches!(
+            self.cause,
+            ScanCause::MissingType | ScanCause::MissingContent
+        )
     }
 
     /// Returns the problem, with `advice` instead of any advice to declare a CRS.

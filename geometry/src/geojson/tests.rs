@@ -148,7 +148,8 @@ fn what_is_no_json_is_rejected_with_its_place() {
     }
 
     let error = scan_with_defaults(b"{\"type\":\"Poi\xffnt\"}").unwrap_err();
-    assert_eq!(error, ScanError::new(12, "invalid UTF-8"));
+    assert_eq!((error.at, &*error.problem), (12, "invalid UTF-8"));
+    assert!(error.is_of_encoding());
 }
 
 #[test]

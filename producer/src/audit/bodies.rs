@@ -200,7 +200,7 @@ async fn verify(store: &Store, claim: ClaimCheck) -> Result<(), Fault> {
         .map(drop)
         .map_err(|fault| match fault.kind {
             // The envelope is right, so the object is damaged.
-            FaultKind::Mismatch => Fault::new(FaultKind::Corrupt, fault.detail),
+            FaultKind::Mismatch => fault.with_kind(FaultKind::Corrupt),
             _ => fault,
         })
 }

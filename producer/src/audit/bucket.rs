@@ -70,7 +70,7 @@ pub(super) async fn clock(clock: &StoreClock, tolerance: Duration) -> Finding {
     let after = SystemClock.now();
     let reported = match reported {
         Ok(reported) => reported,
-        Err(fault) => return Finding::of(check, &Fault::new(FaultKind::Unavailable, fault.detail)),
+        Err(fault) => return Finding::of(check, &fault.with_kind(FaultKind::Unavailable)),
     };
 
     // The store has read its clock during the request, so only time outside of that is skew.

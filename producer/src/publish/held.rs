@@ -221,5 +221,7 @@ fn begin_to_store(
 }
 
 fn unusable(error: io::Error) -> Fault {
-    Fault::configuration(error.to_string()).about(Setting::SpoolDirectory)
+    Fault::configuration(error.to_string())
+        .caused_by(&error)
+        .about(Setting::SpoolDirectory)
 }

@@ -247,7 +247,8 @@ impl Putter {
                     "cannot store the body within {} s: {}",
                     deadline.as_secs(),
                     fault.detail
-                )));
+                ))
+                .caused_by(&fault));
             }
             telemetry::retried("put", &fault, failures);
             self.sleep(wait).await;

@@ -67,7 +67,7 @@ pub(super) async fn delete(
         "cannot delete {count} of the bodies: {}; the next run tries again",
         fault.detail
     );
-    Err(Fault::new(fault.kind, detail))
+    Err(Fault::new(fault.kind, detail).caused_by(&fault))
 }
 
 /// Deletes a body, unless a HEAD request shows that it was written again since the listing, or is

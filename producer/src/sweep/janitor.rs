@@ -161,7 +161,8 @@ impl Janitor {
         match leftover {
             Leftover::Staging(path, _) => match std::fs::remove_file(path) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(
-                    Fault::configuration(format!("cannot delete {}: {error}", path.display())),
+                    Fault::configuration(format!("cannot delete {}: {error}", path.display()))
+                        .caused_by(&error),
                 ),
                 _ => Ok(()),
             },

@@ -98,7 +98,10 @@ impl Sweep {
         let started = Stopwatch::start();
         let refused = self.under_lease(shutdown.shared()).await.err();
         let mut report = self.counters.report(started.elapsed().as_secs_f64());
-        report.refused = refused.map(|fault| fault.detail);
+        if let Some(fault) = refused {
+            report.refusal_settings = fault.settings();
+            report.refused = Some(fault.detail);
+        }
         Ok(report)
     }
 

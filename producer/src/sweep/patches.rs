@@ -104,7 +104,7 @@ impl ListedPatches {
             deleted.map_err(|fault| {
                 let cause = &fault.detail;
                 let detail = format!("cannot delete a patch: {cause}; the next run tries again");
-                Fault::new(fault.kind, detail)
+                Fault::new(fault.kind, detail).caused_by(&fault)
             })?;
         }
         Ok(())
@@ -112,7 +112,9 @@ impl ListedPatches {
 }
 
 fn failed(error: io::Error) -> Fault {
-    Fault::configuration(format!("cannot sort the patches: {error}")).about(Setting::SpoolDirectory)
+    Fault::configuration(format!("cannot sort the patches: {error}"))
+        .caused_by(&error)
+        .about(Setting::SpoolDirectory)
 }
 
 #[cfg(test)]

@@ -78,6 +78,10 @@ pub struct SweepReport {
     pub unanswered: u64,
     /// Why the sweep ended early; `None` if it completed.
     pub refused: Option<String>,
+    /// Settings whose change can remove that refusal.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub refusal_settings: Vec<geoclaim_common::Setting>,
     /// Duration of the sweep, in seconds.
     pub seconds: f64,
 }
@@ -180,6 +184,7 @@ impl SweepCounters {
             spared: get(&self.spared),
             unanswered: get(&self.unanswered),
             refused: None,
+            refusal_settings: Vec::new(),
             seconds,
         }
     }

@@ -56,6 +56,7 @@ pub fn unreadable_areas(path: &Path, cause: &dyn fmt::Display) -> Fault {
         "cannot read areas from {}: {cause}",
         path.display()
     ))
+    .with_quoted_cause()
 }
 
 /// Returns whether a file begins like WKT or a box. Its commas would make it look like CSV.

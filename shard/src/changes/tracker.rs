@@ -184,7 +184,7 @@ impl GroupTracker {
         // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
         let offsets: GroupOffsets = positions(topic, &self.group)
             .await
-            .map_err(|fault| Fault::unavailable(fault.detail))?
+            .map_err(|fault| fault.with_kind(FaultKind::Unavailable))?
             .into_iter()
             .map(|(id, position)| (id, position.next - position.missed))
             .collect();

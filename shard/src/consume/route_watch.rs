@@ -223,7 +223,7 @@ impl RouteWatch {
     }
 
     /// Gives the failure of a job the advice for a regional topic, if that was deleted.
-    pub(super) async fn explain(&self, mut fault: Fault) -> Fault {
+    pub(super) async fn explain(&self, fault: Fault) -> Fault {
         let last = self.last.lock().await;
 
         if fault.kind == FaultKind::Configuration
@@ -231,7 +231,7 @@ impl RouteWatch {
             && let Some(deleted) =
                 deleted_topic(&self.status.connection, &last.state.snapshots.store).await
         {
-            fault.detail = deleted.detail;
+            return deleted.with_kind(fault.kind);
         }
         fault
     }

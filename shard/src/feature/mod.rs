@@ -68,6 +68,7 @@ pub(crate) fn conversion_fault(id: &str, error: &io::Error) -> Fault {
         return Fault::malformed(format!("cannot transform the feature {id:?}: {error}"));
     }
     Fault::configuration(format!("cannot keep a large feature in a file: {error}"))
+        .caused_by(error)
         .about(crate::Setting::SpoolDirectory)
 }
 

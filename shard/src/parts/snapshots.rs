@@ -238,18 +238,17 @@ impl Snapshots {
     }
 }
 
-/// Follows the key in the fault for a missing file of a release, by which a reader recognises that.
-pub const MISSING_FILE: &str = ": it is missing;";
-
 /// Returns the error for a file that should exist.
 pub fn missing(key: &Path) -> Fault {
     if key.as_ref().starts_with(STATE) {
         return damaged(key, &"it is missing");
     }
     let detail = format!(
-        "cannot read {key}{MISSING_FILE} hint: if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
+        "cannot read {key}: it is missing; hint: if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
     );
-    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+    Fault::new(FaultKind::Corrupt, detail)
+        .about(Setting::Resend)
+        .of_missing_file()
 }
 
 /// Returns the error for a file whose content is wrong.

@@ -287,7 +287,7 @@ pub fn first_of<K: Ord>(left: Option<K>, right: Option<K>) -> Option<Ordering> {
 
 /// Returns the fault for an error of a temporary file.
 pub fn failed(error: io::Error) -> Fault {
-    Fault::configuration(error.to_string())
+    Fault::configuration(error.to_string()).caused_by(&error)
 }
 
 pub(crate) fn damaged() -> Fault {

@@ -103,6 +103,7 @@ impl Turn {
     fn try_to_lock(path: &std::path::Path) -> Result<Option<Self>, Fault> {
         let cannot_lock = |error: std::io::Error| {
             Fault::configuration(format!("cannot lock {}: {error}", path.display()))
+                .caused_by(&error)
         };
         if let Some(folder) = path.parent() {
             std::fs::create_dir_all(folder).map_err(cannot_lock)?;

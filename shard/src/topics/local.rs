@@ -78,6 +78,7 @@ impl LocalDirectory {
     #[doc(hidden)]
     pub fn fault(&self, action: &str, error: &io::Error) -> Fault {
         Fault::configuration(format!("cannot {action} {}: {error}", self.0.display()))
+            .caused_by(error)
     }
 
     /// Opens a topic, and creates it if it does not exist.

@@ -147,7 +147,7 @@ impl RawBody {
         let mut problem = problem_with_advice(error, place);
         let geometry = member(&self.bytes, 0..self.bytes.len(), "geometry");
         if geometry.is_some_and(|geometry| geometry.start == error.at)
-            && problem.starts_with("missing member")
+            && error.is_of_missing_member()
         {
             problem += "; hint: write null for no geometry";
         }

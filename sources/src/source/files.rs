@@ -20,7 +20,7 @@ use crate::read::{OtherFormat, Remedy, file_start};
 
 /// Returns the error for a file that cannot be read.
 pub(super) fn file_error(path: &Path, cause: String) -> Fault {
-    Fault::configuration(format!("cannot read {}: {cause}", path.display()))
+    Fault::configuration(format!("cannot read {}: {cause}", path.display())).with_quoted_cause()
 }
 
 /// Extensions of the files in a folder that are tables, or have some.
@@ -104,6 +104,7 @@ pub(super) fn display_name(path: &Path) -> String {
 /// Returns the error for an input that can be a database, whose password it must not show.
 pub(super) fn unreadable(input: &Path, cause: impl std::fmt::Display) -> Fault {
     Fault::configuration(format!("cannot read {}: {cause}", display_name(input)))
+        .with_quoted_cause()
 }
 
 fn database_source(input: &str, options: &FileOptions) -> Result<Source, Fault> {

@@ -383,10 +383,10 @@ impl Source {
         let origin = list.origin;
         if let Err(error) = read {
             let detail = format!("cannot read the deleted ids in {}: {error}", opening.name);
-            return Err(Fault::new(
-                fault_kind(&error).unwrap_or(FaultKind::Malformed),
-                detail,
-            ));
+            return Err(
+                Fault::new(fault_kind(&error).unwrap_or(FaultKind::Malformed), detail)
+                    .caused_by(&error),
+            );
         }
         visited.map(|()| origin)
     }

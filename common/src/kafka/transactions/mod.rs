@@ -553,6 +553,7 @@ impl TransactionalWriter {
                     fault.detail
                 );
                 Fault::new(FaultKind::Fenced, detail)
+                    .caused_by(&fault)
                     .about(Setting::TransactionalId)
                     .about(Setting::SourceTransactionalId)
             }
@@ -561,7 +562,9 @@ impl TransactionalWriter {
             KafkaError::Transaction(cause) if cause.code() == Code::FencedInstanceId => {
                 Fault::unavailable(format!("cannot {what}: the session in the group has ended"))
             }
-            _ => Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)),
+            _ => {
+                Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)).caused_by(&fault)
+            }
         }
     }
 }

@@ -335,8 +335,9 @@ impl FileTopic {
                 self.name
             ))
         };
-        let file = crate::platform::open_lock(&path)
-            .map_err(|error| cannot_read(format!("{}: {error}", path.display())))?;
+        let file = crate::platform::open_lock(&path).map_err(|error| {
+            cannot_read(format!("{}: {error}", path.display())).caused_by(&error)
+        })?;
         match FileLock::try_new(file) {
             Ok(lock) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(cannot_read(

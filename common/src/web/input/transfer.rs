@@ -332,6 +332,7 @@ impl WebInput {
         let cause =
             format!("its temporary file cannot be written: {error}; hint: make room for it");
         Fault::configuration(self.fault(FaultKind::Configuration, cause).detail)
+            .caused_by(error)
             .about(crate::Setting::SpoolDirectory)
     }
 }

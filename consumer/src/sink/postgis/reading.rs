@@ -141,7 +141,7 @@ pub(super) async fn connect(
             if fault.kind == FaultKind::Unavailable && !is_read_only(&fault) {
                 Err(fault)
             } else {
-                Err(tables.outdated(&fault.detail))
+                Err(tables.outdated(&fault.detail).caused_by(&fault))
             }
         }
     }

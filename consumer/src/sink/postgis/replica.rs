@@ -290,7 +290,7 @@ impl PostgisSink {
                 Err(Fault::configuration(format!(
                     "cannot compare a large geometry: {}; hint: use a server and a role that allow temporary tables",
                     fault.detail
-                )))
+                )).caused_by(&fault))
             }
             compared => compared,
         }

@@ -464,5 +464,6 @@ async fn create_extension(transaction: &Transaction<'_>) -> Result<(), Fault> {
             "{}; hint: install PostGIS, or ask an administrator to run CREATE EXTENSION postgis",
             fault.detail
         ))
+        .caused_by(&fault)
     })
 }

@@ -55,7 +55,7 @@ impl RowFailure {
             Self::Fault(fault) => fault,
             Self::Sqlite(error) => match sqlite::fault_of(path, &error) {
                 fault if fault.kind == FaultKind::Configuration => {
-                    Fault::new(FaultKind::Rejected, fault.detail)
+                    fault.with_kind(FaultKind::Rejected)
                 }
                 fault => fault,
             },
@@ -68,8 +68,9 @@ fn read<T>(
     path: &Path,
     work: impl FnOnce(&Connection) -> Result<T, RowFailure>,
 ) -> Result<T, Fault> {
-    let file = sqlite::open_copy_to_read(path)
-        .map_err(|why| Fault::configuration(format!("cannot open {}: {why}", path.display())))?;
+    let file = sqlite::open_copy_to_read(path).map_err(|why| {
+        Fault::configuration(format!("cannot open {}: {why}", path.display())).caused_by(&*why)
+    })?;
     read_in(&file, work).map_err(|failure| failure.in_file(path))
 }
 
@@ -338,6 +339,7 @@ fn cannot_create(path: &Path, error: &io::Error) -> Fault {
         "cannot create {}: {error}; hint: check its directory",
         path.display()
     ))
+    .caused_by(error)
 }
 
 pub(crate) fn compare(

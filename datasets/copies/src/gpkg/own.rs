@@ -34,7 +34,7 @@ fn fault_of(file: &Connection, error: rusqlite::Error) -> Fault {
     let is_refusal = failure.is_constraint() || failure.is_statement_error();
     let fault = failure.in_file(Path::new(file.path().unwrap_or_default()));
     if is_refusal {
-        Fault::new(FaultKind::Rejected, fault.detail)
+        fault.with_kind(FaultKind::Rejected)
     } else {
         fault
     }

@@ -57,7 +57,7 @@ impl<'a, D: OwnDatabase> AsideTable<'a, D> {
             database.query_all(&create, &[]).await.map_err(|fault| match fault.kind {
                 FaultKind::Rejected => Fault::new(fault.kind, format!(
                     "cannot create the table {table} for your own values, whose rows leave: {}; the copy is unchanged; hint: pull once with a role that may create tables", fault.detail
-                )),
+                )).caused_by(&fault),
                 _ => fault,
             })?;
             database.share(tables, &table).await?;

@@ -109,7 +109,7 @@ pub(super) async fn add_crs(session: &Session, shape: &TableShape) -> Result<(),
     added.map(drop).map_err(|fault| {
         let cause = without_advice(&fault.detail);
         let detail = format!("cannot add {crs} to spatial_ref_sys: {cause}; hint: let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text");
-        Fault::new(fault.kind, detail)
+        Fault::new(fault.kind, detail).caused_by(&fault)
     })
 }
 

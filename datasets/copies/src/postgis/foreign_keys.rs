@@ -123,7 +123,7 @@ impl PeerKey {
             let detail = format!(
                 "cannot pull: the release breaks your foreign key {name} of {table} ({cause}); the copy is unchanged; hint: drop that key, or let the publisher correct the rows"
             );
-            Err(Fault::new(FaultKind::Rejected, detail))
+            Err(Fault::new(FaultKind::Rejected, detail).caused_by(&cause))
         }
     }
 }

@@ -71,6 +71,7 @@ fn sort_fault(error: std::io::Error) -> Fault {
     Fault::unavailable(format!(
         "cannot sort the ids: {error}; hint: make room for temporary files"
     ))
+    .caused_by(&error)
     .about(geoclaim_common::Setting::SpoolDirectory)
 }
 

@@ -169,7 +169,7 @@ pub(crate) fn in_table(table: &str, fault: Fault) -> Fault {
         Some((action, rest)) if !action.contains(table) => format!("{action} of {named}: {rest}"),
         _ => return fault,
     };
-    Fault::new(fault.kind, detail)
+    Fault::new(fault.kind, detail).caused_by(&fault)
 }
 
 #[cfg(test)]

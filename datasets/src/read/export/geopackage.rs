@@ -248,6 +248,7 @@ fn combine_reports(mut tables: Vec<ReadReport>) -> ReadReport {
         first_unreadable: tables
             .iter()
             .find_map(|report| report.first_unreadable.clone()),
+        first_fault: tables.iter().find_map(|report| report.first_fault.clone()),
         losses: losses.collect(),
         tables: tables.clone(),
         ..tables[0].clone()

@@ -347,6 +347,6 @@ fn sync_and_replace(file: tempfile::NamedTempFile, path: &Path) -> io::Result<()
     platform::replace(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))
 }
 
-pub(crate) fn unwritten(error: impl std::fmt::Display) -> Fault {
-    Fault::unavailable(format!("cannot write the features: {error}"))
+pub(crate) fn unwritten(error: impl std::error::Error + 'static) -> Fault {
+    Fault::unavailable(format!("cannot write the features: {error}")).caused_by(&error)
 }

@@ -310,7 +310,11 @@ impl TableSchema {
             columns: columns.into(),
             ..rows.clone()
         };
-        rows.conformed(&self.columns)
-            .map_err(|(_, unfit)| super::unwritten(format!("no column holds {}", unfit.value)))
+        rows.conformed(&self.columns).map_err(|(_, unfit)| {
+            super::unwritten(std::io::Error::other(format!(
+                "no column holds {}",
+                unfit.value
+            )))
+        })
     }
 }

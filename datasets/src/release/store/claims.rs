@@ -214,12 +214,14 @@ pub(crate) async fn fetch_body(
 fn body_fault(fault: Fault) -> Fault {
     let cause = match fault.kind {
         FaultKind::Unavailable | FaultKind::Configuration => return fault,
-        FaultKind::Missing => format!("{}: {fault}", super::mirror::MISSING_BODY),
-        _ => fault.detail,
+        FaultKind::Missing => super::mirror::missing_body(&fault),
+        _ => fault,
     };
     let detail =
         format!("{cause}; hint: restore the file, or let the publisher push all features again");
-    Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
+    Fault::new(FaultKind::Corrupt, detail)
+        .caused_by(&cause)
+        .about(Setting::Resend)
 }
 
 /// Stores bodies.
@@ -280,7 +282,6 @@ impl BodyStorage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::release::MISSING_BODY;
 
     #[test]
     fn a_missing_body_is_damage_and_an_outage_is_not() {
@@ -289,6 +290,6 @@ mod tests {
 
         let missing = body_fault(Fault::new(FaultKind::Missing, "no such key"));
         assert_eq!(missing.kind, FaultKind::Corrupt);
-        assert!(missing.detail.starts_with(MISSING_BODY), "{missing}");
+        assert!(missing.is_missing_file(), "{missing}");
     }
 }

@@ -146,7 +146,7 @@ impl SinkUrl {
             && let Err(layer_fault) = read(self, layer, "").await
         {
             // The kind decides the exit status, on which scripts rely.
-            return Err(Fault::new(fault.kind, layer_fault.detail));
+            return Err(layer_fault.with_kind(fault.kind));
         }
         entries
     }

@@ -100,6 +100,7 @@ impl WebRequest {
                 address::shown(&self.text),
                 directory.display()
             ))
+            .caused_by(&error)
             .about(Setting::SpoolDirectory)
         })
     }
@@ -237,7 +238,7 @@ impl WebDownload {
 
     /// Replaces the path of the temporary file in an error by the URL.
     pub(in crate::source) fn named(&self, fault: Fault) -> Fault {
-        Fault::new(fault.kind, self.with_url(&fault.detail))
+        Fault::new(fault.kind, self.with_url(&fault.detail)).caused_by(&fault)
     }
 
     /// Names a source of the downloaded file after the URL, and keeps the file for it. Other

@@ -215,6 +215,8 @@ impl<'a> LayerQuery<'a> {
             "its temporary GeoPackage cannot be written: {error}; hint: make room for it, or choose another directory"
         );
         let fault = self.service.input.fault(FaultKind::Configuration, cause);
-        Fault::configuration(fault.detail).about(Setting::SpoolDirectory)
+        Fault::configuration(fault.detail)
+            .caused_by(error)
+            .about(Setting::SpoolDirectory)
     }
 }
