@@ -126,13 +126,13 @@
 //! | --- | --- |
 //! | `kafka` | `Connection::kafka`, the sink `kafka:TOPIC`, sweep, audit and redrive. Needs CMake, a C++ compiler and the headers of OpenSSL |
 //! | `gpkg` | `Connection::local`, and GeoPackage files as sinks |
-//! | `postgis` | PostGIS databases as sinks |
+//! | `postgis` | PostGIS databases as sinks. Needs the headers of OpenSSL |
 //! | `objects` | clipping to the areas, and clipped copies in an object store as sinks |
 //! | `http` | `pull` and `read` from a web server, and web addresses as input; the features of the clouds include it |
 //! | `aws`, `gcp`, `azure` | stores in the cloud: `s3://`, `gs://`, `az://` |
 //! | `parquet` | GeoParquet files as input of a publisher, and `ReadJob::export` |
 //! | `contract` | the module `contract`: tests for sinks, leases and stores that you write |
-//! | `vendored-openssl` | `kafka` with an OpenSSL that is built from its sources. Needs Perl |
+//! | `vendored-openssl` | for `kafka` and `postgis`, an OpenSSL that is built from its sources. Needs Perl |
 //! | `msk` | Amazon MSK with IAM |
 //! | `gssapi` | Kerberos for Kafka |
 //! | `opentelemetry` | the trace context in record headers, so that a consumer continues the trace of the publisher |

@@ -1,6 +1,6 @@
-//! TLS for connections to stores and databases.
+//! TLS for connections to stores and web servers.
 
-/// Chooses the cryptography of all TLS connections: `ring`, which compiles much faster than the
+/// Chooses the cryptography of rustls: `ring`, which compiles much faster than the
 /// default `aws-lc-rs`.
 ///
 /// Does nothing if the program has already installed a provider of its own, which is then used.

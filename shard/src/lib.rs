@@ -71,11 +71,11 @@
 //! | --- | --- |
 //! | `kafka` | `Connection::kafka`, the router, the sink `kafka:TOPIC`, and redrive. Needs CMake, a C++ compiler and the headers of OpenSSL |
 //! | `gpkg` | `Connection::local`, and GeoPackage files as sinks |
-//! | `postgis` | PostGIS databases as sinks |
+//! | `postgis` | PostGIS databases as sinks. Needs the headers of OpenSSL |
 //! | `objects` | clipping to the areas, and clipped copies in an object store as sinks |
 //! | `http` | HTTP services as sinks; the features of the clouds include it |
 //! | `aws`, `gcp`, `azure` | stores in the cloud: `s3://`, `gs://`, `az://` |
-//! | `vendored-openssl` | `kafka` with an OpenSSL that is built from its sources. Needs Perl |
+//! | `vendored-openssl` | for `kafka` and `postgis`, an OpenSSL that is built from its sources. Needs Perl |
 //! | `msk` | Amazon MSK with IAM |
 //! | `gssapi` | Kerberos for Kafka |
 //! | `opentelemetry` | the trace context in record headers, so that a consumer continues the trace of the publisher |

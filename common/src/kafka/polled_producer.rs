@@ -20,13 +20,9 @@ use rdkafka::{
 use super::reach::BrokerReach;
 
 /// Duration of one poll, and so the longest wait for the thread to end.
-///
-/// The binding rounds the remaining time down to whole milliseconds, and spins through the rest. With
-/// exactly 100 ms, it sleeps for 99 and spins for one. With these extra microseconds, it sleeps for 100,
-/// and wakes after its deadline. Only a poll in which an event has come still spins, for under 1 ms.
-const POLL_TIMEOUT: Duration = Duration::from_micros(100_020);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Replaces the `ThreadedProducer` of the binding, whose thread spins also while it has nothing to do.
+/// Replaces the `ThreadedProducer` of the binding, to keep the brokers within reach between two polls.
 /// Dropping it blocks until the threads of the client have ended.
 pub(super) struct PolledProducer<C: ProducerContext> {
     producer: Arc<BaseProducer<C>>,

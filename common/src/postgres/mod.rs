@@ -1,9 +1,8 @@
 //! Connections to PostgreSQL and the conversion of its errors, shared by the source, the sink and the leases.
 
-mod authorities;
-mod certificate;
 mod connection_string;
 mod fault;
+mod host_name;
 mod parameters;
 mod password_file;
 mod query;
@@ -14,7 +13,6 @@ mod session;
 mod tls;
 mod tls_files;
 pub(crate) mod transactions;
-mod verifier;
 
 use std::{fmt, path::PathBuf, time::Duration};
 
@@ -26,7 +24,7 @@ pub use fault::{cannot, fault_of, has_code};
 pub use query::QueryClient;
 
 use servers::{DatabaseServer, ServerList, ServerRole};
-use tls::DatabaseTls;
+use tls::{DatabaseTls, TlsFailure};
 
 /// Maximum time for the TLS handshake and the login at a server, after the connect timeout.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -80,9 +78,9 @@ impl Database {
 
         let mut config = session::config_of(&parameters)?;
         let servers = ServerList::of(&parameters, &mut config)?;
-        let tls = DatabaseTls::of(&parameters, &servers.all, &mut config)?;
-
         let password_file = parameters.text("passfile").map(PathBuf::from);
+        let tls = DatabaseTls::of(parameters, &servers.all, &mut config)?;
+
         Ok(Self {
             config,
             servers,
@@ -193,12 +191,12 @@ impl Database {
     /// Returns whether `sslmode=prefer` tries again without TLS. Unlike libpq, it does not do so
     /// after the server has failed a verification that the user has asked for.
     fn may_need_plain(&self, error: &Error) -> bool {
-        refusal::is_of_access_rules(error)
-            || (!self.tls.verifies && refusal::tls_error(error).is_some())
+        let is_of_protocol = matches!(refusal::tls_failure(error), Some(TlsFailure::Protocol(_)));
+        refusal::is_of_access_rules(error) || (is_of_protocol && !self.tls.verifies())
     }
 
     async fn open(&self, config: &Config) -> Result<Client, Error> {
-        let (client, connection) = config.connect(self.tls.connector.clone()).await?;
+        let (client, connection) = config.connect(self.tls.clone()).await?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 telemetry::minor_failure("keep the connection to PostgreSQL", &error);

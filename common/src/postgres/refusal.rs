@@ -3,14 +3,14 @@
 use std::{error::Error as _, io};
 
 use crate::{Fault, FaultKind};
-use rustls::CertificateError;
+use openssl::x509::X509VerifyResult;
 use tokio_postgres::{
     Config, Error,
     config::{SslNegotiation, TargetSessionAttrs},
     error::SqlState,
 };
 
-use super::{authorities::UncheckedRevocation, fault::cause_of, fault_of, servers::DatabaseServer};
+use super::{fault::cause_of, fault_of, servers::DatabaseServer, tls::TlsFailure};
 
 const SET_PASSWORD: &str =
     "hint: set the password of the user in PGPASSWORD, or in ~/.pgpass with the mode 0600";
@@ -30,6 +30,10 @@ const POOLER_REFUSALS: [(&str, &str); 3] = [
 
 /// Converts the error of a connection attempt.
 pub(super) fn refused(error: Error, config: &Config) -> Fault {
+    if let Some(TlsFailure::File(fault)) = tls_failure(&error) {
+        return fault;
+    }
+
     let advice = advice(&error);
     let general_advice = general_advice(&error, config);
     let cause = cause_of(&error);
@@ -119,39 +123,31 @@ fn advice(error: &Error) -> Option<&'static str> {
         );
     }
 
-    match tls_error(error)? {
-        rustls::Error::InvalidCertificate(why) => Some(certificate_advice(why)),
-        rustls::Error::InvalidCertRevocationList(_) => Some("hint: check the list in sslcrl"),
-        rustls::Error::PeerIncompatible(_) | rustls::Error::AlertReceived(_) => Some(
-            "hint: check sslcert, ssl_min_protocol_version and ssl_max_protocol_version; the server needs TLS 1.2 or newer with ECDHE",
+    match tls_failure(error)? {
+        TlsFailure::File(_) => None,
+        TlsFailure::Certificate(result) => Some(certificate_advice(result)),
+        TlsFailure::OtherHost => Some(
+            "hint: use a host name of the certificate, or sslmode=verify-ca with its authority in sslrootcert",
         ),
-        _ => None,
+        TlsFailure::Protocol(_) => {
+            Some("hint: check sslcert, ssl_min_protocol_version and ssl_max_protocol_version")
+        }
     }
 }
 
-fn certificate_advice(error: &CertificateError) -> &'static str {
-    use CertificateError as Cause;
-    match error {
-        Cause::UnknownIssuer => "the authority is unknown: set sslrootcert to its certificate",
-        Cause::Expired | Cause::ExpiredContext { .. } => {
+fn certificate_advice(result: X509VerifyResult) -> &'static str {
+    use openssl_sys as codes;
+    match result.as_raw() {
+        codes::X509_V_ERR_CERT_HAS_EXPIRED => {
             "hint: renew the certificate of the server, or that of its authority in sslrootcert"
         }
-        Cause::NotValidForName | Cause::NotValidForNameContext { .. } => {
-            "hint: use a host name of the certificate, or sslmode=verify-ca with its authority in sslrootcert"
+        codes::X509_V_ERR_CERT_REVOKED => {
+            "sslcrl lists the certificate as revoked: the server needs a new one"
         }
-        Cause::Revoked => "sslcrl lists the certificate as revoked: the server needs a new one",
-        Cause::UnknownRevocationStatus
-        | Cause::ExpiredRevocationList
-        | Cause::ExpiredRevocationListContext { .. } => {
-            "sslcrl needs a current list of each authority in the chain"
+        codes::X509_V_ERR_UNABLE_TO_GET_CRL | codes::X509_V_ERR_CRL_HAS_EXPIRED => {
+            "hint: give sslcrl a current list of each authority in the chain, or run openssl rehash on sslcrldir"
         }
-        Cause::Other(other) if other.0.is::<UncheckedRevocation>() => {
-            "sslcrl needs a server certificate of version 3 that is no authority"
-        }
-        _ => {
-            "hint: check sslmode and sslrootcert; the server needs a valid certificate with a subjectAltName, \
-             SHA-256 or better, and a key of RSA from 2048 bits, P-256, P-384 or Ed25519"
-        }
+        _ => "hint: check that sslrootcert has the certificate of the server's authority",
     }
 }
 
@@ -170,7 +166,8 @@ fn io_error(error: &Error) -> Option<&io::Error> {
     error.source()?.downcast_ref()
 }
 
-/// Returns why TLS has failed.
-pub(super) fn tls_error(error: &Error) -> Option<&rustls::Error> {
-    io_error(error)?.get_ref()?.downcast_ref()
+/// Returns why TLS has failed. In version 1.3, a server refuses the client after the handshake.
+pub(super) fn tls_failure(error: &Error) -> Option<TlsFailure> {
+    let of_handshake = error.source()?.downcast_ref::<TlsFailure>().cloned();
+    of_handshake.or_else(|| TlsFailure::of_protocol(io_error(error)?.get_ref()?))
 }

@@ -1,102 +1,257 @@
 //! TLS to PostgreSQL, with the parameters of libpq.
 
-use std::sync::Arc;
+use std::{
+    error::Error,
+    io,
+    sync::{Arc, LazyLock, OnceLock},
+};
 
-use crate::{Fault, tls};
-use rustls::{
-    ClientConfig, ProtocolVersion, SupportedProtocolVersion, crypto::CryptoProvider,
-    sign::SingleCertAndKey,
+use futures_util::future::BoxFuture;
+use openssl::{
+    error::ErrorStack,
+    ssl::{self, ConnectConfiguration, SslConnector, SslMethod, SslVerifyMode, SslVersion},
+    x509::{X509StoreContextRef, X509VerifyResult, store::X509Store},
 };
+use postgres_openssl::{TlsConnector, TlsStream};
 use tokio_postgres::{
-    Config,
+    Config, Socket,
     config::{SslMode, SslNegotiation},
+    tls::{MakeTlsConnect, TlsConnect},
 };
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::{
-    authorities::TrustedAuthorities,
+    host_name,
     parameters::ConnectionParameters,
     servers::DatabaseServer,
-    tls_files::{self, SYSTEM},
-    verifier::{CertificateVerifier, Verification},
+    tls_files::{self, ClientIdentity, SYSTEM},
 };
+use crate::Fault;
 
-/// Name of the protocol for ALPN. A server demands it if TLS begins at once.
-const PROTOCOL: &[u8] = b"postgresql";
+/// Name of the protocol for ALPN, after its length. A server demands it if TLS begins at once.
+const PROTOCOL: &[u8] = b"\x0apostgresql";
 
-const VERSIONS: [&str; 4] = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
+const VERSIONS: [(&str, SslVersion); 4] = [
+    ("TLSv1", SslVersion::TLS1),
+    ("TLSv1.1", SslVersion::TLS1_1),
+    ("TLSv1.2", SslVersion::TLS1_2),
+    ("TLSv1.3", SslVersion::TLS1_3),
+];
 
-/// TLS of a connection.
+/// `SSL_R_UNEXPECTED_EOF_WHILE_READING` of OpenSSL.
+const UNEXPECTED_END: i32 = 294;
+
+/// What all connections share. OpenSSL takes about 50 ms to make it.
+static CONNECTOR: LazyLock<Result<SslConnector, ErrorStack>> =
+    LazyLock::new(|| Ok(SslConnector::builder(SslMethod::tls_client())?.build()));
+
+type HandshakeError = Box<dyn Error + Send + Sync>;
+
+/// How much of the server's certificate is verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verification {
+    /// Nothing: the connection is only encrypted.
+    None,
+    /// The chain of certificates, and not the host name.
+    Chain,
+    /// The chain of certificates and the host name.
+    Full,
+}
+
+/// Why a handshake has failed, unless the connection has ended.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum TlsFailure {
+    #[error(transparent)]
+    File(Fault),
+    #[error("the certificate of the server is invalid: {0}")]
+    Certificate(X509VerifyResult),
+    #[error("the certificate of the server is for another host")]
+    OtherHost,
+    #[error("{0}")]
+    Protocol(&'static str),
+}
+
+impl TlsFailure {
+    /// Converts an error of OpenSSL, unless it only says that the connection has ended.
+    pub(super) fn of_protocol(error: &(dyn Error + 'static)) -> Option<Self> {
+        let stack = error.downcast_ref::<ssl::Error>()?.ssl_error()?;
+        let cause = stack.errors().first()?;
+        let reason = cause.reason().unwrap_or("unknown error of OpenSSL");
+        (cause.reason_code() != UNEXPECTED_END).then_some(Self::Protocol(reason))
+    }
+}
+
+/// TLS of the connections to a database.
 #[derive(Clone)]
 pub(super) struct DatabaseTls {
-    pub(super) connector: MakeRustlsConnect,
-    /// Whether the certificate of the server is verified.
-    pub(super) verifies: bool,
+    parameters: Arc<ConnectionParameters>,
+    root_file: Option<String>,
+    verification: Verification,
+    negotiation: SslNegotiation,
+    sends_certificate: bool,
+    oldest_version: SslVersion,
+    newest_version: SslVersion,
 }
 
 impl DatabaseTls {
-    /// Reads the parameters and their files, and sets the mode in `config`.
+    /// Checks the parameters and their files, and sets the mode in `config`.
     pub(super) fn of(
-        parameters: &ConnectionParameters,
+        parameters: ConnectionParameters,
         servers: &[DatabaseServer],
         config: &mut Config,
     ) -> Result<Self, Fault> {
-        let root = tls_files::root_file(parameters);
-        let (mode, verification) = mode_of(parameters, root.as_deref())?;
-        let negotiation = negotiation_of(parameters, mode)?;
+        let root_file = tls_files::root_file(&parameters);
+        let (mode, verification) = mode_of(&parameters, root_file.as_deref())?;
+        let negotiation = negotiation_of(&parameters, mode)?;
         config.ssl_mode(mode).ssl_negotiation(negotiation);
         if verification == Verification::Full && servers.iter().any(|server| server.lacks_name) {
             let problem = "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; hint: also set host";
             return Err(parameters.cannot_use("hostaddr", problem));
         }
-        let sends_certificate = sends_certificate(parameters)?;
-        let is_used = mode != SslMode::Disable && !servers.iter().all(DatabaseServer::is_socket);
 
-        tls::install_provider();
-        let provider = CryptoProvider::get_default().ok_or_else(|| {
-            Fault::configuration(
-                "cannot use TLS: the program has no cryptography provider for rustls",
-            )
-        })?;
-        let mut verifier = CertificateVerifier {
-            authorities: None,
-            checks_name: verification == Verification::Full,
-            algorithms: provider.signature_verification_algorithms,
+        let (oldest_version, newest_version) = versions_of(&parameters)?;
+        let tls = Self {
+            sends_certificate: sends_certificate(&parameters)?,
+            parameters: Arc::new(parameters),
+            root_file,
+            verification,
+            negotiation,
+            oldest_version,
+            newest_version,
         };
-        if is_used {
-            verifier.authorities =
-                authorities(parameters, root.as_deref(), verification, provider)?;
+        if mode != SslMode::Disable && !servers.iter().all(DatabaseServer::is_socket) {
+            tls.authorities()?;
+            tls.identity()?;
         }
-        let verifies = verifier.authorities.is_some();
+        Ok(tls)
+    }
 
-        let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
-            .with_protocol_versions(&versions_of(parameters)?)
-            .map_err(|_| {
-                let problem = "it leaves neither TLSv1.2 nor TLSv1.3; hint: raise it";
-                parameters.cannot_use_value("ssl_max_protocol_version", problem)
-            })?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
+    /// Returns whether the certificate of the server is verified.
+    pub(super) fn verifies(&self) -> bool {
+        self.verification != Verification::None
+    }
 
-        if is_used
-            && sends_certificate
-            && let Some(identity) = tls_files::identity(parameters, provider)?
-        {
-            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+    /// Reads the authorities that verify the server, if it is verified.
+    fn authorities(&self) -> Result<Option<X509Store>, Fault> {
+        if self.verifies() {
+            return tls_files::authorities(&self.parameters, self.root_file.as_deref()).map(Some);
         }
-        client.enable_sni = parameters
-            .bytes("sslsni")
-            .is_none_or(|value| value.starts_with(b"1"));
-        if negotiation == SslNegotiation::Direct {
-            client.alpn_protocols = vec![PROTOCOL.to_vec()];
+        for name in ["sslcrl", "sslcrldir"] {
+            if self.parameters.bytes(name).is_some() {
+                let problem = "the server is not verified; hint: also set sslrootcert";
+                return Err(self.parameters.cannot_use(name, problem));
+            }
+        }
+        Ok(None)
+    }
+
+    fn identity(&self) -> Result<Option<ClientIdentity>, Fault> {
+        if !self.sends_certificate {
+            return Ok(None);
+        }
+        tls_files::identity(&self.parameters)
+    }
+
+    /// Returns the settings of one connection. Reads the files again, so that a renewed certificate
+    /// needs no restart.
+    fn configure(&self) -> Result<ConnectConfiguration, HandshakeError> {
+        let mut session = CONNECTOR.clone()?.configure()?;
+        session.set_min_proto_version(Some(self.oldest_version))?;
+        session.set_max_proto_version(Some(self.newest_version))?;
+        let sni = self.parameters.bytes("sslsni");
+        session.set_use_server_name_indication(sni.is_none_or(|value| value.starts_with(b"1")));
+        if self.negotiation == SslNegotiation::Direct {
+            session.set_alpn_protos(PROTOCOL)?;
         }
 
-        Ok(Self {
-            connector: MakeRustlsConnect::new(client),
-            verifies,
+        // `failure_of_certificate` compares the names.
+        session.set_verify_hostname(false);
+        match self.authorities().map_err(TlsFailure::File)? {
+            Some(authorities) => session.set_verify_cert_store(authorities)?,
+            None => session.set_verify(SslVerifyMode::NONE),
+        }
+
+        if let Some(identity) = self.identity().map_err(TlsFailure::File)? {
+            session.set_certificate(&identity.certificate)?;
+            session.set_private_key(&identity.key)?;
+            for authority in identity.authorities {
+                session.add_chain_cert(authority)?;
+            }
+        }
+        Ok(session)
+    }
+}
+
+impl MakeTlsConnect<Socket> for DatabaseTls {
+    type Stream = TlsStream<Socket>;
+    type TlsConnect = TlsHandshake;
+    type Error = std::convert::Infallible;
+
+    fn make_tls_connect(&mut self, host: &str) -> Result<TlsHandshake, Self::Error> {
+        Ok(TlsHandshake {
+            tls: self.clone(),
+            host: host.to_owned(),
         })
     }
+}
+
+/// The handshake with one server. It does nothing before that server has agreed to use TLS.
+pub(super) struct TlsHandshake {
+    tls: DatabaseTls,
+    host: String,
+}
+
+impl TlsConnect<Socket> for TlsHandshake {
+    type Stream = TlsStream<Socket>;
+    type Error = HandshakeError;
+    type Future = BoxFuture<'static, Result<Self::Stream, HandshakeError>>;
+
+    fn connect(self, socket: Socket) -> Self::Future {
+        Box::pin(self.run(socket))
+    }
+}
+
+impl TlsHandshake {
+    async fn run(self, socket: Socket) -> Result<TlsStream<Socket>, HandshakeError> {
+        let mut session = self.tls.configure()?;
+        // The connector gives the reason for a refused certificate only as text.
+        let refusal = Arc::new(OnceLock::new());
+        if self.tls.verifies() {
+            let refusal = Arc::clone(&refusal);
+            let host = (self.tls.verification == Verification::Full).then(|| self.host.clone());
+            session.set_verify_callback(SslVerifyMode::PEER, move |is_valid, context| {
+                if let Some(failure) = failure_of_certificate(is_valid, context, host.as_deref()) {
+                    refusal.get_or_init(|| failure);
+                }
+                refusal.get().is_none()
+            });
+        }
+
+        let connector = TlsConnector::new(session, &self.host);
+        connector.connect(socket).await.map_err(|error| {
+            let failure = refusal.get().cloned();
+            match failure.or_else(|| TlsFailure::of_protocol(error.source()?)) {
+                Some(failure) => HandshakeError::from(failure),
+                None => io::Error::new(io::ErrorKind::ConnectionAborted, error).into(),
+            }
+        })
+    }
+}
+
+/// Returns why a certificate of the chain is refused. `is_valid` is the verdict of OpenSSL, and
+/// `host` the name that the server's own certificate must have.
+fn failure_of_certificate(
+    is_valid: bool,
+    context: &X509StoreContextRef,
+    host: Option<&str>,
+) -> Option<TlsFailure> {
+    if !is_valid {
+        return Some(TlsFailure::Certificate(context.error()));
+    }
+    let host = host.filter(|_| context.error_depth() == 0)?;
+    let is_for_host = context
+        .current_cert()
+        .is_some_and(|certificate| host_name::is_for(certificate, host));
+    (!is_for_host).then_some(TlsFailure::OtherHost)
 }
 
 /// Returns whether TLS is used, and how much is verified.
@@ -175,67 +330,25 @@ fn sends_certificate(parameters: &ConnectionParameters) -> Result<bool, Fault> {
     }
 }
 
-/// Returns the number of the TLS version that a parameter names.
-fn version_number(
-    parameters: &ConnectionParameters,
-    name: &str,
-    default: ProtocolVersion,
-) -> Result<u16, Fault> {
-    let Some(text) = parameters.text(name) else {
-        return Ok(u16::from(default));
+/// Returns the oldest and the newest version of TLS that are allowed.
+fn versions_of(parameters: &ConnectionParameters) -> Result<(SslVersion, SslVersion), Fault> {
+    let position_of = |name: &str, default: &str| {
+        let text = parameters.text(name).unwrap_or_else(|| default.to_owned());
+        let position = VERSIONS
+            .iter()
+            .position(|(known, _)| known.eq_ignore_ascii_case(&text));
+        position.ok_or_else(|| {
+            parameters.cannot_use_value(name, "unknown version; hint: use TLSv1.2 or TLSv1.3")
+        })
     };
-    for (version, number) in VERSIONS.iter().zip(u16::from(ProtocolVersion::TLSv1_0)..) {
-        if version.eq_ignore_ascii_case(&text) {
-            return Ok(number);
-        }
+
+    let oldest = position_of("ssl_min_protocol_version", "TLSv1.2")?;
+    let newest = position_of("ssl_max_protocol_version", "TLSv1.3")?;
+    if newest < oldest {
+        let problem = format!("the minimum is {}; hint: raise it", VERSIONS[oldest].0);
+        return Err(parameters.cannot_use_value("ssl_max_protocol_version", problem));
     }
-    Err(parameters.cannot_use_value(name, "unknown version; hint: use TLSv1.2 or TLSv1.3"))
-}
-
-fn versions_of(
-    parameters: &ConnectionParameters,
-) -> Result<Vec<&'static SupportedProtocolVersion>, Fault> {
-    let oldest = version_number(
-        parameters,
-        "ssl_min_protocol_version",
-        ProtocolVersion::TLSv1_2,
-    )?;
-    let newest = version_number(
-        parameters,
-        "ssl_max_protocol_version",
-        ProtocolVersion::TLSv1_3,
-    )?;
-    let mut versions = rustls::ALL_VERSIONS.to_vec();
-    versions.retain(|supported| (oldest..=newest).contains(&u16::from(supported.version)));
-    Ok(versions)
-}
-
-/// Returns the authorities that verify the server, if it is verified.
-fn authorities(
-    parameters: &ConnectionParameters,
-    root: Option<&str>,
-    verification: Verification,
-    provider: &Arc<CryptoProvider>,
-) -> Result<Option<TrustedAuthorities>, Fault> {
-    let list_parameter = ["sslcrl", "sslcrldir"]
-        .into_iter()
-        .find(|name| parameters.bytes(name).is_some());
-    if verification == Verification::None {
-        if let Some(name) = list_parameter {
-            let problem = "the server is not verified; hint: also set sslrootcert";
-            return Err(parameters.cannot_use(name, problem));
-        }
-        return Ok(None);
-    }
-
-    let certificates = tls_files::roots(parameters, root)?;
-    let revoked = tls_files::revocation_lists(parameters)?;
-    let authorities =
-        TrustedAuthorities::new(certificates, revoked, provider).map_err(|cause| {
-            let problem = format!("{cause}; hint: use a list of version 2, which has a crlnumber");
-            parameters.cannot_use(list_parameter.unwrap_or("sslcrl"), problem)
-        })?;
-    Ok(Some(authorities))
+    Ok((VERSIONS[oldest].1, VERSIONS[newest].1))
 }
 
 #[cfg(test)]

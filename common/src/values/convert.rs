@@ -27,10 +27,7 @@ impl BinaryText {
     fn decode(self, text: &str) -> Option<Vec<u8>> {
         match self {
             Self::Base64 => BASE64_STANDARD.decode(text).ok(),
-            Self::Hexadecimal => (0..text.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
-                .collect(),
+            Self::Hexadecimal => hex::decode(text).ok(),
         }
     }
 }

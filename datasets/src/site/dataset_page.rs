@@ -136,7 +136,7 @@ impl DatasetPage<'_> {
 <p>Later, <code>geoclaim pull {file}</code> downloads only what has changed.</p>
 <h2>Get the program</h2>
 <p>geoclaim is open source, under the MIT or the Apache 2.0 licence. No package of it is published yet, so ask the publisher of this dataset for the program or for its source code.
-With Rust {RUST_VERSION} or newer and a C compiler, this command installs it from the folder of the source code:</p>
+With Rust {RUST_VERSION} or newer, a C compiler and the headers of OpenSSL, this command installs it from the folder of the source code:</p>
 <pre><code>cargo install --path cli --locked --no-default-features --features cloud,parquet,postgis</code></pre>
 <p>The file <code>docs/guides/install.md</code> in that folder has the other ways.</p>
 "#

@@ -3,6 +3,4 @@
 mod curved_text;
 mod text;
 
-#[cfg(feature = "postgis")]
-pub(crate) use text::hexadecimal_bytes;
 pub(crate) use text::{is_geojson, is_text, of_text};

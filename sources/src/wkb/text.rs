@@ -130,19 +130,7 @@ fn decode_hex_wkb(text: &str) -> Option<Vec<u8>> {
     if digits.len() < POINT_DIGITS {
         return None;
     }
-    hexadecimal_bytes(digits)
-}
-
-/// Returns the bytes that some pairs of digits stand for.
-pub(crate) fn hexadecimal_bytes(digits: &str) -> Option<Vec<u8>> {
-    let (pairs, []) = digits.as_bytes().as_chunks::<2>() else {
-        return None;
-    };
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    pairs
-        .iter()
-        .map(|[high, low]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok())
-        .collect()
+    hex::decode(digits).ok()
 }
 
 /// Returns the WKB of a text, with the SRID that it names.

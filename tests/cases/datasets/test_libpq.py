@@ -144,8 +144,9 @@ def test_a_client_certificate_can_have_version_1(clients, server, certificates):
     clients.fail(bob, "sslkey", PGSSLKEY=str(certificates.path("usual", "key")))
     clients.fail(bob, "certificate", PGSSLKEY=str(certificates.path("bob", "key")), PGSSLCERTMODE="disable")
     openssl("pkey", "-in", certificates.path("bob", "key"), "-aes256", "-passout", "pass:a", "-out", "locked.key")
-    Path("service").write_text("[locked]\nsslkey=locked.key\nsslpassword=a\n")
-    clients.differ(bob, "sslpassword", PGSERVICEFILE="service", PGSERVICE="locked")
+    Path("service").write_text("[locked]\nsslkey=locked.key\nsslpassword=a\n[wrong]\nsslkey=locked.key\nsslpassword=b\n")
+    clients.connect(bob, PGSERVICEFILE="service", PGSERVICE="locked")
+    clients.fail(bob, "sslpassword", PGSERVICEFILE="service", PGSERVICE="wrong")
 
 
 # Authorities between the root and the server, the server's subject and extensions, and the strictest mode that takes it.
@@ -187,6 +188,16 @@ def test_a_certificate_is_verified_as_libpq_does_it(program, server, certificate
     certificates.make(name, subject, chain[0], extensions)
     server.present(certificates, name, *chain)
     check_modes(Clients(program, server), certificates.path("root"), strictest)
+
+
+def test_a_server_with_the_curve_p_521_gets_an_encrypted_connection(program, server, certificates):
+    certificates.make("large_curve", HOST, "root", [NAMED], curve="P-521")
+    server.present(certificates, "large_curve")
+    clients = Clients(program, server)
+
+    [login] = clients.psql(url_of(server))
+    assert "SSL enabled" in login
+    check_modes(clients, certificates.path("root"), "verify-full")
 
 
 def test_only_a_valid_root_vouches_for_a_certificate(program, server, certificates):

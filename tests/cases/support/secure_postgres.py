@@ -36,10 +36,10 @@ class Certificates:
     def path(self, name, ending="crt"):
         return self.folder / f"{name}.{ending}"
 
-    def make(self, name, subject, issuer=None, extensions=(), days=9, is_rsa=False):
+    def make(self, name, subject, issuer=None, extensions=(), days=9, is_rsa=False, curve="P-256"):
         """Without an issuer, it signs itself. Without extensions, it has version 1."""
         key, request, listed = [self.path(name, ending) for ending in ["key", "csr", "ext"]]
-        kind = ["rsa:2048"] if is_rsa else ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
+        kind = ["rsa:2048"] if is_rsa else ["ec", "-pkeyopt", f"ec_paramgen_curve:{curve}"]
         openssl("req", "-new", "-nodes", "-newkey", *kind, "-subj", subject, "-keyout", key, "-out", request)
         listed.write_text("\n".join(extensions))
         options = ["-CA", self.path(issuer), "-CAkey", self.path(issuer, "key")] if issuer else ["-signkey", key]

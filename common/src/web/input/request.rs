@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, percent_encode};
 use reqwest::{RequestBuilder, Response, StatusCode, header};
 use url::Url;
 
@@ -84,16 +85,7 @@ fn location_of(response: &Response) -> Option<String> {
     if let Ok(text) = str::from_utf8(bytes) {
         return Some(text.to_owned());
     }
-
-    let mut encoded = String::new();
-    for &byte in bytes {
-        if byte.is_ascii() {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    Some(encoded)
+    Some(percent_encode(bytes, &AsciiSet::EMPTY).to_string())
 }
 
 /// Returns what a response without the data says about the next attempt.

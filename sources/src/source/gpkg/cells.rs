@@ -1,7 +1,7 @@
 //! Converts the values of a GeoPackage. SQLite allows any value in any column; one that does not fit
 //! the type of its column stays as it is.
 
-use std::{borrow::Cow, fmt::Write as _, str::Utf8Error};
+use std::{borrow::Cow, str::Utf8Error};
 
 use geoclaim_common::{
     schema::ColumnType,
@@ -53,7 +53,7 @@ pub(super) fn cell_of(value: ValueRef<'_>, kind: ColumnType) -> Result<Cell<'_>,
         (ValueRef::Blob(bytes), ColumnType::Text) if str::from_utf8(bytes).is_ok() => {
             Cell::Text(String::from_utf8_lossy(bytes))
         }
-        (ValueRef::Blob(bytes), _) => Cell::Text(hexadecimal(bytes).into()),
+        (ValueRef::Blob(bytes), _) => Cell::Text(hex::encode_upper(bytes).into()),
         (ValueRef::Text(bytes), _) => match (str::from_utf8(bytes)?, kind) {
             (json, ColumnType::Json) if serde_json::from_str::<&RawValue>(json).is_ok() => {
                 Cell::Json(json.into())
@@ -79,14 +79,6 @@ pub(super) fn exceeds_float(number: f64) -> bool {
         .count()
         .saturating_sub(1);
     format!("{single:.decimals$e}") != written
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        let _ = write!(text, "{byte:02X}");
-    }
-    text
 }
 
 /// Writes a time as RFC 3339 does, without milliseconds that are zero.

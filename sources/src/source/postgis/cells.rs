@@ -233,6 +233,6 @@ impl DatabaseType {
 
 /// Converts bytes in hexadecimal, as they are in a string of JSON.
 fn base64_of(text: &str) -> Option<String> {
-    let bytes = crate::wkb::hexadecimal_bytes(text.strip_prefix(r"\\x")?)?;
+    let bytes = hex::decode(text.strip_prefix(r"\\x")?).ok()?;
     Some(BASE64_STANDARD.encode(bytes))
 }
