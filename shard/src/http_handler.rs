@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use geoclaim_common::{Fault, Spool, store::WebReceiver};
+use geoclaim_common::{Fault, Spool, store::WebReceiver, telemetry::LogLimit};
 use geoclaim_consumer::sink::{CallEnd, Change, ChangeKind, LineForm};
-use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::{
@@ -21,8 +20,7 @@ pub(crate) struct HttpHandler {
     pub(crate) receiver: WebReceiver,
     pub(crate) topic: String,
     pub(crate) keeps_crs: bool,
-    /// The end of the last request in doubt that the log has named.
-    pub(crate) logged_doubt: Mutex<Option<CallEnd>>,
+    pub(crate) doubt_warnings: LogLimit,
 }
 
 #[async_trait]
@@ -62,9 +60,7 @@ impl HttpHandler {
     /// Logs a request in doubt, unless the one that was logged last still is. A proxy whose service is
     /// away leaves each request in doubt.
     fn warn_of_doubt(&self, feature_id: &str, fault: &Fault, timeout: CallEnd) {
-        let mut logged_doubt = self.logged_doubt.lock();
-        if logged_doubt.is_none_or(|end| !end.is_ahead()) {
-            *logged_doubt = Some(timeout);
+        if self.doubt_warnings.allows(timeout.rest()) {
             tracing::warn!(
                 detail = fault.one_line(),
                 "a request for the feature {feature_id:?} may still run; its next change and the end of the job wait for the timeout of {:?}",

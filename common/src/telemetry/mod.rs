@@ -9,6 +9,7 @@
 //! is logged on one line and has a bounded length.
 
 mod gauges;
+mod log_limit;
 pub mod metrics;
 pub mod trace;
 
@@ -18,12 +19,12 @@ use ::metrics::counter;
 
 use crate::{
     Fault,
-    clock::Stopwatch,
     fault::{RetrySettings, pause},
     message::unmarked,
 };
 #[doc(hidden)]
 pub use gauges::JobGauges;
+pub use log_limit::LogLimit;
 
 /// Logs that an operation is retried. The level is WARN only from the fourth failure on, because
 /// most outages are short.
@@ -263,14 +264,10 @@ pub fn rejected(feature_id: &str, event_id: &str, why: &str) {
 ///
 /// Each failed connection of each client can cause one, so a process logs one in five seconds as a warning.
 pub fn kafka_retried(error: &impl Display) {
-    const WARNING_INTERVAL: Duration = Duration::from_secs(5);
-    static LAST_WARNING: parking_lot::Mutex<Option<Stopwatch>> = parking_lot::Mutex::new(None);
-
-    let mut last_warning = LAST_WARNING.lock();
-    if last_warning.is_some_and(|warning| warning.elapsed() < WARNING_INTERVAL) {
+    static WARNINGS: LogLimit = LogLimit::new();
+    if !WARNINGS.allows(Duration::from_secs(5)) {
         return minor_failure("use the Kafka client", error);
     }
-    *last_warning = Some(Stopwatch::start());
     tracing::warn!(error = %unmarked(&error.to_string()), "temporary Kafka error; retrying");
 }
 

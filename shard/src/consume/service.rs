@@ -5,6 +5,7 @@ use std::sync::Arc;
 use geoclaim_common::{
     Fault,
     store::{UserHeaders, WebReceiver},
+    telemetry::LogLimit,
 };
 
 use super::ConsumeJob;
@@ -30,7 +31,7 @@ impl ConsumeJob {
             receiver,
             topic: self.connection.topic_name().to_owned(),
             keeps_crs: self.options.keeps_crs,
-            logged_doubt: None.into(),
+            doubt_warnings: LogLimit::new(),
         }));
         // A service only upserts and deletes, so a replay must not give it late events either.
         self.is_ordered.get_or_insert(true);

@@ -8,7 +8,7 @@ use std::{convert::Infallible, sync::atomic::Ordering, time::Duration};
 
 use geoclaim_common::{
     clock::Stopwatch,
-    telemetry::{JobGauges, metrics},
+    telemetry::{JobGauges, LogLimit, metrics},
 };
 use parking_lot::Mutex;
 
@@ -30,7 +30,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 struct StallDisplay<'a> {
     status: &'a ConsumeStatus,
     gauges: JobGauges,
-    last_warning: Option<Stopwatch>,
+    warnings: LogLimit,
     /// Step of the work on the state at the last look, with its count and its total.
     step: Option<(&'static str, u64, Option<u64>)>,
     bytes_read: u64,
@@ -41,7 +41,7 @@ impl<'a> StallDisplay<'a> {
         Self {
             status,
             gauges: JobGauges::default(),
-            last_warning: None,
+            warnings: LogLimit::new(),
             step: None,
             bytes_read: 0,
         }
@@ -68,16 +68,11 @@ impl<'a> StallDisplay<'a> {
         self.gauges.set_in_max(metrics::STALLED, seconds as f64);
         *self.status.copy.stall.lock() = stall.map(|time| (time, cause.to_owned()));
 
-        if stall.is_some()
-            && self
-                .last_warning
-                .is_none_or(|last| last.elapsed() >= WARNING_INTERVAL)
-        {
+        if stall.is_some() && self.warnings.allows(WARNING_INTERVAL) {
             tracing::warn!(
                 group = self.status.group,
                 "stalled for {seconds} s: {cause}"
             );
-            self.last_warning = Some(Stopwatch::start());
         }
     }
 }
@@ -184,7 +179,8 @@ pub(super) async fn watch_router(status: &ConsumeStatus, pulse: &RouterPulse) ->
         let is_new = silent >= STALL_TIME && status.stalled_for().is_none();
         if is_new {
             // The notice is the first warning.
-            display.last_warning = Some(Stopwatch::start());
+            display.warnings.end_period();
+            display.warnings.allows(WARNING_INTERVAL);
         }
         display.show(silent, "the router waits for the brokers or the store");
         // A stalled router can have records waiting that it has not even taken.

@@ -1,11 +1,11 @@
 //! The log of refused requests. However many there are, it has a bounded rate of lines.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
-use geoclaim_common::{columns::PRIVATE_IDS, telemetry::metrics::PUBLISHED};
+use geoclaim_common::{
+    columns::PRIVATE_IDS,
+    telemetry::{LogLimit, metrics::PUBLISHED},
+};
 
 use super::{refusal::RequestRefusal, request::RequestedEvent};
 
@@ -17,29 +17,30 @@ const PERIOD: Duration = Duration::from_secs(4);
 /// Number of failed requests of a period that get a warning of their own. The same holds for rejected ones.
 const WARNINGS: u64 = 10;
 
-/// Numbers of the refusals in this period. They are apart, so that a wrong caller cannot hide an outage.
+/// Limits of the two kinds of refusals. They are apart, so that a wrong caller cannot hide an outage.
 #[derive(Default)]
 pub(super) struct RefusalLog {
-    failed: AtomicU64,
-    rejected: AtomicU64,
+    failed: LogLimit<WARNINGS>,
+    rejected: LogLimit<WARNINGS>,
 }
 
 impl RefusalLog {
     /// Logs an event that has not reached the feed, and counts it in the metric.
     pub(super) fn report(&self, refusal: &RequestRefusal, event: Option<&RequestedEvent>) {
-        let (outcome, _) = self.count_of(refusal.status.is_server_error());
+        let (outcome, _) = self.limit_of(refusal.status.is_server_error());
         metrics::counter!(PUBLISHED, "outcome" => outcome).increment(1);
         self.log(refusal, event);
     }
 
     pub(super) fn log(&self, refusal: &RequestRefusal, event: Option<&RequestedEvent>) {
-        let (_, count) = self.count_of(refusal.status.is_server_error());
+        let (_, limit) = self.limit_of(refusal.status.is_server_error());
         let status = refusal.status.as_u16();
         let detail = &refusal.detail;
         let event = event.filter(|_| !detail.contains(PRIVATE_IDS));
         let feature_id = event.map(|event| &event.feature_id);
         let event_id = event.and_then(|event| event.metadata.id.as_ref());
-        if count.fetch_add(1, Ordering::Relaxed) < WARNINGS {
+        // Only a summary ends the period.
+        if limit.allows(Duration::MAX) {
             tracing::warn!(target: TARGET, status, feature_id, event_id, "{detail}");
         } else {
             tracing::info!(target: TARGET, status, feature_id, event_id, "{detail}");
@@ -56,15 +57,15 @@ impl RefusalLog {
 
     /// Ends a period, and logs how many of its refusals have got no warning.
     pub(super) fn summarise(&self) {
-        for (outcome, count) in [self.count_of(true), self.count_of(false)] {
-            let requests = count.swap(0, Ordering::Relaxed).saturating_sub(WARNINGS);
+        for (outcome, limit) in [self.limit_of(true), self.limit_of(false)] {
+            let requests = limit.end_period();
             if requests > 0 {
                 tracing::warn!(target: TARGET, outcome, requests, "further requests were refused; -v logs each");
             }
         }
     }
 
-    fn count_of(&self, has_failed: bool) -> (&'static str, &AtomicU64) {
+    fn limit_of(&self, has_failed: bool) -> (&'static str, &LogLimit<WARNINGS>) {
         if has_failed {
             ("failed", &self.failed)
         } else {
