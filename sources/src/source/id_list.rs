@@ -12,7 +12,7 @@ use geoclaim_geometry::geojson::BodyCrs;
 use super::{
     EarlierData, FileIds, IdColumns, IdPlace, IdSpelling, InputRole, InputRun, Source,
     bodies::{catch_panic, fault_kind},
-    csv::reader,
+    csv::{reader, split_header, split_line},
     id_values::is_word,
 };
 use crate::{
@@ -23,9 +23,6 @@ use crate::{
 
 /// Usual names of a column with complete ids. An export has one of the first two.
 const USUAL_NAMES: [&str; 3] = ["_feature_id", "feature_id", "id"];
-
-/// Separators of the columns in a text.
-const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// A separator that no text has, so that each line is one value.
 const NO_SEPARATOR: u8 = 0;
@@ -49,16 +46,6 @@ fn indices_of(key: &[String], names: &[impl AsRef<str>]) -> Option<Vec<usize>> {
         return None;
     }
     key.iter().map(|column| index_of(column, names)).collect()
-}
-
-/// Returns the trimmed values of one line of CSV.
-fn split_line(line: &str, separator: u8) -> Vec<String> {
-    let record = reader(line.as_bytes(), separator)
-        .into_records()
-        .next()
-        .and_then(Result::ok)
-        .unwrap_or_default();
-    record.iter().map(|value| value.trim().to_owned()).collect()
 }
 
 /// Returns whether the first line of a text shows JSON, XML or binary data.
@@ -199,20 +186,14 @@ impl IdReader<'_> {
 
     /// Returns the separator and the names in the first line of a text, if that is a header.
     fn header(&self, line: &str) -> Option<(u8, Vec<String>)> {
-        let mut candidates = SEPARATORS
-            .map(|separator| (separator, split_line(line, separator)))
-            .into_iter()
-            .filter(|(_, names)| names.len() > 1);
-        if let Some(header) = candidates
-            .clone()
-            .find(|(_, names)| self.find(names).is_some())
-        {
-            return Some(header);
-        }
         // A line with a separator is a header even without a known name. `|` is exempt, so that a
         // plain list can have it in its ids.
-        if let Some(header) = candidates.find(|(separator, _)| *separator != b'|') {
-            return Some(header);
+        let signs =
+            |separator: u8, names: &[String]| (self.find(names).is_some(), separator != b'|');
+        if let Some((separator, names)) = split_header(line, signs)
+            && signs(separator, &names) != (false, false)
+        {
+            return Some((separator, names));
         }
 
         let names = split_line(line, NO_SEPARATOR);

@@ -20,6 +20,9 @@ const SAMPLE_ROWS: usize = 100;
 /// Size of the buffer of the parser, by which it can be ahead of its row, in bytes.
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
 
+/// The usual separators. Of two that fit equally well, the later one wins.
+const SEPARATORS: [u8; 4] = *b"|\t;,";
+
 /// Maximum number of names that an error lists.
 const LISTED: usize = 40;
 
@@ -166,9 +169,10 @@ fn excel_separator(start: &[u8]) -> Option<u8> {
 impl CsvSample {
     /// Returns the rows for each separator that the file can have.
     fn for_each_separator(start: &[u8]) -> Vec<Self> {
-        let usual = *b"|\t;,";
         let Some(named) = excel_separator(start) else {
-            return usual.map(|separator| Self::parse(start, separator)).into();
+            return SEPARATORS
+                .map(|separator| Self::parse(start, separator))
+                .into();
         };
 
         let sample = Self::below_hint(start, named);
@@ -176,7 +180,7 @@ impl CsvSample {
             return vec![sample];
         }
         // A program that saves the file with another separator can keep the hint.
-        let mut samples = Vec::from(usual.map(|separator| Self::below_hint(start, separator)));
+        let mut samples = Vec::from(SEPARATORS.map(|separator| Self::below_hint(start, separator)));
         samples.push(sample);
         samples
     }
@@ -427,6 +431,29 @@ fn unique_names(header: &[String]) -> Vec<String> {
         names.push(name);
     }
     names
+}
+
+/// Returns the separator of a header, and the names that it gives. Of the separators that split the
+/// line, the one with the highest `rank` wins.
+pub(in crate::source) fn split_header<Rank: Ord>(
+    line: &str,
+    rank: impl Fn(u8, &[String]) -> Rank,
+) -> Option<(u8, Vec<String>)> {
+    SEPARATORS
+        .into_iter()
+        .map(|separator| (separator, split_line(line, separator)))
+        .filter(|(_, names)| names.len() > 1)
+        .max_by_key(|(separator, names)| rank(*separator, names))
+}
+
+/// Returns the values of a line, without the spaces around them.
+pub(in crate::source) fn split_line(line: &str, separator: u8) -> Vec<String> {
+    let record = reader(line.as_bytes(), separator)
+        .into_records()
+        .next()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    record.iter().map(|value| value.trim().to_owned()).collect()
 }
 
 pub(in crate::source) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<R> {

@@ -35,7 +35,7 @@ pub(super) use file::CsvText;
 use file::SurveyedFile;
 use geometry::GeometrySource;
 pub use geometry::wkb_of_cells;
-pub(super) use layout::{CsvLayout, reader};
+pub(super) use layout::{CsvLayout, reader, split_header, split_line};
 use records::CsvRecords;
 use rows::CsvRowReading;
 pub(super) use table::{CsvCandidate, CsvProbe, TablePart};

@@ -15,6 +15,7 @@ use serde::{
 use crate::{
     read::Remedy,
     source::{
+        csv::split_header,
         decode::{decoded, encoding_named},
         decompress::decompressed,
         files::format_of,
@@ -100,13 +101,11 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
     }
 }
 
-/// Counts the rows below the header. The most frequent separator in the first line of `start` is
-/// taken as the delimiter.
+/// Counts the rows below the header, which is the first line of `start`.
 fn csv_rows(text: impl Read, start: &[u8]) -> Option<u64> {
-    let header = start.split(|byte| *byte == b'\n').next()?;
-    let separator = (*b"|\t;,")
-        .into_iter()
-        .max_by_key(|byte| memchr::memchr_iter(*byte, header).count())?;
+    let header = String::from_utf8_lossy(start.split(|byte| *byte == b'\n').next()?);
+    let widest = split_header(&header, |_, names| names.len());
+    let separator = widest.map_or(b',', |(separator, _)| separator);
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)
         .flexible(true)
