@@ -7,13 +7,14 @@
 use std::{
     collections::HashMap,
     io::{self, Read, Write},
-    net::{Shutdown, TcpListener, TcpStream},
+    net::{TcpListener, TcpStream},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    thread,
 };
+
+use crate::proxy::{relay, serve_each};
 
 const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
@@ -73,12 +74,7 @@ impl KafkaProxy {
             is_upgraded: Arc::default(),
         };
         let serving = proxy.clone();
-        thread::spawn(move || {
-            for client in listener.incoming().map_while(Result::ok) {
-                let proxy = serving.clone();
-                thread::spawn(move || proxy.serve(&client));
-            }
-        });
+        serve_each(listener, move |client| serving.serve(client));
         Ok(proxy)
     }
 
@@ -122,11 +118,11 @@ impl KafkaProxy {
         broker.set_nodelay(true)?;
         // Kind and version of each request, by its correlation id.
         let asked = &Mutex::new(HashMap::new());
-        let close = || [client, broker].map(|end| end.shutdown(Shutdown::Both).is_ok());
-        thread::scope(|threads| {
-            threads.spawn(|| (self.pass_requests(client, broker, asked), close()));
-            (self.pass_answers(broker, client, asked), close()).0
-        })
+        relay(
+            [client, broker],
+            || self.pass_requests(client, broker, asked),
+            || self.pass_answers(broker, client, asked),
+        )
     }
 
     fn pass_requests(

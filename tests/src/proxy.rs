@@ -111,12 +111,7 @@ impl Proxy {
             state: Arc::new(state),
         };
         let state = Arc::clone(&proxy.state);
-        thread::spawn(move || {
-            for client in listener.incoming().map_while(Result::ok) {
-                let state = Arc::clone(&state);
-                thread::spawn(move || drop(state.serve(client)));
-            }
-        });
+        serve_each(listener, move |client| state.serve(client));
         Ok(proxy)
     }
 
@@ -188,7 +183,7 @@ impl ProxyState {
         thread::sleep(end.saturating_duration_since(Instant::now()));
     }
 
-    fn serve(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
+    fn serve(&self, mut client: &TcpStream) -> io::Result<()> {
         if matches!(self.mode(), ProxyMode::Unavailable) {
             let mut request = [0; 4096];
             let _ = client.read(&mut request)?;
@@ -196,69 +191,58 @@ impl ProxyState {
             client.write_all(UNAVAILABLE)?;
             return client.shutdown(Shutdown::Both);
         }
-        let server = TcpStream::connect(self.target)?;
+        let server = &TcpStream::connect(self.target)?;
         let number = self.number.fetch_add(1, Ordering::SeqCst);
         self.connections
             .lock()
             .insert(number, [client.try_clone()?, server.try_clone()?]);
-        let is_cut = Arc::new(AtomicBool::new(false));
-        let is_asked = Arc::new(AtomicBool::new(false));
-        let state = Arc::clone(&self);
-        let cut = Arc::clone(&is_cut);
-        let asked = Arc::clone(&is_asked);
-        let client_too = client.try_clone()?;
-        let server_too = server.try_clone()?;
-        let refused = client.try_clone()?;
-        let up = thread::spawn(move || {
-            let look = |sent: &[u8]| {
-                if let ProxyMode::Refuse(status_for) = state.mode()
-                    && let Some(line) = String::from_utf8_lossy(sent).lines().next()
-                    && let Some(status) = line
-                        .ends_with(" HTTP/1.1")
-                        .then(|| status_for(line))
-                        .flatten()
-                {
-                    let answer = "Content-Length: 0\r\nConnection: close\r\n\r\n";
-                    let _ =
-                        (&refused).write_all(format!("HTTP/1.1 {status}\r\n{answer}").as_bytes());
-                    // Closing with an unread body would reset the connection.
-                    let _ = io::copy(&mut &refused, &mut io::sink());
-                    return false;
-                }
-                state.carry(sent);
-                asked.store(true, Ordering::SeqCst);
-                state
-                    .gets
-                    .fetch_add(u64::from(sent.starts_with(b"GET ")), Ordering::SeqCst);
-                state
-                    .heads
-                    .fetch_add(u64::from(sent.starts_with(b"HEAD ")), Ordering::SeqCst);
-                if let ProxyMode::CutAnswerTo(finds) | ProxyMode::HoldAnswerTo(finds) = state.mode()
-                    && finds(sent)
-                {
-                    cut.store(true, Ordering::SeqCst);
-                }
-                true
-            };
-            pass(client_too, server_too, look)
-        });
-        let state = Arc::clone(&self);
+        let is_cut = AtomicBool::new(false);
+        let is_asked = AtomicBool::new(false);
+        let passes_request = |sent: &[u8]| {
+            if let ProxyMode::Refuse(status_for) = self.mode()
+                && let Some(line) = String::from_utf8_lossy(sent).lines().next()
+                && let Some(status) = line
+                    .ends_with(" HTTP/1.1")
+                    .then(|| status_for(line))
+                    .flatten()
+            {
+                let mut refused = client;
+                let answer = "Content-Length: 0\r\nConnection: close\r\n\r\n";
+                let _ = refused.write_all(format!("HTTP/1.1 {status}\r\n{answer}").as_bytes());
+                // Closing with an unread body would reset the connection.
+                let _ = io::copy(&mut refused, &mut io::sink());
+                return false;
+            }
+            self.carry(sent);
+            is_asked.store(true, Ordering::SeqCst);
+            self.gets
+                .fetch_add(u64::from(sent.starts_with(b"GET ")), Ordering::SeqCst);
+            self.heads
+                .fetch_add(u64::from(sent.starts_with(b"HEAD ")), Ordering::SeqCst);
+            if let ProxyMode::CutAnswerTo(finds) | ProxyMode::HoldAnswerTo(finds) = self.mode()
+                && finds(sent)
+            {
+                is_cut.store(true, Ordering::SeqCst);
+            }
+            true
+        };
+
         let opened = Instant::now();
         let passed = std::cell::Cell::new(0);
-        let down = pass(server, client, move |received| {
-            if matches!(state.mode(), ProxyMode::Line { cut_after, .. } if opened.elapsed() > cut_after && passed.get() > 16 << 10)
+        let passes_answer = |received: &[u8]| {
+            if matches!(self.mode(), ProxyMode::Line { cut_after, .. } if opened.elapsed() > cut_after && passed.get() > 16 << 10)
             {
                 is_cut.store(true, Ordering::SeqCst);
             } else {
-                state.carry(received);
+                self.carry(received);
             }
             passed.set(passed.get() + received.len());
             let length = received.len() as u64;
-            state.answered_bytes.fetch_add(length, Ordering::SeqCst);
+            self.answered_bytes.fetch_add(length, Ordering::SeqCst);
             if let ProxyMode::Distant {
                 delay,
                 bytes_per_second,
-            } = state.mode()
+            } = self.mode()
             {
                 let delay = if is_asked.swap(false, Ordering::SeqCst) {
                     delay
@@ -268,35 +252,59 @@ impl ProxyState {
                 let transfer = received.len() as f64 / f64::from(bytes_per_second);
                 thread::sleep(delay + Duration::from_secs_f64(transfer));
             }
-            let is_long = matches!(state.mode(), ProxyMode::CutAfter(most) if passed.get() > most);
+            let is_long = matches!(self.mode(), ProxyMode::CutAfter(most) if passed.get() > most);
             let is_cut = is_cut.swap(false, Ordering::SeqCst) || is_long;
-            state.cuts.fetch_add(u64::from(is_cut), Ordering::SeqCst);
-            while is_cut && matches!(state.mode(), ProxyMode::HoldAnswerTo(_)) {
+            self.cuts.fetch_add(u64::from(is_cut), Ordering::SeqCst);
+            while is_cut && matches!(self.mode(), ProxyMode::HoldAnswerTo(_)) {
                 thread::sleep(Duration::from_millis(10));
             }
             !is_cut
-        });
-        let _ = up.join();
+        };
+
+        let relayed = relay(
+            [client, server],
+            || pass(client, server, passes_request),
+            || pass(server, client, passes_answer),
+        );
         self.connections.lock().remove(&number);
-        down
+        relayed
     }
 }
 
-/// Forwards bytes as long as `look` returns `true` for each chunk, then closes both connections.
-///
-/// `look` receives a chunk before it is forwarded.
-fn pass(mut from: TcpStream, mut to: TcpStream, look: impl Fn(&[u8]) -> bool) -> io::Result<()> {
-    let mut buffer = vec![0; 64 << 10];
-    let mut copy = || -> io::Result<()> {
-        loop {
-            let count = from.read(&mut buffer)?;
-            if count == 0 || !look(&buffer[..count]) {
-                return Ok(());
-            }
-            to.write_all(&buffer[..count])?;
+/// Serves each client of a listener in a thread of its own, until the process ends.
+pub(crate) fn serve_each(
+    listener: TcpListener,
+    serve: impl Fn(&TcpStream) -> io::Result<()> + Clone + Send + 'static,
+) {
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let serve = serve.clone();
+            thread::spawn(move || drop(serve(&client)));
         }
-    };
-    let copied = copy();
-    let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
-    copied
+    });
+}
+
+/// Runs both directions of a connection. When one of them returns, closes both `ends`.
+pub(crate) fn relay(
+    ends: [&TcpStream; 2],
+    pass_requests: impl FnOnce() -> io::Result<()> + Send,
+    pass_answers: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let close = || ends.map(|end| end.shutdown(Shutdown::Both).is_ok());
+    thread::scope(|threads| {
+        threads.spawn(|| (pass_requests(), close()));
+        (pass_answers(), close()).0
+    })
+}
+
+/// Forwards bytes as long as `look` returns `true` for each chunk, which it receives first.
+fn pass(mut from: &TcpStream, mut to: &TcpStream, look: impl Fn(&[u8]) -> bool) -> io::Result<()> {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        let count = from.read(&mut buffer)?;
+        if count == 0 || !look(&buffer[..count]) {
+            return Ok(());
+        }
+        to.write_all(&buffer[..count])?;
+    }
 }

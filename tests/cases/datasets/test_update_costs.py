@@ -1,14 +1,9 @@
 """An update of a copy, and a diff, download and write little more than what has changed."""
 
-import contextlib
 import json
 import os
 import random
-import select
-import socket
-import socketserver
 import sys
-import threading
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,7 +13,8 @@ import shapely
 import psql
 from dataset import WEST, lake, parcel
 from diffs import neighbours
-from program import PATIENCE, changes, tool, wait_until
+from program import changes, tool, wait_until
+from tcp_proxy import TcpProxy
 
 counts_bytes = pytest.mark.skipif(sys.platform != "linux", reason="counts bytes in /proc")
 
@@ -38,29 +34,20 @@ def bodies(web):
     return [request.path for request in web.take_requests() if "/geom/" in request.path]
 
 
-@contextlib.contextmanager
-def counting_relay(url):
-    """Yields another URL of a database, and the lengths of all that clients send to it."""
-    address, sent = urlsplit(url), []
+class DatabaseLine(TcpProxy):
+    """Has another URL of a database, and the lengths of all that clients send to it."""
 
-    class Relay(socketserver.BaseRequestHandler):
-        def handle(self):
-            with socket.create_connection((address.hostname, address.port)) as server, contextlib.suppress(OSError):
-                while ready := select.select([self.request, server], [], [], PATIENCE)[0]:
-                    if not (data := ready[0].recv(1 << 16)):
-                        return
-                    if ready[0] is server:
-                        self.request.sendall(data)
-                    else:
-                        sent.append(len(data))
-                        server.sendall(data)
+    def __init__(self, url):
+        address = urlsplit(url)
+        super().__init__(address.port)
+        self.url = url.replace(f"{address.hostname}:{address.port}", f"127.0.0.1:{self.port}")
+        self.sent = []
 
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
-        threading.Thread(target=relay.serve_forever, args=[0.01], daemon=True).start()
-        try:
-            yield url.replace(f"{address.hostname}:{address.port}", f"127.0.0.1:{relay.server_address[1]}"), sent
-        finally:
-            relay.shutdown()
+    def forwarded(self, source, is_request):
+        for data in super().forwarded(source, is_request):
+            if is_request:
+                self.sent.append(len(data))
+            yield data
 
 
 def hide_edits(copy):
@@ -162,11 +149,11 @@ def test_postgis_is_sent_no_large_geometry_that_it_has(dataset, copy, has_z):
     hide_edits(copy)
     dataset.rows["lake2"]["geom"] = shapely.reverse(dataset.rows["lake2"]["geom"])
     grow(dataset, dataset.rows)
-    with counting_relay(copy.url) as (url, sent):
-        assert changes(dataset.pull(url)) == (0, 4, 0)
+    with DatabaseLine(copy.url) as line:
+        assert changes(dataset.pull(line.url)) == (0, 4, 0)
     dataset.assert_in(copy)
     # Only the edited geometry and the changed one travel.
-    assert sum(sent) // len(dataset.rows["lake0"]["geom"].wkb) == 2
+    assert sum(line.sent) // len(dataset.rows["lake0"]["geom"].wkb) == 2
 
 
 @pytest.mark.postgis

@@ -127,10 +127,10 @@ class RefusingProxy(CountingProxy):
             return len(request).to_bytes(4) + request
         return frame
 
-    def forward(self, source, target, sizes):
+    def forward(self, source, target, is_request):
         # Both directions of a connection get the same name.
         threading.current_thread().name = str(sorted([source.fileno(), target.fileno()]))
-        super().forward(source, target, sizes)
+        super().forward(source, target, is_request)
 
 
 def test_a_publisher_aborts_its_failed_transaction_before_it_reads_again(program):

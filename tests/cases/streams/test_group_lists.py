@@ -39,6 +39,7 @@ class Connection:
     """One connection through a `LoadingProxy`."""
 
     forward = CountingProxy.forward
+    forwarded = CountingProxy.forwarded
 
     def __init__(self, proxy):
         self.proxy, self.versions = proxy, {}

@@ -1,11 +1,7 @@
 """Each command works behind a pooler in transaction mode, and leaves nothing in the sessions of the server."""
 
-import contextlib
 import json
 import os
-import socket
-import socketserver
-import threading
 from urllib.parse import urlsplit
 
 import pytest
@@ -16,6 +12,7 @@ from listener import point, zigzag
 from pooler import PASSWORD, pooler
 from program import tool, wait_until
 from regional import RoutedTopic
+from tcp_proxy import TcpProxy
 
 pytestmark = [pytest.mark.postgis, pytest.mark.pooler]
 
@@ -181,41 +178,26 @@ def test_a_login_that_the_pooler_refuses_is_a_wrong_setting(program, database, n
         program.run("consume", "--local=feed", AREA, f"--sink={sink}", "--until-end", code=2).says("cannot connect to PostgreSQL")
 
 
-class LosingPooler(socketserver.ThreadingTCPServer):
+class LosingPooler(TcpProxy):
     """Answers the first two requests with a marker as Supabase's pooler does when it loses its server."""
 
     MARKER = b"marked-value"
     daemon_threads = True
 
     def __init__(self, database):
-        super().__init__(("127.0.0.1", 0), None)
         server = urlsplit(database.url)
-        self.target = (server.hostname, server.port)
-        self.url = f"postgres://{server.username}@127.0.0.1:{self.server_address[1]}{server.path}?sslmode=disable"
+        super().__init__(server.port)
+        self.url = f"postgres://{server.username}@127.0.0.1:{self.port}{server.path}?sslmode=disable"
         self.losses = 0
-        threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
 
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
-
-    def finish_request(self, client, address):
-        with contextlib.suppress(OSError), socket.create_connection(self.target) as server:
-            threading.Thread(target=self.answer, args=[server, client], daemon=True).start()
-            while data := client.recv(1 << 20):
-                if self.MARKER in data and self.losses < 2:
-                    self.losses += 1
-                    fields = b"SFATAL\0CXX000\0M{:shutdown, :db_termination}\0\0"
-                    client.sendall(b"E" + (len(fields) + 4).to_bytes(4) + fields)
-                    break
-                server.sendall(data)
-            server.shutdown(socket.SHUT_RDWR)
-
-    @staticmethod
-    def answer(server, client):
-        with contextlib.suppress(OSError):
-            while data := server.recv(1 << 20):
-                client.sendall(data)
+    def forwarded(self, source, is_request):
+        for data in super().forwarded(source, is_request):
+            if is_request and self.MARKER in data and self.losses < 2:
+                self.losses += 1
+                fields = b"SFATAL\0CXX000\0M{:shutdown, :db_termination}\0\0"
+                source.sendall(b"E" + (len(fields) + 4).to_bytes(4) + fields)
+                return
+            yield data
 
 
 def test_a_fatal_answer_rejects_no_feature(program, database):

@@ -1,9 +1,6 @@
 """A proxy on loopback that counts the bytes between clients and one Kafka broker."""
 
-import contextlib
-import socket
-import socketserver
-import threading
+from tcp_proxy import TcpProxy
 
 ZSTD_MAGIC = bytes.fromhex("28b52ffd")
 
@@ -19,15 +16,12 @@ def announced(port):
     return b"127.0.0.1" + port.to_bytes(4)
 
 
-class CountingProxy(socketserver.ThreadingTCPServer):
+class CountingProxy(TcpProxy):
     """Names itself as the broker, so that no connection passes it by. The counts are final after its `with` block."""
 
-    request_queue_size = 128
-
     def __init__(self, broker):
-        super().__init__(("127.0.0.1", 0), None)
         self.broker_port = int(broker.rpartition(":")[2])
-        self.port = self.server_address[1]
+        super().__init__(self.broker_port)
         self.address = f"127.0.0.1:{self.port}"
         self.option = f"--brokers={self.address}"
         self.has_seen_zstd = False
@@ -37,14 +31,6 @@ class CountingProxy(socketserver.ThreadingTCPServer):
         self.connections = []
         self.requests, self.answers = [], []
 
-    def __enter__(self):
-        threading.Thread(target=self.serve_forever, args=[0.02]).start()
-        return self
-
-    def __exit__(self, *_):
-        self.shutdown()
-        self.server_close()
-
     @property
     def bytes_in(self):
         return sum(self.requests)
@@ -53,32 +39,24 @@ class CountingProxy(socketserver.ThreadingTCPServer):
     def bytes_out(self):
         return sum(self.answers)
 
-    def finish_request(self, client, address):
+    def process_request(self, client, address):
         self.connections.append(address)
-        with socket.create_connection(("127.0.0.1", self.broker_port)) as broker:
-            asking = threading.Thread(target=self.forward, args=[client, broker, self.requests])
-            asking.start()
-            self.forward(broker, client, self.answers)
-            asking.join()
+        super().process_request(client, address)
 
     def passed(self, frame, is_request):
         """Returns the frame that the other side gets."""
         return frame
 
-    def forward(self, source, target, sizes):
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            for frame in frames(source):
-                frame = self.passed(frame, is_request=sizes is self.requests)
-                if self.outage_from and self.outage_from in frame:
-                    self.is_down = True
-                if self.is_down:
-                    break
-                sizes.append(len(frame))
-                self.has_seen_zstd = self.has_seen_zstd or ZSTD_MAGIC in frame
-                target.sendall(frame.replace(announced(self.broker_port), announced(self.port)))
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)
+    def forwarded(self, source, is_request):
+        for frame in frames(source):
+            frame = self.passed(frame, is_request=is_request)
+            if self.outage_from and self.outage_from in frame:
+                self.is_down = True
+            if self.is_down:
+                return
+            (self.requests if is_request else self.answers).append(len(frame))
+            self.has_seen_zstd = self.has_seen_zstd or ZSTD_MAGIC in frame
+            yield frame.replace(announced(self.broker_port), announced(self.port))
 
 
 class LosingProxy(CountingProxy):

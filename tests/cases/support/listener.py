@@ -7,7 +7,6 @@ import os
 import re
 import select
 import socket
-import socketserver
 import subprocess
 import threading
 import time
@@ -22,6 +21,7 @@ from guides import MANUAL
 from places import Bucket, fetch
 from program import PATIENCE, Program, wait_until
 from regional import RoutedTopic
+from tcp_proxy import TcpProxy
 
 PRODUCER = MANUAL / "examples/http/producer.mjs"
 EVERYWHERE = "--aoi=-180,-90,180,90"
@@ -228,29 +228,22 @@ class Stream(RoutedTopic):
         return [json.loads(it.value()) for it in self.records(self.name) if it.key() != b"pole"]
 
 
-class StoreLine(socketserver.ThreadingTCPServer):
+class StoreLine(TcpProxy):
     """A proxy to the S3 server. Its `program` is the given one, behind the proxy."""
 
-    request_queue_size = 128
     daemon_threads = True
 
     def __init__(self, program):
-        super().__init__(("127.0.0.1", 0), None)
-        self.target = ("127.0.0.1", urlsplit(os.environ["AWS_ENDPOINT"]).port)
+        super().__init__(urlsplit(os.environ["AWS_ENDPOINT"]).port)
         self.program = Program(program.folder, program.path)
-        self.program.env = program.env | {"AWS_ENDPOINT": f"http://127.0.0.1:{self.server_address[1]}"}
+        self.program.env = program.env | {"AWS_ENDPOINT": f"http://127.0.0.1:{self.port}"}
         self.outage = None
         # Number of the requests for bodies that an outage has hit.
         self.missed_bodies = 0
 
-    def __enter__(self):
-        threading.Thread(target=self.serve_forever, args=[0.02]).start()
-        return self
-
     def __exit__(self, *_):
         self.outage = "cut"
-        self.shutdown()
-        self.server_close()
+        super().__exit__()
 
     @contextlib.contextmanager
     def away(self, outage):
@@ -261,30 +254,19 @@ class StoreLine(socketserver.ThreadingTCPServer):
         finally:
             self.outage = None
 
-    def finish_request(self, client, address):
-        with socket.create_connection(self.target) as store:
-            asking = threading.Thread(target=self.forward, args=[client, store], daemon=True)
-            asking.start()
-            self.forward(store, client)
-            asking.join()
-
     def note(self, data, source):
         """Sees each piece before it passes."""
 
-    def forward(self, source, target):
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 20):
-                self.note(data, source)
-                if self.outage and b"/geom/" in data:
-                    self.missed_bodies += 1
-                while self.outage == "still":
-                    time.sleep(0.05)
-                if self.outage == "cut":
-                    break
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)
+    def forwarded(self, source, is_request):
+        for data in super().forwarded(source, is_request):
+            self.note(data, source)
+            if self.outage and b"/geom/" in data:
+                self.missed_bodies += 1
+            while self.outage == "still":
+                time.sleep(0.05)
+            if self.outage == "cut":
+                return
+            yield data
 
 
 class BrokerLine(CountingProxy):

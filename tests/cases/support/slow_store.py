@@ -1,6 +1,5 @@
 """A slow line to the S3 server, which counts what it carries."""
 
-import contextlib
 import re
 import socket
 import threading
@@ -32,21 +31,17 @@ class SlowStoreLine(StoreLine):
     def carried_bytes(self):
         return sum(length for _, _, length in self.pieces)
 
-    def forward(self, source, target):
+    def forwarded(self, source, is_request):
         digest = None
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 15):
-                if re.match(rb"(PUT|HEAD|GET|POST|DELETE) /|HTTP/1", data):
-                    upload = re.match(rb"PUT \S*/geom/\S*?([0-9a-f]{64})", data)
-                    digest = upload and upload[1].decode()
-                    with self.lock:
-                        self.uploads.update([digest] if digest else [])
-                if digest:
-                    self.carry(digest, len(data))
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_RDWR)
+        while data := source.recv(1 << 15):
+            if re.match(rb"(PUT|HEAD|GET|POST|DELETE) /|HTTP/1", data):
+                upload = re.match(rb"PUT \S*/geom/\S*?([0-9a-f]{64})", data)
+                digest = upload and upload[1].decode()
+                with self.lock:
+                    self.uploads.update([digest] if digest else [])
+            if digest:
+                self.carry(digest, len(data))
+            yield data
 
     def carry(self, digest, length):
         with self.lock:
