@@ -92,7 +92,11 @@ class Follower:
             assert not self.run.has_ended(), self.log
             return self.log.count(words) >= count
 
-        wait_until(has_words)
+        try:
+            wait_until(has_words)
+        except AssertionError as error:
+            error.add_note(f"expected {words!r} in: {self.log[-3000:]}")
+            raise
 
     def wait_for_rounds(self, count=2):
         """Waits until so many complete rounds have ended."""
