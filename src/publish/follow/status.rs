@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use ::metrics::{Gauge, gauge};
-use geoclaim_common::{Fault, clock::Stopwatch, telemetry::metrics};
+use geoclaim_common::{Fault, clock::Stopwatch, message::unmarked, telemetry::metrics};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -69,7 +69,8 @@ impl FollowerStatus {
         }
         match &refusal {
             same if *same == self.refusal => {}
-            Some(fault) => tracing::warn!("{}", fault.one_line()),
+            // `one_line` would cut off the command at its end.
+            Some(fault) => tracing::warn!("{}", unmarked(&fault.detail)),
             None => tracing::warn!("no deletions wait any more"),
         }
         self.refusal = refusal;
