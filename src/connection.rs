@@ -9,18 +9,20 @@ use geoclaim_common::{Fault, store::Store};
 #[cfg(feature = "kafka")]
 use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
 use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::Sink};
-use geoclaim_datasets::plumbing as datasets;
+use geoclaim_datasets::{DatasetAddress, plumbing as datasets};
 #[cfg(feature = "kafka")]
 use geoclaim_producer::sweep::SweepSettings;
 use geoclaim_producer::{EventMetadata, Source};
-use geoclaim_shard as shard;
+use geoclaim_shard::{
+    self as shard,
+    plumbing::{FeatureQuestion, FeatureVerdict},
+};
 
 use crate::{
-    ChangeBatches, ConsumeJob, DatasetAddress, DatasetCheck, DatasetStatus, FaultKind,
-    FeatureQuestion, FeatureVerdict, FeedSender, JobFuture, Notice, PublishJob, PullJob, PushJob,
-    ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep, SendHandler, SnapshotJob, StoreStatus,
-    WriterEntry, base::areas_file::ALL_FORMATS, handler::ShardHandler, publish::writer,
-    sink::SinkUrl, status::status_of, topics::TopicPlace,
+    ChangeBatches, ConsumeJob, DatasetCheck, DatasetStatus, FaultKind, FeedSender, JobFuture,
+    Notice, PublishJob, PullJob, PushJob, ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep,
+    SendHandler, SnapshotJob, StoreStatus, WriterEntry, base::areas_file::ALL_FORMATS,
+    publish::writer, sink::SinkUrl, status::status_of, topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
@@ -247,7 +249,7 @@ impl Connection {
         &self,
         handler: impl AsyncFn(RegionEvent) -> Result<(), Fault> + SendHandler,
     ) -> ConsumeJob {
-        ConsumeJob::of_handler(&self.0, ShardHandler(handler))
+        self.0.consume_with(handler)
     }
 
     /// Keeps a sink of your own up to date. The job closes it at the end. Choose with
@@ -500,5 +502,71 @@ impl StoreStatus {
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+#[cfg(all(test, feature = "gpkg"))]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    };
+
+    use geo_types::Point;
+
+    use super::*;
+    use crate::NewFeature;
+
+    // The runtime has one thread, so the subscriber of this thread gets all that the engine logs.
+    #[tokio::test]
+    async fn a_call_runs_in_the_span_of_its_event_and_a_warning_names_the_failing_feature() {
+        let folder = tempfile::tempdir().unwrap();
+        let ships = Connection::local(folder.path().join("ships"));
+        let ship = |id| NewFeature::new(id, &Point::new(8.5, 54.0), ()).unwrap();
+        ships
+            .publish([NewFeature::source(["ferry", "tug"].map(ship))])
+            .await
+            .unwrap();
+        ships.snapshot().await.unwrap();
+
+        // With a single subscriber, `tracing` would cache that the threads of other tests want no log.
+        let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+        for start in ["log", "state"] {
+            let path = folder.path().join(start);
+            let file = std::fs::File::create(&path).unwrap();
+            let log = tracing_subscriber::fmt().with_ansi(false).with_writer(file);
+            let _default = tracing::subscriber::set_default(log.finish());
+
+            let failures = Arc::new(AtomicUsize::new(0));
+            let job = ships.consume_with(async move |event: RegionEvent| {
+                tokio::task::yield_now().await;
+                if event.feature.id == "tug" && failures.fetch_add(1, Ordering::Relaxed) < 4 {
+                    return Err(Fault::unavailable("the table is away"));
+                }
+                tracing::info!("has stored {}", event.feature.id);
+                Ok(())
+            });
+            let job = if start == "log" {
+                job.group("log")
+            } else {
+                job.without_group()
+            };
+            job.concurrent_calls(2)
+                .until_end()
+                .await
+                .unwrap()
+                .check()
+                .unwrap();
+
+            let log = std::fs::read_to_string(path).unwrap();
+            for (words, id) in [
+                ("has stored ferry", "ferry"),
+                ("has stored tug", "tug"),
+                ("the table is away", "tug"),
+            ] {
+                let line = log.lines().find(|line| line.contains(words)).expect(&log);
+                assert!(line.contains(&format!("feature_id={id:?}")), "{line}");
+            }
+        }
     }
 }

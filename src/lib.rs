@@ -1,11 +1,10 @@
 //! A claim-check pipeline for large map features on Kafka, with regional consumers.
 //!
-//! This crate is the whole library. It has the jobs that publish, which run the engine in
-//! `geoclaim-producer`. It re-exports the consumer from `geoclaim-shard`, which is enough for a service
-//! that only consumes, and the jobs of whole datasets from `geoclaim-datasets`.
+//! This crate is the whole library: it publishes, consumes, and keeps copies of datasets. A service
+//! that only consumes can take the smaller crate `geoclaim-shard`, which has the same names.
 //!
 //! The producer stores a large feature's GeoJSON, its *body*, in an object store under its SHA-256.
-//! Only then does it publish a small [`Envelope`] with that digest and the bounding box. A small
+//! Only then does it publish a small [envelope] with that digest and the bounding box. A small
 //! feature travels inside its envelope. Each consumer looks the box up in an R-tree of its areas, and
 //! discards events elsewhere without a request to the store. It fetches and verifies the other bodies,
 //! and passes them to your handler or to a [`sink`], such as PostGIS or a GeoPackage.
@@ -113,14 +112,12 @@
 //! `status`, and runs until a future of yours completes. What a person should know arrives as a
 //! [`Notice`]. An error is a [`Fault`]; [`Fault::settings`] names the settings that can remove it.
 //!
-//! [`Publisher`] and [`Consumer`] are the engines inside the jobs. Use them for a transport of your
-//! own, such as [`stream::MemoryTopic`]. They know only the writer or source that they get, so they
-//! do not delete features, create or compare topics, or notice that a sink lacks features.
+//! That is all for most programs. The other types on this page are the options and results of the
+//! jobs, and each job links to its own. The modules have the rarer needs, such as a [`sink`] of your own.
 //!
 //! # Cargo features
 //!
-//! A `Connection` needs `kafka` or `gpkg`. Without any feature, you can use the engines with local
-//! and in-memory stores, [`sink::LineSink`], and sinks that you write.
+//! Choose `kafka`, `gpkg` or both: without them, the crate is empty.
 //!
 //! | Feature | Adds |
 //! | --- | --- |
@@ -131,7 +128,7 @@
 //! | `http` | `pull` and `read` from a web server, and web addresses as input; the features of the clouds include it |
 //! | `aws`, `gcp`, `azure` | stores in the cloud: `s3://`, `gs://`, `az://` |
 //! | `parquet` | GeoParquet files as input of a publisher, and `ReadJob::export` |
-//! | `contract` | the module `contract`: tests for sinks, leases and stores that you write |
+//! | `contract` | `gpkg`, and the module `contract`: tests for sinks, leases and stores that you write |
 //! | `vendored-openssl` | for `kafka` and `postgis`, an OpenSSL that is built from its sources. Needs Perl |
 //! | `msk` | Amazon MSK with IAM |
 //! | `gssapi` | Kerberos for Kafka |
@@ -142,118 +139,108 @@
 
 // On docs.rs, each item shows the Cargo features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
-// Without a place for topics, there is no connection that would use all helpers.
-#![cfg_attr(
-    not(any(feature = "kafka", feature = "gpkg")),
-    allow(dead_code, unused_imports, rustdoc::broken_intra_doc_links)
-)]
+// Each job needs a connection, and so a place for topics.
+#![cfg(any(feature = "kafka", feature = "gpkg"))]
 
 // `docs/internals/architecture.md` describes the layers of these modules.
 mod base;
+mod connection;
 #[cfg(feature = "contract")]
 pub mod contract;
-
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod connection;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod handler;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod maintenance;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publish;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod status;
 
-#[cfg(all(feature = "parquet", any(feature = "kafka", feature = "gpkg")))]
+pub use {
+    base::{
+        areas_file::{read_area_set, read_areas, read_areas_where, reload_areas},
+        new_feature::NewFeature,
+    },
+    connection::Connection,
+    status::StoreStatus,
+};
+
+// Publishing.
+pub use geoclaim_producer::{
+    EventMetadata, EventOrder, IdRule, PatchReport, Problem, ProblemKind, PublishReport,
+    PublishSettings, Source,
+    source::{DecimalMark, FileOptions},
+};
+pub use geoclaim_shard::plumbing::{DeleteLimit, HeldDeletions, WriterEntry};
+pub use publish::{
+    ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob, PublishStatus,
+    Published,
+};
+#[cfg(feature = "postgis")]
+pub use publish::{Followed, TableFollower};
+#[cfg(feature = "kafka")]
+pub use {
+    maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},
+    publish::SourceTopic,
+};
+
+// Consuming, and what all jobs share.
+#[cfg(feature = "prometheus")]
+pub use geoclaim_shard::PrometheusMetrics;
+pub use geoclaim_shard::{
+    AreaSet, BodyCache, ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeOrder,
+    ConsumeReport, ConsumeSettings, ConsumeStatus, Consumed, ConsumedLayer, CopyGap, Fault,
+    FaultKind, FeatureChange, FeatureFilter, InputNote, JobFuture, LayerOwners, NoteKind, Notice,
+    Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature, ReplayFrom, RetrySettings,
+    SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner, SnapshotJob, SnapshotReport,
+    Spool, StateProgress, Timestamp, Verified, VerifyJob, areas, common, envelope, lease,
+    plumbing::{GroupLag, GroupStatus, RouterStatus},
+    schema, sink, store, topics,
+};
+#[cfg(feature = "kafka")]
+pub use geoclaim_shard::{dead_letters, kafka};
+
+// Datasets.
+pub use geoclaim_datasets::{
+    CheckedDataset, DamagedFile, DatasetCheck, DatasetDownload, DatasetStatus, DownloadFormat,
+    FeatureStream, FieldValue, FileFlaw, FileRemedy, KeepReleases, LayerStatus, PullJob, Pulled,
+    PushJob, Pushed, ReadJob, ReadReport, ReleaseChoice, ReleaseCursor, ReleaseDate,
+    ReleaseSummary, ReleaseSweep, SetAsideValue, SweptDataset, SweptReleases, TargetCrs,
+    ValueChange,
+};
+#[cfg(feature = "parquet")]
 pub use geoclaim_datasets::{
     DiffDetail, DiffJob, ExportFormat, ExportTable, FeatureDiff, FeatureDiffKind, FeatureLog,
     FeatureVersion, LogJob, PushPreview, RowOrder, TableBuilder, TableDiff, TablePartition,
     VersionChange,
 };
-#[cfg(all(feature = "postgis", any(feature = "kafka", feature = "gpkg")))]
-pub use publish::{Followed, TableFollower};
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub use {
-    base::new_feature::NewFeature,
-    connection::Connection,
-    geoclaim_datasets::{
-        CheckedDataset, DamagedFile, DatasetCheck, DatasetDownload, DatasetStatus, DownloadFormat,
-        FeatureStream, FieldValue, FileFlaw, FileRemedy, KeepReleases, LayerStatus, PullJob,
-        Pulled, PushJob, Pushed, ReadJob, ReadReport, ReleaseChoice, ReleaseCursor, ReleaseDate,
-        ReleaseSummary, ReleaseSweep, SetAsideValue, SweptDataset, SweptReleases, TargetCrs,
-        ValueChange,
-    },
-    geoclaim_shard::{
-        ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeStatus, Consumed,
-        ConsumedLayer, FeatureChange, FeatureQuestion, FeatureVerdict, LayerOwners, OpenConsume,
-        RegionFeature, SelectionHandle, SnapshotJob, SnapshotReport, StateProgress, Verified,
-        VerifyJob,
-        plumbing::{DeleteLimit, GroupLag, GroupStatus, HeldDeletions, RouterStatus, WriterEntry},
-        topics,
-    },
-    handler::{RegionEvent, SendHandler},
-    publish::{
-        ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob, PublishStatus,
-        Published,
-    },
-    status::StoreStatus,
-};
-#[cfg(feature = "kafka")]
-pub use {
-    geoclaim_common::kafka,
-    maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},
-    publish::SourceTopic,
-};
+pub use geoclaim_table::description::About;
 
+// For the program and the Python module.
 #[doc(hidden)]
 pub use base::areas_file::read_area_forms;
-pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
-pub use geoclaim_common::{
-    Clock, Envelope, Fault, FaultKind, FeatureFilter, Setting, Spool, Timestamp,
-    envelope::{self, Content, EnvelopeForm},
-    schema, store,
-};
-pub use geoclaim_consumer::{
-    ConsumeOrder, ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
-    Omissions, PatchCounts,
-    areas::{self, AreaSet},
-    lease,
-    resolve::{BodyBytes, BodyCache},
-};
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-#[doc(hidden)]
-pub use geoclaim_datasets::{DatasetAddress, PushArguments};
-pub use geoclaim_producer::{
-    EventMetadata, EventOrder, IdRule, PatchReport, Problem, ProblemKind, PublishReport,
-    PublishSettings, Publisher, PublisherBuilder, RunHistory, Source,
-    read::{InputNote, NoteKind},
-    source::{DecimalMark, FileOptions},
-};
-#[cfg(feature = "prometheus")]
-pub use geoclaim_shard::PrometheusMetrics;
-pub use geoclaim_shard::{CopyGap, JobFuture, Notice, Shortfall, SinkOwner, sink, stream};
-pub use geoclaim_table::description::About;
-#[cfg(all(feature = "listen", any(feature = "kafka", feature = "gpkg")))]
+#[cfg(feature = "listen")]
 #[doc(hidden)]
 pub use publish::{FeedListener, ListenAccess};
 
-/// The crates that geoclaim consists of. They have every type that a signature names.
-pub use {
-    geoclaim_common as common, geoclaim_consumer as consumer, geoclaim_geometry as geometry,
-    geoclaim_producer as producer,
-};
+/// How a [`Source`] is read and checked: the parts of [`PublishSettings`], [`FileOptions`] and
+/// [`Problem`].
+pub mod input {
+    pub use geoclaim_common::store::InputBucket;
+    pub use geoclaim_geometry::{
+        extent::{LongEdges, MeasureOptions},
+        geojson::{ScanOptions, Validity},
+    };
+    pub use geoclaim_producer::read::{EventUnit, SourceLocation};
+}
 
-#[doc(hidden)]
-pub use geoclaim_shard::plumbing as shard_plumbing;
-#[doc(hidden)]
-pub use geoclaim_table as table;
+/// How long bodies stay: the settings and results of `Connection::sweep` and `Connection::audit`.
+pub mod retention {
+    pub use geoclaim_common::retention::ProtocolTiming;
+    #[cfg(feature = "kafka")]
+    pub use geoclaim_producer::{
+        audit::{Audit, AuditSettings, BodySelection, Finding, Status},
+        sweep::{SweepReport, SweepSettings, SweptPatches},
+    };
+}
 
 /// Crates whose types are part of signatures, in the versions that geoclaim uses.
-pub use {async_trait::async_trait, bytes, geo_types, object_store, serde_json, url};
-
-/// The crate of the features that [`NewFeature`] takes, in the version that geoclaim uses.
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub use geojson;
+pub use {async_trait::async_trait, bytes, geo_types, geojson, object_store, serde_json, url};
 
 /// Compiles the examples of the README. `tests/long/service-from-git` runs them.
 #[cfg(all(doctest, feature = "kafka"))]

@@ -2,7 +2,8 @@
 
 use std::{process::ExitCode, sync::OnceLock};
 
-use geoclaim::{Fault, FaultKind, Setting, common::message::unmarked};
+use geoclaim::{Fault, FaultKind, Setting};
+use geoclaim_common::message::unmarked;
 use serde::Serialize;
 
 /// Exit status if something was rejected, dead-lettered, failed or found wrong.
@@ -200,7 +201,7 @@ impl Failure {
     /// Creates the failure of an action that needs a Cargo feature which this program lacks.
     #[cfg(not(all(feature = "kafka", feature = "opentelemetry", feature = "parquet")))]
     pub(crate) fn without_feature(action: &str, feature: &str) -> Self {
-        if matches!(feature, "kafka" | "load-test") && !geoclaim::common::platform::HAS_KAFKA {
+        if matches!(feature, "kafka" | "load-test") && !geoclaim_common::platform::HAS_KAFKA {
             return Self::misuse(format!(
                 "cannot {action}: geoclaim has the feature {feature} only on Linux; hint: run it there, or use push and pull, or --local"
             ));

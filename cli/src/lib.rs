@@ -42,7 +42,7 @@ use std::{ffi::OsString, io, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
-use geoclaim::common::{
+use geoclaim_common::{
     message::unmarked,
     platform::{self, allocator},
 };
@@ -53,7 +53,6 @@ use failure::{Failure, FailureCause};
 use output::logging::LogArgs;
 use settings_file::{home::expand_arguments, toml::SettingsFile, variables::VariableChanges};
 
-#[doc(hidden)]
 pub use args::Given;
 
 /// Terms that the help texts use.
@@ -123,18 +122,15 @@ pub fn main() -> ExitCode {
 }
 
 /// Function that sets an environment variable, or removes it for `None`.
-#[doc(hidden)]
 pub type SetVariable<'a> = &'a (dyn Fn(&str, Option<&str>) -> io::Result<()> + Sync);
 
 /// Runs the program like [`main`], for a caller that owns the process and can change its environment.
 /// The program calls `set_variable` before it starts any thread, except on Windows.
-#[doc(hidden)]
 pub fn main_in_own_process(set_variable: SetVariable<'_>) -> ExitCode {
     platform::with_large_stack(|| prepare_and_run(Some(set_variable)))
 }
 
 /// Runs the program like [`run_embedded`], for a caller that owns the process.
-#[doc(hidden)]
 pub fn run_embedded_in_own_process(
     launcher: Vec<OsString>,
     arguments: Vec<OsString>,
@@ -227,7 +223,7 @@ fn exit(error: &clap::Error) -> ! {
     // The query of a URL can be a token.
     let pieces: Vec<_> = original
         .split('\'')
-        .map(geoclaim::store::without_token)
+        .map(geoclaim_common::store::without_token)
         .collect();
     let mut text = pieces.join("'");
     output::failures::json_of(&Failure::misuse(mistake_in(&text)));
@@ -254,7 +250,7 @@ fn mistake_in(text: &str) -> String {
 /// because a store can have such a path too.
 fn with_advice_for_address(failure: Failure) -> Failure {
     let store = settings_file::env::typed("--store").unwrap_or_default();
-    let is_address = geoclaim::DatasetAddress::split(&store.to_string_lossy()).is_some();
+    let is_address = geoclaim_datasets::DatasetAddress::split(&store.to_string_lossy()).is_some();
     if failure.cause == FailureCause::NotFound && is_address && !invocation::has_address() {
         return failure.advising(
             "if --store has the URL of a dataset, give it as the first argument instead",

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim::common::platform::{self, StopSignals};
+use geoclaim_common::platform::{self, StopSignals};
 
 use crate::{failure::Failure, invocation, settings_file::variables::VariableChanges};
 

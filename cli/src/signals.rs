@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use geoclaim::common::{clock::Stopwatch, platform::StopSignals};
+use geoclaim_common::{clock::Stopwatch, platform::StopSignals};
 use tokio::sync::watch;
 
 use crate::output;

@@ -49,7 +49,6 @@ impl Budget {
     }
 
     /// Reserves `bytes` like [`Self::take`], but only if they are free now.
-    #[doc(hidden)]
     pub fn try_take(&self, bytes: u64) -> Option<Reservation> {
         Arc::clone(&self.permits)
             .try_acquire_many_owned(self.permits_for(bytes))

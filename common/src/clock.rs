@@ -22,7 +22,6 @@ const LATEST_MS: i64 = 253_402_300_799_999;
 
 /// Number by which tests divide long waits.
 #[cfg(any(feature = "cloud", feature = "kafka"))]
-#[doc(hidden)]
 pub static TEST_SPEED: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
     let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
     text.parse().unwrap_or(1).max(1)
@@ -179,7 +178,6 @@ impl Stopwatch {
     }
 
     /// Creates a stopwatch that has already run for this time.
-    #[doc(hidden)]
     pub fn started_before(elapsed: Duration) -> Self {
         let now = Instant::now();
         Self(now.checked_sub(elapsed).unwrap_or(now))

@@ -25,7 +25,6 @@ pub mod body;
 pub mod budget;
 pub mod chunk_table;
 pub mod clock;
-#[doc(hidden)]
 pub mod columns;
 pub mod digest;
 pub mod encoding;
@@ -41,20 +40,13 @@ pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod lock;
-#[doc(hidden)]
 pub mod message;
-#[doc(hidden)]
 pub mod not_geojson;
-#[doc(hidden)]
 pub mod order;
-#[doc(hidden)]
 pub mod patch;
-#[doc(hidden)]
 pub mod platform;
-#[doc(hidden)]
 pub mod plumbing;
 #[cfg(feature = "postgres")]
-#[doc(hidden)]
 pub mod postgres;
 pub mod retention;
 pub mod schema;
@@ -65,14 +57,11 @@ pub mod spool;
 pub mod sqlite;
 pub mod store;
 pub mod stream;
-#[doc(hidden)]
 pub mod task;
 pub mod telemetry;
-#[doc(hidden)]
 pub mod text;
 #[cfg(feature = "tls")]
 pub mod tls;
-#[doc(hidden)]
 pub mod values;
 mod web;
 
@@ -84,7 +73,6 @@ pub use encoding::Encoding;
 pub use envelope::Envelope;
 pub use fault::{Fault, FaultKind};
 pub use filter::FeatureFilter;
-#[doc(hidden)]
 pub use filter::FilteredRows;
 pub use input_note::{InputNote, NoteKind};
 pub use setting::Setting;

@@ -49,7 +49,6 @@ pub fn may_be_known(
 ///
 /// Such an id has 32 hexadecimal digits: 12 with the milliseconds, and then a 4. A random id can have
 /// this form too, so the time must also be near `recorded_at`, the timestamp of the record.
-#[doc(hidden)]
 pub fn generated_at(event_id: &str, recorded_at: Timestamp) -> Option<Timestamp> {
     const NEAR_MILLIS: u64 = 600_000;
     let (time, number) = event_id.split_at_checked(12)?;

@@ -193,7 +193,6 @@ impl fmt::Display for ColumnType {
 }
 
 /// Says that a dataset lacks a column, and which ones it has.
-#[doc(hidden)]
 pub fn no_such_column(name: &str, columns: &[SchemaColumn]) -> String {
     if columns.is_empty() {
         return format!("the dataset has no column {name:?}, and no other");

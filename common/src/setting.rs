@@ -221,7 +221,6 @@ impl Setting {
     }
 
     /// Returns the text of a user or a server so that, at the end of a message, it names no setting.
-    #[doc(hidden)]
     pub fn inert(text: impl Into<String>) -> String {
         let mut text: String = text.into();
         if text.ends_with(END) {
@@ -255,7 +254,6 @@ impl Setting {
     }
 
     /// Gives the settings at the end of a text the names of a front end, and omits those without one.
-    #[doc(hidden)]
     pub fn renamed(text: &str, name_of: SettingNames) -> String {
         let (sentence, settings) = Self::split(text);
         let names: Vec<_> = settings.into_iter().filter_map(name_of).collect();
@@ -266,7 +264,6 @@ impl Setting {
     }
 
     /// Renames settings like [`Self::renamed`] in a text that has errors in its middle, such as a line of a log.
-    #[doc(hidden)]
     pub fn all_renamed(text: &str, name_of: SettingNames) -> String {
         let mut renamed = String::new();
         let mut rest = text;

@@ -155,7 +155,6 @@ impl Bookmarks {
     }
 
     /// Returns whether this consumer reads a partition.
-    #[doc(hidden)]
     pub fn is_assigned(&self, partition: i32) -> bool {
         self.state.lock().assigned.contains_key(&partition)
     }

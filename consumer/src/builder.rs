@@ -65,21 +65,18 @@ impl ConsumerBuilder {
     }
 
     /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
-    #[doc(hidden)]
     pub fn waits_for_room(mut self, waits: bool) -> Self {
         self.consumer.waits_for_room = waits;
         self
     }
 
     /// Sets a check before features leave the sink. Default: none.
-    #[doc(hidden)]
     pub fn removal_guard(mut self, guard: Option<Arc<dyn crate::RemovalGuard>>) -> Self {
         self.consumer.removal_guard = guard;
         self
     }
 
     /// Sets the ordering filter. Default: the sink applies the ordering rule, or does without it.
-    #[doc(hidden)]
     pub fn referee(mut self, ordering: Arc<dyn crate::OrderingFilter>) -> Self {
         self.consumer.ordering = Some(ordering);
         self
@@ -121,7 +118,6 @@ impl ConsumerBuilder {
     }
 
     /// Sets budgets for bodies that are shared with another consumer. Default: new ones, from the settings.
-    #[doc(hidden)]
     pub fn budgets(mut self, budgets: BodyBudgets) -> Self {
         self.consumer.budgets = Some(budgets);
         self
@@ -154,7 +150,6 @@ impl ConsumerBuilder {
 
     /// Says that the sink may not know events up to this time, unless it has their features. The
     /// consumer counts such events as [unsure](ConsumeCounters::unsure). Default: it knows all events.
-    #[doc(hidden)]
     pub fn knowing_since(mut self, time: Option<Timestamp>) -> Self {
         self.consumer.knows_since = time;
         self

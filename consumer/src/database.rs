@@ -7,6 +7,7 @@ pub use crate::sink::{
 };
 
 #[cfg(feature = "gpkg")]
+#[allow(missing_docs, reason = "the modules are those of the sink")]
 pub mod gpkg {
     pub mod bounds {
         pub use crate::sink::gpkg::bounds::{extend, fit};

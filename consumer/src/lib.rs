@@ -57,7 +57,6 @@ mod builder;
 mod clip;
 pub mod compare;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
-#[doc(hidden)]
 pub mod database;
 pub mod dead_letter;
 mod engine;
@@ -80,10 +79,8 @@ use geoclaim_common::postgres;
 pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use engine::call_once;
-#[doc(hidden)]
 pub use engine::{
     Admission, OrderingFilter, OrderingFilter as Referee, RemovalGuard, RowFaults, RowPurpose,
     StateRow, SubmittedRecord,

@@ -95,7 +95,6 @@ pub struct ConsumeCounters {
     /// Events of features of which the state may know more than the sink.
     pub(crate) unproven: AtomicU64,
     /// Whether a feature has entered the sink without a version. It can have had one elsewhere.
-    #[doc(hidden)]
     pub may_lack_versions: AtomicBool,
     exported: OnceLock<ExportedCounters>,
 }
@@ -132,14 +131,12 @@ pub(crate) fn add(counter: &AtomicU64, amount: u64) {
 
 impl ConsumeCounters {
     /// Returns the feature and the fault of the last attempt at a batch, if a retry was to follow.
-    #[doc(hidden)]
     pub fn retried(&self) -> Option<(String, Fault)> {
         self.in_flight.retried()
     }
 
     /// Returns a number that changes when the first unfinished event ends, and what that event
     /// waits for, if there is one.
-    #[doc(hidden)]
     pub fn first_wait(&self) -> (u64, Option<String>) {
         let (number, wait) = self.in_flight.first_wait();
         let cause = wait.map(|(id, awaited)| match (awaited, self.retried()) {
@@ -204,7 +201,6 @@ impl ConsumeCounters {
     }
 
     /// Counts the stored size of bodies that need not be fetched.
-    #[doc(hidden)]
     pub fn count_saved(&self, bytes: u64) {
         add(&self.bytes_not_fetched, bytes);
         self.exported().saved_bytes.increment(bytes);
@@ -222,7 +218,6 @@ impl ConsumeCounters {
 
     /// Returns the number of events that the state of the topic may judge otherwise than the sink did,
     /// because it remembers more or less of their features.
-    #[doc(hidden)]
     pub fn unsure(&self) -> u64 {
         self.unproven.load(Ordering::Relaxed) + self.get(Outcome::Stale)
     }

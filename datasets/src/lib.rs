@@ -19,7 +19,6 @@ mod diff;
 #[cfg(feature = "parquet")]
 mod log;
 mod maintenance;
-#[doc(hidden)]
 pub mod plumbing;
 mod pull;
 mod push;
@@ -36,7 +35,6 @@ use geoclaim_shard::{
 };
 
 // `geoclaim` re-exports these types beside its `Connection`, so their documentation links to `struct.Connection.html`.
-#[doc(hidden)]
 pub use {base::address::DatasetAddress, push::input::arguments::PushArguments};
 pub use {
     base::{

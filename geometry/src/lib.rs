@@ -28,14 +28,11 @@ pub mod cover;
 pub mod extent;
 pub mod geojson;
 pub mod hilbert;
-#[doc(hidden)]
 pub mod land;
 pub mod limits;
 pub mod reproject;
-#[doc(hidden)]
 pub mod system;
 mod vectors;
-#[doc(hidden)]
 pub mod wkb;
 
 pub use bbox::Bbox;

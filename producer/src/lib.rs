@@ -45,7 +45,6 @@ pub mod sweep;
 #[cfg(feature = "parquet")]
 pub use geoclaim_sources::parquet;
 pub use geoclaim_sources::{EventMetadata, EventProperties, identity, read, source};
-#[doc(hidden)]
 pub use geoclaim_sources::{event_time, plumbing};
 pub use history::RunHistory;
 pub use identity::IdRule;

@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use geoclaim::{Fault, FaultKind, Setting, common::message::unmarked};
+use geoclaim::{Fault, FaultKind, Setting};
+use geoclaim_common::message::unmarked;
 use pyo3::{import_exception, prelude::*};
 
 import_exception!(geoclaim._errors, Error);

@@ -1,11 +1,9 @@
 //! Arguments about the events of a job.
 
-use geoclaim::{
-    Clock as _, EventMetadata, Fault, PublishJob, PublishSettings,
-    common::clock::SystemClock,
-    producer::event_time::{read_time, read_time_as_version, read_version},
-};
+use geoclaim::{EventMetadata, Fault, PublishJob, PublishSettings};
 use geoclaim_cli::Given as _;
+use geoclaim_common::{Clock as _, clock::SystemClock};
+use geoclaim_producer::event_time::{read_time, read_time_as_version, read_version};
 use pyo3::prelude::*;
 
 use crate::{error::unusable, reading::long_edges};

@@ -14,9 +14,9 @@ use futures_util::{
 };
 use geoclaim::{
     Connection, Fault, FaultKind, FeedSender, NewFeature, PublishJob, Spool, bytes::Bytes,
-    common::clock::Stopwatch,
 };
 use geoclaim_cli::Given as _;
+use geoclaim_common::clock::Stopwatch;
 use parking_lot::Mutex;
 use pyo3::{prelude::*, pybacked::PyBackedBytes};
 use tokio::sync::mpsc;

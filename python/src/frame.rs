@@ -10,7 +10,7 @@ use arrow_array::{
     },
 };
 use arrow_schema::{DataType, Field, Schema, TimeUnit};
-use geoclaim::table::ExportNote;
+use geoclaim_table::ExportNote;
 use parquet::{
     arrow::{ArrowWriter, arrow_writer::ArrowWriterOptions},
     file::{

@@ -5,7 +5,8 @@ use std::{
     sync::Once,
 };
 
-use geoclaim::{Setting, common::message::unmarked};
+use geoclaim::Setting;
+use geoclaim_common::message::unmarked;
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use tracing::{Event, Level, Subscriber, field::Field};

@@ -10,14 +10,10 @@ use arrow_array::ffi_stream::RecordBatchStreamReader;
 use arrow_pyarrow::FromPyArrow as _;
 use geoclaim::{
     Connection, DecimalMark, EventOrder, Fault, FaultKind, FileOptions, Problem, ProblemKind,
-    PublishJob, PublishSettings, Source, Spool,
-    producer::{
-        PublishReport,
-        source::{is_address, is_database},
-    },
-    topics::blocking,
+    PublishJob, PublishReport, PublishSettings, Source, Spool, topics::blocking,
 };
 use geoclaim_cli::Given as _;
+use geoclaim_producer::source::{is_address, is_database};
 use pyo3::{prelude::*, types::PyBytes};
 use tempfile::NamedTempFile;
 

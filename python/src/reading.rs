@@ -1,15 +1,12 @@
 //! Arguments of `push` that say how its features are read, identified and sent.
 
 use geoclaim::{
-    EnvelopeForm, Fault, FileOptions, IdRule, PublishSettings, PushJob, Source,
-    geometry::{
-        Bbox,
-        extent::LongEdges,
-        geojson::{BodyCrs, Validity},
-        system::declared_crs,
-    },
-    producer::read::EventUnit,
+    Fault, FileOptions, IdRule, PublishSettings, PushJob, Source,
+    areas::Bbox,
+    envelope::EnvelopeForm,
+    input::{EventUnit, LongEdges, Validity},
 };
+use geoclaim_geometry::{geojson::BodyCrs, system::declared_crs};
 use pyo3::prelude::*;
 
 use crate::error::unusable;

@@ -3,10 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use geoclaim::{
-    Connection, DatasetAddress, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob,
-    ReleaseChoice, ReleaseDate, Source, Spool,
+    Connection, Fault, FaultKind, FileOptions, ProblemKind, PullJob, PushJob, ReleaseChoice,
+    ReleaseDate, Source, Spool,
 };
 use geoclaim_cli::Given as _;
+use geoclaim_datasets::DatasetAddress;
 use pyo3::prelude::*;
 use tempfile::NamedTempFile;
 

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use geoclaim::{
-    AreaSet, BodyCache, Connection, ConsumeJob, Fault, PullJob, ReadJob, consumer::areas::AreaForms,
-};
+use geoclaim::{AreaSet, BodyCache, Connection, ConsumeJob, Fault, PullJob, ReadJob};
 use geoclaim_cli::Given as _;
+use geoclaim_consumer::areas::AreaForms;
 use pyo3::prelude::*;
 
 use crate::{error::exception, job::JobControl};

@@ -4,7 +4,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use arrow_array::{RecordBatch, RecordBatchIterator, ffi_stream::FFI_ArrowArrayStream};
 use arrow_schema::{Field, Schema};
-use geoclaim::{ExportFormat, ExportTable, Fault, RegionFeature, bytes::Bytes, table::ExportNote};
+use geoclaim::{ExportFormat, ExportTable, Fault, RegionFeature, bytes::Bytes};
+use geoclaim_table::ExportNote;
 use parking_lot::Mutex;
 use parquet::{
     arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder},

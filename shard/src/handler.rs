@@ -57,8 +57,8 @@ impl RegionEvent {
     ///
     /// # Errors
     /// [`FaultKind::Malformed`](crate::FaultKind::Malformed) if the feature lacks an id or a valid geometry.
-    pub fn upsert(feature: NewFeature) -> Result<Self, Fault> {
-        let body = feature.into_body();
+    pub fn upsert(feature: impl Into<NewFeature>) -> Result<Self, Fault> {
+        let body = feature.into().into_body();
         let world = Arc::new(AreaSet::world());
         let Some(state) = StateRow::examine_body(body.clone(), BodyCrs::Wgs84, None, &world)?
         else {

@@ -1,7 +1,7 @@
 //! The regional consumer of geoclaim, for a service that only consumes.
 //!
 //! A producer stores a large feature's GeoJSON, its *body*, in an object store. It then publishes a
-//! small [`Envelope`] with the body's digest and the bounding box. A *shard* is the consumer of one
+//! small [envelope] with the body's digest and the bounding box. A *shard* is the consumer of one
 //! region. It reads the envelopes of a topic, and discards those outside its areas. It fetches and
 //! verifies the other bodies, and passes them to your handler or to a [`sink`], such as PostGIS.
 //!
@@ -54,18 +54,19 @@
 //! A service calls [`ConsumeJob::open`] instead of awaiting the job. The open job has a
 //! [`ConsumeStatus`] for a health route, and runs until a future of yours completes.
 //!
+//! That is all for most shards. The modules have the rarer needs, such as a [`sink`] of your own.
+//!
 //! # This crate or `geoclaim`
 //!
-//! This crate has the consumer's jobs, the state of a topic, and the router. They run the engine in
-//! `geoclaim-consumer`. The crate `geoclaim` has the same names and methods, and adds publishing,
-//! file readers and datasets.
+//! This crate has the consumer's jobs, the state of a topic, and the router. The crate `geoclaim`
+//! has the same names and methods, and adds publishing, file readers and datasets.
 //!
 //! Two things need the crate `geoclaim`, and are refused here: a topic that `push` feeds, and files
 //! of areas in other formats than GeoJSON and WKT. A group can change between the crates at any time.
 //!
 //! # Cargo features
 //!
-//! A `Connection` needs `kafka` or `gpkg`. Only `gpkg` links SQLite.
+//! Choose `kafka`, `gpkg` or both: without them, the crate is empty. Only `gpkg` links SQLite.
 //!
 //! | Feature | Adds |
 //! | --- | --- |
@@ -85,61 +86,39 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // Clippy does not recognise a module of tests that also needs a feature.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-// Without Kafka and local directories, there is no connection that would use all helpers.
-#![cfg_attr(
-    not(any(feature = "kafka", feature = "gpkg")),
-    allow(dead_code, unused_imports, rustdoc::broken_intra_doc_links)
-)]
+// Each job needs a connection, and so a place for topics.
+#![cfg(any(feature = "kafka", feature = "gpkg"))]
 
 // `docs/internals/architecture.md` describes the layers of these modules.
 mod base;
+mod connection;
+mod datasets;
+mod feature;
 mod notice;
+mod parts;
 #[doc(hidden)]
 pub mod plumbing;
-pub mod sink;
-pub mod stream;
-
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod connection;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod datasets;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod feature;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-mod parts;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod publishers;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
+pub mod sink;
 mod state;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub mod topics;
 
 // The jobs.
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod changes;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod consume;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod copy;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod groups;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod handler;
-#[cfg(all(feature = "http", any(feature = "kafka", feature = "gpkg")))]
+#[cfg(feature = "http")]
 mod http_handler;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod order;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod owners;
 #[cfg(feature = "kafka")]
 mod redrive;
 #[cfg(feature = "kafka")]
 mod route;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod stored_json;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod takeover_plan;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 mod writers;
 
 #[cfg(all(test, feature = "kafka"))]
@@ -147,50 +126,94 @@ mod tests;
 
 // `geoclaim` re-exports these types beside a `Connection` of its own. So their documentation links
 // to `struct.Connection.html`, which is the right page in both crates.
-pub use base::areas_file::{read_area_set, read_areas, read_areas_where, reload_areas};
-pub use base::owner::SinkOwner;
 #[cfg(feature = "prometheus")]
 pub use base::prometheus::PrometheusMetrics;
-#[cfg(feature = "kafka")]
-pub use geoclaim_common::kafka;
-pub use geoclaim_common::{
-    Clock, Envelope, Fault, FaultKind, FeatureFilter, InputNote, NoteKind, Setting, Spool,
-    Timestamp,
-    envelope::{self, Content, EnvelopeForm},
-    schema, store,
-};
-pub use geoclaim_consumer::{
-    ConsumeOrder, ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
-    Omissions, PatchCounts,
-    areas::{self, AreaSet},
-    lease,
-    resolve::{BodyBytes, BodyCache},
-};
-pub use notice::{CopyGap, Notice, Shortfall};
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use {
-    base::{selection::SelectionHandle, verified::Verified, worker::StateProgress},
+    base::{
+        areas_file::{read_area_set, read_areas, read_areas_where, reload_areas},
+        owner::SinkOwner,
+        selection::SelectionHandle,
+        verified::Verified,
+        worker::StateProgress,
+    },
     changes::{ChangeBatch, ChangeBatches, ChangeEvent},
     connection::Connection,
-    consume::{
-        ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, FeatureQuestion, FeatureVerdict,
-        OpenConsume, VerifyJob,
-    },
+    consume::{ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, VerifyJob},
     feature::{FeatureChange, RegionFeature, new::NewFeature},
     handler::{RegionEvent, SendHandler},
+    notice::{CopyGap, Notice, Shortfall},
     owners::LayerOwners,
     state::{SnapshotJob, SnapshotReport},
 };
 
-/// The crates that a shard consists of. They have every type that a signature names.
-pub use {geoclaim_common as common, geoclaim_consumer as consumer, geoclaim_geometry as geometry};
+// What the jobs take and return of the inner crates.
+pub use geoclaim_common::{
+    Fault, FaultKind, FeatureFilter, InputNote, NoteKind, Setting, Spool, Timestamp,
+    fault::RetrySettings, stream::ReplayFrom,
+};
+pub use geoclaim_consumer::{
+    ConsumeOrder, ConsumeReport, ConsumeSettings, Omissions, PatchCounts, areas::AreaSet, lease,
+    resolve::BodyCache,
+};
+
+/// The areas of an [`AreaSet`], and their replacement while a job runs.
+pub mod areas {
+    pub use geoclaim_consumer::areas::{Area, AreaError, LiveAreas, watch::Reload};
+    pub use geoclaim_geometry::Bbox;
+}
+
+/// Setup of the process that a service shares with geoclaim.
+pub mod common {
+    /// What geoclaim reports about its work.
+    pub mod telemetry {
+        /// The metrics, for a recorder of your own.
+        pub mod metrics {
+            pub use geoclaim_common::telemetry::metrics::describe;
+        }
+    }
+
+    /// TLS, for clients of your own.
+    #[cfg(any(feature = "http", feature = "tls"))]
+    pub mod tls {
+        pub use geoclaim_common::tls::install_provider;
+    }
+}
+
+/// Records that a consumer has set aside, and the settings and results of `Connection::redrive`.
+#[cfg(feature = "kafka")]
+pub mod dead_letters {
+    pub use geoclaim_consumer::{
+        dead_letter::Letter,
+        redrive::{LetterFilter, NotSent, RedriveReport, RedriveSettings},
+    };
+}
+
+/// The record of an event in a topic, as a [`Sink`](sink::Sink) sees it before the body is fetched.
+pub mod envelope {
+    pub use geoclaim_common::{
+        ClaimCheck, Digest, Encoding,
+        envelope::{Content, Envelope, EnvelopeForm, InlineBody, InlineMember},
+    };
+}
+
+/// The settings of the clients of Kafka.
+#[cfg(feature = "kafka")]
+pub mod kafka {
+    pub use geoclaim_common::kafka::{KafkaProperties, KafkaSettings};
+}
+
+/// The columns of a table, and their types.
+pub mod schema {
+    pub use geoclaim_common::schema::{ColumnType, Schema, SchemaColumn};
+}
+
+/// The object store that has the bodies.
+pub mod store {
+    pub use geoclaim_common::store::{Lifecycle, Store, open, open_existing};
+}
 
 /// Crates whose types are part of signatures, in the versions that geoclaim uses.
-pub use {async_trait::async_trait, bytes, geo_types, object_store, serde_json, url};
-
-/// The crate of the features that [`NewFeature`] takes, in the version that geoclaim uses.
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
-pub use geojson;
+pub use {async_trait::async_trait, bytes, geo_types, geojson, object_store, serde_json, url};
 
 /// Future of a job that is awaited directly.
 pub type JobFuture<T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Fault>> + Send>>;

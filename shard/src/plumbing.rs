@@ -1,15 +1,7 @@
-//! What the crates `geoclaim` and `geoclaim-datasets` need for their jobs. What 0.1.4 had stays, and
-//! later items can change in any version.
+//! What the higher crates of geoclaim need for their jobs. These items can change in any version.
 
 #[cfg(feature = "gpkg")]
 pub use crate::publishers::lock::PublisherLock;
-pub use crate::{
-    base::area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
-    notice::{
-        gap::{COMPLETING, REFILLING},
-        list::{NoticeHandler, NoticeList, log},
-    },
-};
 #[cfg(feature = "kafka")]
 pub use crate::{
     base::variables::kafka_settings,
@@ -17,9 +9,9 @@ pub use crate::{
     state::route::{RouteRecord, TopicRoute, check_unrouted, deleted_topic, routed_state},
     topics::transactions::wait_for_transactions,
 };
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub use crate::{
     base::{
+        area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
         boxed::{BoxedJob, Shutdown, forward_shutdown},
         number::{number_of, shortened},
         refusal::run_until_refused,
@@ -29,9 +21,14 @@ pub use crate::{
         worker::{OrderedWork, Worker},
     },
     connection::directory_of,
+    consume::{FeatureQuestion, FeatureVerdict},
     datasets::{POINTER_FILE, ReleaseAhead, ReleaseReader, is_dataset},
     feature::new::id_of,
     groups::{GroupLag, GroupStatus, RouterStatus, groups_of},
+    notice::{
+        gap::{COMPLETING, REFILLING},
+        list::{NoticeHandler, NoticeList, log},
+    },
     parts::{
         difference::{Delta, difference},
         digests::values_of,

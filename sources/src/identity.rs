@@ -101,7 +101,6 @@ impl IdRule {
 
 /// Returns the range of the value of a property. Unless one has this very name, it is a path as in a
 /// filter: names between dots, each of which can be in double quotes.
-#[doc(hidden)]
 pub fn property(body: &[u8], properties: Range<usize>, path: &str) -> Option<Range<usize>> {
     if let Some(value) = member(body, properties.clone(), path) {
         return Some(value);
@@ -155,7 +154,6 @@ pub(crate) fn id_of_properties(
 
 /// Returns the id for a number: without decimals that are zero. Some software, for example pandas,
 /// writes the same id as 5 or as 5.0.
-#[doc(hidden)]
 pub fn number_id(number: String) -> String {
     let integer = number.trim_end_matches('0').strip_suffix('.');
     integer.map(str::to_owned).unwrap_or(number)
@@ -199,7 +197,6 @@ impl EventIds {
     }
 
     /// Returns whether [`take`](Self::take) has returned this id.
-    #[doc(hidden)]
     pub fn has_made(&self, id: &str) -> bool {
         u128::from_str_radix(id, 16)
             .is_ok_and(|id| self.numbers.contains(&(id % (1 << NUMBER_BITS))))

@@ -6,7 +6,6 @@
 //! for a dataset, it gives batches of typed rows. The crate `geoclaim-producer` re-exports these
 //! modules, and publishes what they read.
 
-#[doc(hidden)]
 pub mod event_time;
 pub mod identity;
 mod metadata;
@@ -15,14 +14,12 @@ pub mod parquet;
 mod path_columns;
 pub mod read;
 pub mod source;
-#[doc(hidden)]
 pub mod table;
 mod wkb;
 
 pub use metadata::{EventMetadata, EventProperties};
 
 /// What the other crates of geoclaim need of this one.
-#[doc(hidden)]
 pub mod plumbing {
     pub use crate::metadata::trace_headers;
     #[cfg(feature = "postgis")]

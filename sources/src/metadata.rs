@@ -103,7 +103,6 @@ impl EventMetadata {
 }
 
 /// Names of the properties that have the id and the time of each event.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct EventProperties {
     /// Property with the event id.
@@ -115,7 +114,6 @@ pub struct EventProperties {
 impl EventProperties {
     /// Fills in the id and the time that `metadata` does not have, from the `properties` of a body.
     /// Fails if a named property is missing or invalid.
-    #[doc(hidden)]
     pub fn complete(
         &self,
         mut metadata: EventMetadata,
@@ -147,7 +145,6 @@ impl EventProperties {
     }
 
     /// Returns the version in the property `name` of a body.
-    #[doc(hidden)]
     pub fn version(
         &self,
         name: &str,

@@ -25,7 +25,7 @@ pub(crate) const ALL_FORMATS: AreaReader = AreaReader {
     file_of: |path| split_layer(path).0,
 };
 
-/// Reads the areas of a file: GeoJSON or WKT as [`parse_areas`](crate::areas::parse_areas) describes it, or any other input of
+/// Reads the areas of a file: GeoJSON or WKT as [`parse_areas`](geoclaim_consumer::areas::parse_areas) describes it, or any other input of
 /// [`Source::files`], such as a Shapefile. The file can have any CRS.
 ///
 /// Blocks while it reads, which can start GDAL.
@@ -67,7 +67,6 @@ pub fn read_area_set(
 ///
 /// # Errors
 /// Returns the errors of [`read_areas_where`].
-#[doc(hidden)]
 pub fn read_area_forms(
     path: &Path,
     filter: Option<&FeatureFilter>,

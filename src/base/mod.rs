@@ -1,8 +1,6 @@
 //! Small types that several jobs use, and that know neither snapshots nor releases.
 
 pub(crate) mod areas_file;
-
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) mod new_feature;
 
 use std::sync::Arc;

@@ -99,6 +99,13 @@ impl TryFrom<geojson::Feature> for NewFeature {
     }
 }
 
+/// Lets [`RegionEvent::upsert`](crate::RegionEvent::upsert) take the feature.
+impl From<NewFeature> for shard::NewFeature {
+    fn from(feature: NewFeature) -> Self {
+        feature.0
+    }
+}
+
 impl From<NewFeature> for Source {
     fn from(feature: NewFeature) -> Self {
         Self::bytes("feature", feature.0.into_body())

@@ -3,7 +3,6 @@
 //! Applications that embed the libraries can test their own implementations:
 //!
 //! ```
-//! # #[cfg(feature = "gpkg")] {
 //! use std::{future::ready, sync::Arc};
 //! use geoclaim::{contract, sink::{Sink, gpkg::GeoPackageSink}};
 //!
@@ -13,7 +12,6 @@
 //! let open = || Arc::new(GeoPackageSink::open(&file, "region").unwrap()) as Arc<dyn Sink>;
 //! contract::sink(|| ready(open())).await;
 //! # });
-//! # }
 //! # Ok::<(), std::io::Error>(())
 //! ```
 

@@ -7,7 +7,7 @@
 //! single values borrows each as a [`Cell`]. JSON comes in through a [`ColumnBuilder`], and goes
 //! out through a [`JsonWriter`].
 //!
-//! This crate is plumbing of the crate `geoclaim`. Its released items stay all the same.
+//! This crate is an inner part of the crate `geoclaim`.
 //!
 //! [`Cell`]: geoclaim_common::values::Cell
 //! [`CellType`]: geoclaim_common::values::CellType

@@ -179,7 +179,6 @@ impl Rows {
     }
 
     /// Returns the position of the column with a name.
-    #[doc(hidden)]
     pub fn position_of(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)
     }

@@ -182,7 +182,6 @@ impl TableShape {
     }
 
     /// Returns the column with a name.
-    #[doc(hidden)]
     pub fn column(&self, name: &str) -> Option<&SchemaColumn> {
         self.columns.iter().find(|column| column.name == name)
     }

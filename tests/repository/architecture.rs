@@ -86,9 +86,28 @@ fn crates_depend_only_on_lower_layers() {
             .any(|name| name.starts_with("arrow"));
         assert!(!has_arrow, "{library} depends on Arrow");
     }
-    // What the program can do, an embedder can do.
-    assert_eq!(ours("geoclaim-cli"), ["geoclaim", "geoclaim-map"]);
-    assert_eq!(ours("geoclaim-python"), ["geoclaim", "geoclaim-cli"]);
+    assert_eq!(
+        beyond_base("geoclaim-cli"),
+        [
+            "geoclaim",
+            "geoclaim-consumer",
+            "geoclaim-datasets",
+            "geoclaim-map",
+            "geoclaim-producer",
+            "geoclaim-shard"
+        ]
+    );
+    assert_eq!(
+        beyond_base("geoclaim-python"),
+        [
+            "geoclaim",
+            "geoclaim-cli",
+            "geoclaim-consumer",
+            "geoclaim-datasets",
+            "geoclaim-producer",
+            "geoclaim-table"
+        ]
+    );
     for library in [
         "geoclaim",
         "geoclaim-common",
@@ -107,6 +126,17 @@ fn crates_depend_only_on_lower_layers() {
             );
         }
     }
+}
+
+/// The jobs have guarantees that the engines lack, so an embedder can do what the program can do.
+#[test]
+fn the_program_and_the_module_run_no_engine_themselves() {
+    let files = naming(&["Consumer::builder", "Publisher::builder"]);
+    assert!(!files.is_empty());
+
+    let is_outer = |name: &&String| name.starts_with("cli/src/") || name.starts_with("python/src/");
+    let outer = Vec::from_iter(files.iter().filter(is_outer));
+    assert!(outer.is_empty(), "{outer:?}");
 }
 
 /// Folders with the code of the libraries and the binary.

@@ -214,7 +214,7 @@ const LAYERS: &[&[&str]] = &[
     &["connection"],
 ];
 
-const APART: &[&str] = &["contract", "handler", "publish"];
+const APART: &[&str] = &["contract", "publish"];
 
 /// The same for `datasets/src`.
 const DATASET_LAYERS: &[&[&str]] = &[
@@ -244,7 +244,6 @@ const SHARD_LAYERS: &[&[&str]] = &[
         "notice",
         "sink",
         "stored_json",
-        "stream",
         "topics",
         "writers",
     ],
@@ -380,13 +379,13 @@ fn an_import_upwards_or_between_streams_and_datasets_is_found() {
     let files = [
         (
             "src/lib.rs",
-            "pub use publish::Job; pub use handler::Event;",
+            "pub use publish::Job; pub use contract::Event;",
         ),
         (
             "src/publish/mod.rs",
             "pub struct Job(crate::status::Status);",
         ),
-        ("src/handler.rs", "pub struct Event(crate::Job);"),
+        ("src/contract.rs", "pub struct Event(crate::Job);"),
         ("src/status.rs", "pub struct Status;"),
         (
             "src/base/mod.rs",
@@ -398,7 +397,7 @@ fn an_import_upwards_or_between_streams_and_datasets_is_found() {
         imports_against_layers(&imports(&files), "src/", LAYERS),
         [
             "src/base/mod.rs -> src/status.rs",
-            "src/handler.rs -> src/publish/mod.rs"
+            "src/contract.rs -> src/publish/mod.rs"
         ]
     );
 }

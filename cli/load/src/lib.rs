@@ -28,7 +28,6 @@ mod sent;
 pub mod synthetic;
 
 pub use check::Difference;
-#[doc(hidden)]
 pub use check::{CheckedCopy, CheckedSink};
 pub use fleet::{FleetLedger, regions};
 pub use latency::{Latencies, SecondOfRun};
@@ -38,7 +37,6 @@ pub use run::{LoadSettings, LoadTarget, LoadTest};
 pub use sent::LoadProgress;
 
 /// Items for the program. They promise nothing.
-#[doc(hidden)]
 pub mod plumbing {
     pub use crate::{
         groups::{FollowedGroup, GroupResult, GroupTestReport, PositionReader, test_groups},

@@ -111,19 +111,16 @@ impl LoadTest {
     }
 
     /// Adds a sink to the check. Several copies need [`Self::check_regions`].
-    #[doc(hidden)]
     pub fn check_sink(&mut self, sink: CheckedSink) {
         self.checked.push(sink);
     }
 
     /// Says whether a router is in front of the consumers. It passes no late event on.
-    #[doc(hidden)]
     pub fn set_router(&self, has_router: bool) {
         self.publisher.events.tables().has_router = has_router;
     }
 
     /// Lets the check judge each copy by its own area, whose id is the name of its consumer.
-    #[doc(hidden)]
     pub fn check_regions(&mut self, regions: AreaSet) {
         self.publisher.regions = Some(Arc::new(regions));
     }
@@ -159,7 +156,6 @@ impl LoadTest {
     }
 
     /// Runs as [`Self::run_until`] does, but awaits `drained` before the check.
-    #[doc(hidden)]
     pub async fn run_and_drain(
         self,
         store: Store,

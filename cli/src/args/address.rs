@@ -10,7 +10,8 @@ use std::{
 };
 
 use clap::{Arg, Command};
-use geoclaim::{DatasetAddress, PushArguments, sink::SinkUrl};
+use geoclaim::sink::SinkUrl;
+use geoclaim_datasets::{DatasetAddress, PushArguments};
 
 use super::{ConnectionArgs, input::InputArgs};
 use crate::{

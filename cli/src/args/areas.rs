@@ -3,11 +3,9 @@
 use std::path::Path;
 
 use clap::Args;
-use geoclaim::{
-    FeatureFilter, PullJob,
-    consumer::areas::{Area, AreaForms, AreaSet, parse_typed},
-    producer::source::split_layer,
-};
+use geoclaim::{AreaSet, FeatureFilter, PullJob, areas::Area};
+use geoclaim_consumer::areas::{AreaForms, parse_typed};
+use geoclaim_producer::source::split_layer;
 
 use super::Given as _;
 use crate::failure::Failure;

@@ -7,16 +7,16 @@ use std::{
 };
 
 use clap::Args;
-pub(crate) use geoclaim::shard_plumbing::KAFKA_PROPERTIES;
+#[cfg(feature = "kafka")]
+use geoclaim::kafka::{KafkaProperties, KafkaSettings};
 use geoclaim::{
-    Connection, DatasetAddress, Fault,
+    Connection, Fault,
     topics::{LocalDirectory, TopicPlace},
 };
+use geoclaim_datasets::DatasetAddress;
+pub(crate) use geoclaim_shard::plumbing::KAFKA_PROPERTIES;
 #[cfg(feature = "kafka")]
-use geoclaim::{
-    kafka::{KafkaProperties, KafkaSettings},
-    shard_plumbing::kafka_settings,
-};
+use geoclaim_shard::plumbing::kafka_settings;
 
 use super::secrets::refuse_secrets;
 use crate::{

@@ -5,20 +5,15 @@ use std::path::PathBuf;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    DecimalMark, FileOptions,
-    common::{Fault, limits, store::InputBucket},
-    geometry::{
-        Bbox,
-        extent::{LongEdges, MeasureOptions},
-        geojson::{BodyCrs, ScanOptions, Validity},
-        reproject,
-        system::declared_crs,
-    },
-    producer::{
-        IdRule, Source,
-        read::{CrsRule, EventUnit, InputNotes, ReadOptions},
-        source::InputSize,
-    },
+    DecimalMark, Fault, FileOptions, IdRule, Source,
+    areas::Bbox,
+    input::{EventUnit, InputBucket, LongEdges, MeasureOptions, ScanOptions, Validity},
+};
+use geoclaim_common::limits;
+use geoclaim_geometry::{geojson::BodyCrs, reproject, system::declared_crs};
+use geoclaim_producer::{
+    read::{CrsRule, InputNotes, ReadOptions},
+    source::InputSize,
 };
 
 use super::{Given as _, SpoolArgs, sources};

@@ -18,10 +18,8 @@ use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
-use geoclaim::{
-    Connection,
-    common::{Fault, Spool, limits},
-};
+use geoclaim::{Connection, Fault, Spool};
+use geoclaim_common::limits;
 
 pub(crate) use connection::{ConnectionArgs, KAFKA_PROPERTIES};
 pub(crate) use secrets::{LISTEN_TOKEN, SINK_HEADERS};

@@ -67,8 +67,7 @@ fn has_password(text: &str) -> bool {
         Some((option, value)) if option.starts_with("--") => value,
         _ => text,
     };
-    if geoclaim::producer::source::is_database(value)
-        && value.replace(' ', "").contains("password=")
+    if geoclaim_producer::source::is_database(value) && value.replace(' ', "").contains("password=")
     {
         return true;
     }

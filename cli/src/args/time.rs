@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use geoclaim::common::{
-    Clock as _, Timestamp,
+use geoclaim::{Timestamp, retention::ProtocolTiming};
+use geoclaim_common::{
+    Clock as _,
     clock::{SystemClock, UNITS, short_duration},
-    retention::ProtocolTiming,
 };
 
 /// Parses a duration: a number with s, m, h or d.

@@ -4,7 +4,7 @@ use std::{process::ExitCode, sync::atomic::Ordering, time::Duration};
 
 use clap::Args;
 #[cfg(feature = "kafka")]
-use geoclaim::producer::audit::{AuditSettings, BodySelection, Finding, Status};
+use geoclaim::retention::{AuditSettings, BodySelection, Finding, Status};
 use serde::Serialize;
 
 use crate::{

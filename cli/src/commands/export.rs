@@ -7,7 +7,8 @@ use std::{path::PathBuf, process::ExitCode};
 
 use bytesize::ByteSize;
 use clap::Args;
-use geoclaim::{ConsumeSettings, ReadJob, ReadReport, ReleaseChoice, TargetCrs, common::limits};
+use geoclaim::{ConsumeSettings, ReadJob, ReadReport, ReleaseChoice, TargetCrs};
+use geoclaim_common::limits;
 
 use super::consume::CacheArgs;
 use crate::{

@@ -2,16 +2,14 @@
 
 use std::process::ExitCode;
 
-use geoclaim::{
-    geometry::{
-        Bbox,
-        extent::measure,
-        geojson::{BodyCrs, scalar_text},
-    },
-    producer::{
-        publish::at,
-        read::{InputNotes, RawBody, ReadProblem},
-    },
+use geoclaim::areas::Bbox;
+use geoclaim_geometry::{
+    extent::measure,
+    geojson::{BodyCrs, scalar_text},
+};
+use geoclaim_producer::{
+    publish::at,
+    read::{InputNotes, RawBody, ReadProblem},
 };
 use serde::Serialize;
 

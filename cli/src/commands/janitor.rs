@@ -3,9 +3,9 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
-use geoclaim::common::store::{self, Bucket};
+use geoclaim_common::store::{self, Bucket};
 #[cfg(feature = "kafka")]
-use geoclaim::producer::sweep::{Janitor, JanitorReport, Leftover};
+use geoclaim_producer::sweep::{Janitor, JanitorReport, Leftover};
 
 use crate::{
     args::{ReportArgs, StoreArgs, time},

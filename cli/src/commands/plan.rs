@@ -2,19 +2,17 @@
 
 use std::process::ExitCode;
 
-use geoclaim::{
-    common::{Timestamp, limits},
-    consumer::forecast::{FetchPlan, FetchReport, FetchTotals},
-    geometry::{
-        extent::{Extent, MeasureOptions, measure},
-        geojson::{BodyCrs, ScanError},
-    },
-    producer::{
-        IdRule, PublishSettings,
-        publish::{at, prepare_measured},
-        read::{InputNotes, RawBody, ReadProblem},
-        sizes::{SizeReport, Sizes},
-    },
+use geoclaim::{IdRule, PublishSettings, Timestamp, input::MeasureOptions};
+use geoclaim_common::limits;
+use geoclaim_consumer::forecast::{FetchPlan, FetchReport, FetchTotals};
+use geoclaim_geometry::{
+    extent::{Extent, measure},
+    geojson::{BodyCrs, ScanError},
+};
+use geoclaim_producer::{
+    publish::{at, prepare_measured},
+    read::{InputNotes, RawBody, ReadProblem},
+    sizes::{SizeReport, Sizes},
 };
 use serde::Serialize;
 

@@ -5,9 +5,10 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    ConsumeSettings, PullJob, Pulled, ReleaseChoice, SetAsideValue, TargetCrs, common::limits,
-    sink::SinkUrl, topics::LocalDirectory,
+    ConsumeSettings, PullJob, Pulled, ReleaseChoice, SetAsideValue, TargetCrs, sink::SinkUrl,
+    topics::LocalDirectory,
 };
+use geoclaim_common::limits;
 
 use crate::{
     args::{Given as _, ReportArgs, SpoolArgs, areas::SelectionArgs, time},

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 use geoclaim::{
-    DeleteLimit, EnvelopeForm, PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate,
-    common::limits,
-    geometry::{Bbox, extent::MeasureOptions},
+    DeleteLimit, PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate, areas::Bbox,
+    envelope::EnvelopeForm, input::MeasureOptions,
 };
+use geoclaim_common::limits;
 
 use super::publish::{PushProblems, form, parse_box};
 use crate::{

@@ -5,10 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use geoclaim::{
     FaultKind, Timestamp,
-    consumer::{
-        dead_letter::Letter,
-        redrive::{LetterFilter, NotSent, RedriveReport, RedriveSettings},
-    },
+    dead_letters::{Letter, LetterFilter, NotSent, RedriveReport, RedriveSettings},
 };
 
 use crate::{

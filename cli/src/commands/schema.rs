@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use geoclaim::{producer::read::InputNotes, schema::Schema};
+use geoclaim::schema::Schema;
+use geoclaim_producer::read::InputNotes;
 use serde::Serialize;
 
 use crate::{

@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use geoclaim::{
-    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus,
-    common::message::unmarked, sink::SinkUrl,
+    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl,
 };
+use geoclaim_common::message::unmarked;
 use serde_json::json;
 
 use crate::{

@@ -8,7 +8,7 @@ use geoclaim::{Connection, KeepReleases, ReleaseSweep, SweptReleases};
 #[cfg(feature = "kafka")]
 use geoclaim::{
     Swept,
-    producer::sweep::{SweepReport, SweepSettings},
+    retention::{SweepReport, SweepSettings},
 };
 
 use crate::{

@@ -3,8 +3,9 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
-use geoclaim::common::{
-    Digest, Encoding, key,
+use geoclaim::envelope::{Digest, Encoding};
+use geoclaim_common::{
+    key,
     store::{self, Bucket, exists},
 };
 

@@ -16,15 +16,15 @@ use std::{
 
 use clap::Args;
 use geoclaim::{
-    Notice,
-    common::{
-        Clock as _, Fault, Timestamp,
-        clock::SystemClock,
-        store,
-        stream::{GroupPosition, StoredRecord, TailStart},
-    },
-    consumer::areas::{AreaSet, LiveAreas, watch::Reload},
+    AreaSet, Fault, Notice, Timestamp,
+    areas::{LiveAreas, Reload},
     topics::{ReadPositions, TopicPlace, blocking, default_dead_letters},
+};
+use geoclaim_common::{
+    Clock as _,
+    clock::SystemClock,
+    store,
+    stream::{GroupPosition, StoredRecord, TailStart},
 };
 use geoclaim_map::live::{self, AccessToken, LiveMap, LiveMapSettings, RedriveCommand};
 use tokio::net::TcpListener;
@@ -227,7 +227,7 @@ async fn tail(
 
     let reading = tokio::task::spawn_blocking(move || {
         // Linux changes only this thread, and those of the Kafka client, which it starts.
-        if let Err(error) = geoclaim::common::platform::lower_priority(NICENESS) {
+        if let Err(error) = geoclaim_common::platform::lower_priority(NICENESS) {
             tracing::info!(%error, "cannot lower the priority");
         }
         place.tail(&topic, start, move |record| {

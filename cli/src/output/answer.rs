@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use geoclaim::common::platform::is_closed_pipe;
+use geoclaim_common::platform::is_closed_pipe;
 use parking_lot::Mutex;
 
 use super::{broken, progress, unwritten};

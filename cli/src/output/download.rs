@@ -3,7 +3,7 @@
 
 use std::{fmt, time::Duration};
 
-use geoclaim::common::clock::Stopwatch;
+use geoclaim_common::clock::Stopwatch;
 use parking_lot::Mutex;
 use tracing::{
     Event, Subscriber,

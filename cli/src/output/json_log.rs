@@ -1,6 +1,6 @@
 //! The lines that the program itself adds to a log in JSON.
 
-use geoclaim::common::{Clock as _, clock::SystemClock};
+use geoclaim_common::{Clock as _, clock::SystemClock};
 use serde_json::json;
 
 /// Returns a line of the log in JSON, with the members that log events of the libraries have.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use geoclaim::common::clock::Stopwatch;
+use geoclaim_common::clock::Stopwatch;
 use parking_lot::Mutex;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use geoclaim::common::{store::DOWNLOAD_PROGRESS, telemetry::trace};
+use geoclaim_common::{store::DOWNLOAD_PROGRESS, telemetry::trace};
 use tracing_subscriber::{
     EnvFilter, Layer,
     filter::{FilterExt as _, LevelFilter, filter_fn},

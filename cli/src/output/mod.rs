@@ -31,11 +31,9 @@ use std::{
 use anstyle::{AnsiColor, Style};
 use bytesize::ByteSize;
 use console::measure_text_width;
-pub(crate) use geoclaim::common::text::counted;
-use geoclaim::{
-    Notice,
-    common::{clock::Stopwatch, platform::is_closed_pipe},
-};
+use geoclaim::Notice;
+pub(crate) use geoclaim_common::text::counted;
+use geoclaim_common::{clock::Stopwatch, platform::is_closed_pipe};
 use serde::Serialize;
 
 use crate::failure::{Failure, with_all_options};
@@ -304,7 +302,7 @@ pub(crate) fn seconds_waited() -> f64 {
 
 /// Returns a path as one word of a shell.
 pub(crate) fn shell_word(path: &Path) -> String {
-    geoclaim::common::platform::shell_word(&printable(&path.to_string_lossy()))
+    geoclaim_common::platform::shell_word(&printable(&path.to_string_lossy()))
 }
 
 /// Makes a name or a message [`printable`] within a line, so that it cannot look like another one.

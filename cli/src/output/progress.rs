@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use geoclaim::{StateProgress, producer::source::InputSize};
+use geoclaim::StateProgress;
+use geoclaim_producer::source::InputSize;
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use parking_lot::{Mutex, MutexGuard};
 

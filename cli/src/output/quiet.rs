@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use geoclaim::{Notice, producer::read::NoteKind};
+use geoclaim::{NoteKind, Notice};
 use parking_lot::Mutex;
 
 /// Number of lines that are held. A consumer can run for years, so older ones are dropped.

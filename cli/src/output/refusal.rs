@@ -14,10 +14,8 @@ use std::io::{self, IsTerminal};
 
 use anstyle::AnsiColor;
 use console::measure_text_width;
-use geoclaim::{
-    Setting,
-    common::message::{MessageHint, MessageParts},
-};
+use geoclaim::Setting;
+use geoclaim_common::message::{MessageHint, MessageParts};
 
 use super::{one_line, printable, styled};
 use crate::{

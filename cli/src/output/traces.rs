@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim::common::tls;
+use geoclaim_common::tls;
 use opentelemetry::{global, trace::TracerProvider as _};
 use opentelemetry_otlp::{
     OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_PROTOCOL, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,

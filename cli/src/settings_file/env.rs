@@ -122,7 +122,7 @@ pub(super) fn option(args: impl Iterator<Item = OsString>, name: &str) -> Option
 
 /// Returns the file that is read without `--env-file`, if one exists.
 fn default_file() -> Option<PathBuf> {
-    let config = geoclaim::common::platform::settings_folder();
+    let config = geoclaim_common::platform::settings_folder();
     let shared = config.map(|config| config.join("geoclaim").join(NAME));
     std::iter::once(PathBuf::from(NAME))
         .chain(shared)

@@ -49,7 +49,7 @@ pub(crate) fn expand_arguments(
 
 /// Returns the value of the option or variable `name`, with the home directory spelled out.
 pub(crate) fn expanded(name: &str, value: &str) -> Result<String, Failure> {
-    expanded_in(geoclaim::common::platform::home_folder(), name, value)
+    expanded_in(geoclaim_common::platform::home_folder(), name, value)
 }
 
 /// Expands a value like [`expanded`], with this home directory.
@@ -58,5 +58,5 @@ pub(super) fn expanded_in(
     name: &str,
     value: &str,
 ) -> Result<String, Failure> {
-    Ok(geoclaim::shard_plumbing::expand_home(home, name, value)?)
+    Ok(geoclaim_shard::plumbing::expand_home(home, name, value)?)
 }

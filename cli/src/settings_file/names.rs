@@ -1,7 +1,7 @@
 //! Finds variables whose name begins with `GEOCLAIM_`, but which no command reads.
 
 use clap::Command;
-use geoclaim::common::message::unmarked;
+use geoclaim_common::message::unmarked;
 use strsim::levenshtein;
 
 use crate::args::{KAFKA_PROPERTIES, LISTEN_TOKEN, SINK_HEADERS};

@@ -23,7 +23,8 @@ use std::{
 };
 
 use clap::{Arg, ArgAction, Command, error::ErrorKind};
-use geoclaim::{consumer::areas::parse_typed, sink::SinkUrl};
+use geoclaim::sink::SinkUrl;
+use geoclaim_consumer::areas::parse_typed;
 use strsim::levenshtein;
 use toml::{Table, Value};
 

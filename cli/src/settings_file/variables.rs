@@ -20,7 +20,7 @@ impl VariableChanges {
 
     /// Returns the home directory after the changes.
     pub(super) fn home_folder(&self) -> Option<PathBuf> {
-        geoclaim::common::platform::home_folder().or_else(|| self.value("HOME").map(PathBuf::from))
+        geoclaim_common::platform::home_folder().or_else(|| self.value("HOME").map(PathBuf::from))
     }
 
     pub(super) fn set(&mut self, name: &str, value: Option<String>) {

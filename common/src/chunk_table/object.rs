@@ -30,7 +30,6 @@ const FOOTER_BYTES: usize = 9;
 const FRAMES_PER_THREAD: usize = 32;
 
 /// Stands for the default compression of a stream's bodies, which suits coordinates as text.
-#[doc(hidden)]
 pub const COORDINATES_LEVEL: i32 = 0;
 
 /// Returns the parameters that replace those of Zstandard's own level.

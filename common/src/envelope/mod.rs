@@ -84,12 +84,10 @@ use geoclaim_geometry::{
 };
 
 pub use cloud_event::EnvelopeForm;
-#[doc(hidden)]
 pub use cover::peek_stored_bytes;
 pub use cover::{Peek, peek, peek_body_bytes, peek_cover};
 pub use decode::check_id;
 pub use identity::{Identity, peek_identity};
-#[doc(hidden)]
 pub use plain::PlainEnvelope;
 
 /// Default coordinate reference system of a body.

@@ -137,7 +137,6 @@ impl<'a> ChunkReader<'a> {
 
     /// Returns the stored length of the chunks that [`ChunkReader::read`] would fetch for planar
     /// boxes, in bytes, or `None` if that is most of the body.
-    #[doc(hidden)]
     pub fn bytes_of_chunks(&self, boxes: &[[f64; 4]]) -> Option<u64> {
         let ranges = NeededFrames::new(&self.table, boxes).ranges(&self.frames)?;
         Some(total_bytes(&ranges))

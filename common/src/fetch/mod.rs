@@ -33,7 +33,6 @@ use crate::{
 use buffer::BodyBuffer;
 pub use buffer::BodyDestination;
 pub use chunks::{ChunkReader, ReducedBody, bytes_to_fetch};
-#[doc(hidden)]
 pub use patch::{PATCH_SILENCE, apply_patch, fetch_patch};
 use rate::TransferRate;
 

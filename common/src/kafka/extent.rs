@@ -33,7 +33,6 @@ pub struct TopicExtent {
     /// Whether the broker compacts the topic. `false` if the broker does not tell this client.
     pub is_compacted: bool,
     /// Maximum size of a record batch, in bytes. `None` if the broker does not tell this client.
-    #[doc(hidden)]
     pub max_message_bytes: Option<usize>,
 }
 
@@ -170,7 +169,6 @@ impl RecreationWatch {
     }
 
     /// Returns the newest id of the topic; `None` if the broker has no ids for topics.
-    #[doc(hidden)]
     pub fn id(&self) -> Option<u128> {
         self.ids.last().copied()
     }

@@ -55,7 +55,6 @@ impl Follower {
     ///
     /// # Errors
     /// Returns an error if the topic does not exist, or no broker answers.
-    #[doc(hidden)]
     pub fn renew_if_recreated(&mut self) -> Result<bool, Fault> {
         let (id, partitions) = layout_of(&self.settings, &self.topic)?;
         let is_recreated = self.topic_id.is_some() && self.topic_id != id;

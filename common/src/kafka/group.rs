@@ -43,7 +43,6 @@ pub fn group_state(settings: &KafkaSettings, group: &str) -> Result<Option<Group
 }
 
 /// An offset of a group.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// Offset of the next record to read.
@@ -56,7 +55,6 @@ pub struct CommittedOffset {
 ///
 /// Unlike a [`GroupReader`](super::GroupReader), it does not wait for open transactions. A busy
 /// member nearly always has one.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct CommitReader {
     settings: KafkaSettings,

@@ -59,11 +59,9 @@ pub use crate::limits::DEFAULT_MESSAGE_BYTES;
 pub use bounds::{PartitionBounds, bounds};
 pub use embedded::EmbeddedBroker;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
-#[doc(hidden)]
 pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_state};
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use group_list::{ListedGroup, group_names, list_groups};
 pub use offsets::OpenTransactions;
@@ -72,7 +70,6 @@ pub use progress::{GroupReader, group_progress};
 pub use properties::{KafkaProperties, REFUSED_PROPERTIES};
 pub use ranges::read_ranges;
 pub use reader::{read_everything, read_topic, readable_partitions};
-#[doc(hidden)]
 pub use record_times::record_times;
 pub use replay::{begin_at, commit_offsets};
 pub use settings::KafkaSettings;

@@ -9,7 +9,6 @@ use crate::clock::Moment;
 
 /// Time after which each writer of geoclaim that reaches its brokers uses the added partitions of
 /// its topic.
-#[doc(hidden)]
 pub const PARTITION_NOTICE_TIME: Duration = Duration::from_secs(10);
 
 /// Time between two requests for the partitions of a topic.
@@ -84,7 +83,6 @@ impl PartitionCheck {
 
 /// Returns the partition that the writers of geoclaim choose for a key, among `partitions`. Java
 /// producers choose the same one.
-#[doc(hidden)]
 pub fn partition_of_key(key: &[u8], partitions: usize) -> i32 {
     let partitions = i32::try_from(partitions.max(1)).unwrap_or(i32::MAX);
     (murmur2(key).cast_signed() & i32::MAX) % partitions

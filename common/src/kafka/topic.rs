@@ -65,7 +65,6 @@ impl KafkaTopic {
     }
 
     /// Returns the topic for another member, whose offsets can have another label.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_new_membership(mut self) -> Self {
         self.membership = Membership::default();

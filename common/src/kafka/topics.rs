@@ -151,7 +151,6 @@ fn facts_in(
 ///
 /// # Errors
 /// Returns the errors of [`facts_of_existing`].
-#[doc(hidden)]
 pub fn settings_of_topic(
     settings: &KafkaSettings,
     topic: &str,
@@ -165,7 +164,6 @@ pub fn settings_of_topic(
 ///
 /// # Errors
 /// Returns the errors of [`facts_of_existing`].
-#[doc(hidden)]
 pub fn own_settings_of_topic(
     settings: &KafkaSettings,
     topic: &str,

@@ -24,7 +24,6 @@ pub fn return_large_blocks(large_bytes: i32) {
 /// By default, glibc gives each thread an arena of its own. Batches pass between many threads, and
 /// each arena keeps the most that it ever needed. Threads wait for an arena, so more cores get more.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[doc(hidden)]
 pub fn share_arenas() {
     if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -66,7 +65,6 @@ pub fn return_large_blocks(_: i32) {}
 
 /// Does nothing: other allocators keep their settings.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-#[doc(hidden)]
 pub fn share_arenas() {}
 
 /// Does nothing: other allocators have no such call.

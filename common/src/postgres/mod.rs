@@ -44,7 +44,6 @@ pub const FIND_POSTGIS: &str =
   WHERE extname = 'postgis' AND nspname <> ALL (current_schemas(true))";
 
 /// Does what [`FIND_POSTGIS`] does, until the transaction ends.
-#[doc(hidden)]
 pub const FIND_POSTGIS_LOCALLY: &str =
     "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), quote_ident(nspname)), true)
   FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
@@ -52,7 +51,6 @@ pub const FIND_POSTGIS_LOCALLY: &str =
 
 /// Settings of a transaction that reads or writes a whole table. As for `pg_dump`, the time limits of the role
 /// do not apply. PostgreSQL has the last of them from version 17 on.
-#[doc(hidden)]
 pub const WHOLE_TABLE: &str = "SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
   SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL client_min_messages = warning;
   SET LOCAL standard_conforming_strings = on;
@@ -97,13 +95,11 @@ impl Database {
     /// Connects, and begins a transaction for a whole table, in which PostGIS is found. `mode` follows
     /// `ISOLATION LEVEL`, and `settings` has statements with `SET LOCAL`. No setting outlasts the
     /// transaction, so a pooler can give the connection to another client.
-    #[doc(hidden)]
     pub async fn begin(&self, mode: &str, settings: &str) -> Result<Client, Fault> {
         self.connect_with(&Self::beginning(mode, settings)).await
     }
 
     /// Returns the statements with which [`Self::begin`] begins its transaction.
-    #[doc(hidden)]
     pub fn beginning(mode: &str, settings: &str) -> String {
         format!("BEGIN ISOLATION LEVEL {mode}; {WHOLE_TABLE}; {settings}; {FIND_POSTGIS_LOCALLY}")
     }

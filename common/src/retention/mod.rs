@@ -22,7 +22,6 @@ pub use timing::ProtocolTiming;
 pub use topics::{
     add_topic, bar_old_sweeps, listed_name, output_status, remove_topic, states, topics, writer_key,
 };
-#[doc(hidden)]
 pub use topics::{bar_sweeps_without_releases, portable_key, without_colon};
 
 /// Returns the maximum time for which envelopes can refer to a body: 1.5 times the retention

@@ -44,7 +44,6 @@ pub fn writer_key(topic: &str) -> Path {
 ///
 /// # Errors
 /// Returns an error if the store does not answer.
-#[doc(hidden)]
 pub async fn portable_key(store: &Store, key: Path) -> Result<Path, Fault> {
     if !key.as_ref().contains(':') || is_present(store, &key).await? {
         return Ok(key);
@@ -53,7 +52,6 @@ pub async fn portable_key(store: &Store, key: Path) -> Result<Path, Fault> {
 }
 
 /// Returns the spelling of a key for all operating systems.
-#[doc(hidden)]
 pub fn without_colon(key: &Path) -> Path {
     Path::parse(key.as_ref().replace(':', "=")).unwrap_or_else(|_| key.clone())
 }
@@ -119,7 +117,6 @@ const RELEASE_BAR: [&str; 3] = [TOPICS, "releases", "needs=geoclaim-with-release
 ///
 /// # Errors
 /// Returns the errors of the store.
-#[doc(hidden)]
 pub async fn bar_sweeps_without_releases(store: &Store) -> Result<(), Fault> {
     add_entry(store, &RELEASE_BAR.into_iter().collect()).await
 }

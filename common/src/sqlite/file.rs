@@ -54,7 +54,6 @@ impl SqliteFile {
     ///
     /// # Errors
     /// Returns the errors of [`open`].
-    #[doc(hidden)]
     pub fn open_copy(
         path: &Path,
         is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
@@ -67,7 +66,6 @@ impl SqliteFile {
     ///
     /// # Errors
     /// [`FaultKind::Configuration`] if the file cannot be read.
-    #[doc(hidden)]
     pub fn open_to_read<T>(
         path: &Path,
         prepare: impl FnOnce(&Connection) -> rusqlite::Result<T>,

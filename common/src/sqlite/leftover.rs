@@ -67,7 +67,6 @@ pub fn begin(connection: &Connection) -> rusqlite::Result<Transaction<'_>> {
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
-#[doc(hidden)]
 pub fn hide_stamp(connection: &Connection) -> rusqlite::Result<()> {
     if connection.table_exists(None, HIDDEN_TABLE)? {
         Ok(())
@@ -93,7 +92,6 @@ pub fn log_of(path: &Path) -> PathBuf {
 ///
 /// # Errors
 /// Returns an error if such a log cannot be written.
-#[doc(hidden)]
 pub fn discard_if_foreign(path: &Path) -> io::Result<()> {
     if_foreign(path, || {
         let log = File::options().write(true).open(log_of(path))?;

@@ -15,9 +15,7 @@ use crate::{
     telemetry,
 };
 pub use file::SqliteFile;
-#[doc(hidden)]
 pub use leftover::{begin, discard_if_foreign, hide_stamp, log_of};
-#[doc(hidden)]
 pub use platform::connect;
 
 /// Maximum wait for another process that uses the file.
@@ -46,7 +44,6 @@ pub fn open(
 ///
 /// # Errors
 /// Returns the errors of [`open`].
-#[doc(hidden)]
 pub fn open_copy(
     path: &Path,
     is_ours: impl Fn(&Connection) -> rusqlite::Result<bool>,
@@ -154,7 +151,6 @@ fn cannot_open(path: &Path, error: &(dyn std::error::Error + 'static), advice: &
 }
 
 /// Opens an existing file so that neither it nor its log changes, and no other file is left.
-#[doc(hidden)]
 pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
     // SQLite would apply the log or the journal of an earlier file to this one.
     if leftover::if_foreign(path, || Ok(()))? || journal::is_foreign(path)? {
@@ -182,7 +178,6 @@ pub fn open_unchanged(path: &Path) -> Result<Connection, Box<dyn std::error::Err
 
 /// Opens a copy like [`open_unchanged`], but first plays back the rollback journal of a killed
 /// writer. No one can read the file before that.
-#[doc(hidden)]
 pub fn open_copy_to_read(path: &Path) -> Result<Connection, Box<dyn std::error::Error>> {
     let has_own_journal = journal::journal_of(path).exists()
         && !leftover::if_foreign(path, || Ok(()))?
@@ -240,7 +235,6 @@ pub fn is_empty_or_has(connection: &Connection, table: &str) -> rusqlite::Result
 ///
 /// # Errors
 /// Returns an error if the file cannot be read.
-#[doc(hidden)]
 pub fn content_tables(path: &Path) -> Result<Vec<String>, Fault> {
     // QGIS and GDAL also use tables that `gpkg_contents` does not list.
     const NAMES: &str = "SELECT lower(name) FROM sqlite_schema WHERE type IN ('table', 'view')
@@ -282,7 +276,6 @@ pub fn merge_log(connection: &Connection) -> rusqlite::Result<bool> {
 ///
 /// # Errors
 /// Returns the cause and the remedy if the file is not whole without its log.
-#[doc(hidden)]
 pub fn make_whole(path: &Path) -> Result<(), String> {
     if std::fs::metadata(log_of(path)).map_or(true, |log| log.len() == 0) {
         return Ok(());
@@ -322,7 +315,6 @@ fn merge_left_log(path: &Path) -> rusqlite::Result<bool> {
 ///
 /// # Errors
 /// Returns the error of the system.
-#[doc(hidden)]
 pub fn replace_file(draft: &Path, path: &Path) -> std::io::Result<()> {
     // SQLite would lay these over the new file. The earlier one needs them if it cannot be replaced.
     let mut moved = Vec::new();
@@ -409,7 +401,6 @@ fn advice_for(error: &rusqlite::Error) -> &'static str {
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
-#[doc(hidden)]
 pub fn rename_table(connection: &Connection, old: &str, new: &str) -> rusqlite::Result<()> {
     connection.pragma_update(None, "writable_schema", true)?;
     let renamed = connection.execute_batch(&format!("ALTER TABLE {old} RENAME TO {new}"));

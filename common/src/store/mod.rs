@@ -62,10 +62,8 @@ use object_store::ObjectStore;
 
 use crate::Fault;
 
-#[doc(hidden)]
 pub use crate::web::{DOWNLOAD_PROGRESS, validators::Validators};
 #[cfg(feature = "cloud")]
-#[doc(hidden)]
 pub use crate::web::{
     input::{Patience, SavedFile, Setback, WebFailure, WebInput},
     post::{PostFailure, WebReceiver},
@@ -86,10 +84,8 @@ pub use lifecycle::{Lifecycle, Upload};
 use location::StoreLocation;
 pub(crate) use read::read_or_failure;
 pub use read::{exists, found, read};
-#[doc(hidden)]
 pub use staging::staging_files;
 pub use update::update;
-#[doc(hidden)]
 pub use {
     own_keys::{is_own_key, is_own_path, own_staging_files},
     read::read_whole,
@@ -98,7 +94,6 @@ pub use {
 };
 
 /// Stands for the URL of a store that a program has opened itself. Pulled copies keep it.
-#[doc(hidden)]
 pub const UNNAMED: &str = "application://store";
 
 /// Shared object store.

@@ -71,7 +71,6 @@ pub(crate) async fn read_or_failure(
 ///
 /// # Errors
 /// Returns the errors of [`read`].
-#[doc(hidden)]
 pub async fn read_whole(
     store: &Store,
     path: &Path,

@@ -10,7 +10,6 @@ use crate::Timestamp;
 
 /// Returns the staging files below a folder whose modification time is old, each with its size in bytes.
 /// Does not follow links. Blocks.
-#[doc(hidden)]
 pub fn staging_files(
     folder: &Path,
     is_old: &dyn Fn(Timestamp) -> bool,

@@ -17,30 +17,25 @@ pub trait PositionKeeper: Send + Sync {
 
     /// Does the same as [`Self::start`] for a source whose commits have a label as their metadata. The
     /// label is empty if the group has no offset, and `None` if the source has no labels.
-    #[doc(hidden)]
     fn start_labelled(&self, partition: i32, committed: i64, _label: Option<&str>) -> i64 {
         self.start(partition, committed)
     }
 
     /// Ends the transactions that the last owners of new partitions have left open. The source can
     /// read the offsets of the group only after that.
-    #[doc(hidden)]
     fn fence_owners(&self, _gained: &[i32]) {}
 
     /// Returns the label for the commit of an offset.
-    #[doc(hidden)]
     fn label(&self, _partition: i32, _next: i64) -> Option<String> {
         None
     }
 
     /// Returns an offset that a source with labels should commit and confirm, even if the group has it.
-    #[doc(hidden)]
     fn due_commit(&self, _partition: i32) -> Option<i64> {
         None
     }
 
     /// Confirms a due commit, or the last one of an assignment.
-    #[doc(hidden)]
     fn committed(&self, _partition: i32, _next: i64) {}
 
     /// Reports that all records before `next` are done. Returns the offset that the source may
@@ -54,7 +49,6 @@ pub trait PositionKeeper: Send + Sync {
 
     /// Returns whether the keeper still works on an assigned partition. Meanwhile, a source does not
     /// stop at the end of its topic.
-    #[doc(hidden)]
     fn is_busy(&self) -> bool {
         false
     }
@@ -64,7 +58,6 @@ pub trait PositionKeeper: Send + Sync {
 
     /// Returns whether the records go to calls that the next owner of a partition cannot fence. A
     /// revocation then waits for the running calls, instead of all records in flight.
-    #[doc(hidden)]
     fn makes_calls(&self) -> bool {
         false
     }
@@ -72,7 +65,6 @@ pub trait PositionKeeper: Send + Sync {
     /// Starts no further call for these partitions, and waits for the running ones for up to
     /// `longest`. After a stop of the job, it waits only until `drain_timeout` has passed since then,
     /// unless a request is in doubt.
-    #[doc(hidden)]
     fn end_calls(&self, _partitions: &[i32], _longest: Duration, _drain_timeout: Duration) {}
 
     /// Ends the assignment of a partition.
@@ -80,18 +72,15 @@ pub trait PositionKeeper: Send + Sync {
 
     /// Does the same as [`Self::release`] for a partition that another member can have had for some time
     /// already.
-    #[doc(hidden)]
     fn release_lost(&self, partition: i32, _since: Duration) {
         self.release(partition);
     }
 
     /// Returns whether a member that has given partitions up must wait before it joins its group again.
-    #[doc(hidden)]
     fn delays_joining(&self) -> bool {
         false
     }
 
     /// Reports the end of a rebalance, also of one that has not changed the assignment.
-    #[doc(hidden)]
     fn joined(&self) {}
 }

@@ -105,7 +105,6 @@ pub struct GroupPosition {
 
 impl GroupPosition {
     /// Places a committed offset among the offsets that a partition has.
-    #[doc(hidden)]
     pub fn of(committed: i64, &Range { start, end }: &Range<i64>) -> Self {
         Self {
             start,
@@ -175,7 +174,6 @@ impl PendingWrite {
     }
 
     /// Waits like [`Self::acknowledged`]. Can be cancelled and called again, until it has returned.
-    #[doc(hidden)]
     pub async fn settled(&mut self) -> Result<(), Fault> {
         (&mut self.0).await.unwrap_or_else(|_| {
             Err(Fault::unavailable(
@@ -193,7 +191,6 @@ pub trait EnvelopeWriter: Send + Sync + std::fmt::Debug {
     async fn send(&self, record: OutgoingRecord) -> PendingWrite;
 
     /// Sends records in their order, and returns a pending write for each. Default: one by one.
-    #[doc(hidden)]
     async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
         let mut pending = Vec::new();
         for record in records {

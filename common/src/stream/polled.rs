@@ -36,7 +36,6 @@ impl PolledSource {
     }
 
     /// Returns the source of a task, which sends to the channel of `events` until `stop` is set.
-    #[doc(hidden)]
     pub fn of_task(events: mpsc::UnboundedReceiver<SourceItem>, stop: Arc<AtomicBool>) -> Self {
         Self {
             events,

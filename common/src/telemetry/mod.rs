@@ -22,7 +22,6 @@ use crate::{
     fault::{RetrySettings, pause},
     message::unmarked,
 };
-#[doc(hidden)]
 pub use gauges::JobGauges;
 pub use log_limit::LogLimit;
 
@@ -33,7 +32,6 @@ pub fn retried(what: &'static str, fault: &Fault, failures: u32) {
 }
 
 /// Does the same as [`retried`] for an operation on a feature, or on a batch that begins with it.
-#[doc(hidden)]
 pub fn retried_for(what: &'static str, feature_id: Option<&str>, fault: &Fault, failures: u32) {
     let reason = fault.kind.reason();
     let detail = fault.one_line();
@@ -61,7 +59,6 @@ pub fn retried_for(what: &'static str, feature_id: Option<&str>, fault: &Fault, 
 }
 
 /// Logs that an operation is [retried], and waits for the default pause.
-#[doc(hidden)]
 pub async fn back_off(what: &'static str, fault: &Fault, failures: u32) {
     retried(what, fault, failures);
     tokio::time::sleep(pause(failures, &RetrySettings::default())).await;
@@ -87,7 +84,6 @@ pub fn columns_exhausted(most: usize, property: &str) {
 }
 
 /// Logs that the column of a property has a shorter name.
-#[doc(hidden)]
 pub fn column_cut(property: &str, column: &str) {
     tracing::warn!(
         property,
@@ -122,14 +118,12 @@ pub fn chunks_refused(key: &impl Display, fault: &Fault) {
 }
 
 /// Logs that a patch could not be used. The body is fetched instead.
-#[doc(hidden)]
 pub fn patch_refused(key: &impl Display, fault: &Fault) {
     let detail = fault.one_line();
     tracing::warn!(%key, detail, "cannot use the patch; fetching the body instead");
 }
 
 /// Logs that a consumer without a cache downloads a body that has a patch.
-#[doc(hidden)]
 pub fn patches_need_cache() {
     tracing::warn!(
         "the topic offers patches, but this consumer has no cache and downloads whole bodies; give it one with --cache, or with `cache` in Rust and Python"
@@ -156,7 +150,6 @@ pub fn history_not_written(run: &str, fault: &Fault) {
 }
 
 /// Logs that a body cannot wait for memory in the spool.
-#[doc(hidden)]
 pub fn body_not_spooled(error: &std::io::Error) {
     tracing::warn!(
         detail = %unmarked(&error.to_string()),
@@ -170,7 +163,6 @@ pub fn dead_lettered(fault: &Fault, topic: &str, partition: i32, offset: i64) {
 }
 
 /// Does the same as [`dead_lettered`] for a record whose feature can be known.
-#[doc(hidden)]
 pub fn dead_lettered_for(
     feature_id: Option<&str>,
     fault: &Fault,
@@ -198,7 +190,6 @@ pub fn dead_lettered_for(
 }
 
 /// Logs that a feature of a state or a release has failed, and gets no dead letter.
-#[doc(hidden)]
 pub fn feature_left_out(feature_id: &str, fault: &Fault) {
     tracing::warn!(
         reason = fault.kind.reason(),
@@ -349,13 +340,11 @@ pub fn minor_failure(what: &'static str, error: &impl Display) {
 }
 
 /// Logs that a file of areas has a feature without a geometry.
-#[doc(hidden)]
 pub fn empty_area(area: &str) {
     tracing::warn!(area, "the area has no geometry, and is left out");
 }
 
 /// Logs that a file of areas has a feature whose geometry encloses nothing.
-#[doc(hidden)]
 pub fn sliver_area(area: &str) {
     tracing::warn!(
         area,

@@ -111,7 +111,6 @@ pub fn inject(span: &Span, record: &mut OutgoingRecord, max_bytes: usize) {
 }
 
 /// Carries a trace from the sender of a feed to the publisher.
-#[doc(hidden)]
 pub mod plumbing {
     use tracing::Span;
 

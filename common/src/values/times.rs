@@ -37,7 +37,6 @@ pub fn parse_time(text: &str) -> Option<Cell<'static>> {
 }
 
 /// Returns a date or a time of GDAL or XML in the spelling that [`parse_time`] reads, if it is one.
-#[doc(hidden)]
 pub fn respelled_time(text: &str) -> Option<String> {
     let mut respelled = text.trim().replace('/', "-").replacen(' ', "T", 1);
     match respelled.as_bytes().get(10..).unwrap_or_default() {

@@ -21,5 +21,4 @@ pub(crate) mod validators;
 
 /// Target of the log events that report the progress of a download, one in each second. The last has the field
 /// `has_ended`.
-#[doc(hidden)]
 pub const DOWNLOAD_PROGRESS: &str = "geoclaim::download";

@@ -250,7 +250,6 @@ impl AreaIndex {
     }
 
     /// Returns the areas that the index was made of.
-    #[doc(hidden)]
     pub fn areas(&self) -> Vec<Area> {
         let mut areas: Vec<_> = self
             .ids

@@ -46,7 +46,5 @@ pub use refine::{refine, refine_places};
 pub(crate) use runs::{AreaPolygon, PolygonRuns};
 pub(crate) use shape::is_own_box;
 #[cfg(feature = "clip")]
-#[doc(hidden)]
 pub use within::first_outside;
-#[doc(hidden)]
 pub use {systems::AreaForms, written::WrittenAreas};

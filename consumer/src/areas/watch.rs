@@ -57,7 +57,6 @@ pub async fn watch_with(
 }
 
 /// Does the same with a function that returns a whole set.
-#[doc(hidden)]
 pub async fn watch_set(
     path: &Path,
     load: impl Fn() -> Result<AreaSet, String> + Clone + Send + 'static,

@@ -10,7 +10,6 @@ use super::{Area, AreaIndex, area::bounds_of_rings, box_polygon};
 const TOLERANCE: f64 = 1e-6;
 
 /// Returns the id of the first area that has a part outside some polygons.
-#[doc(hidden)]
 pub fn first_outside(areas: &[Area], polygons: &[Polygon]) -> Option<Arc<str>> {
     let index = AreaIndex::new(vec![Area {
         id: "".into(),

@@ -115,7 +115,6 @@ impl StateRow {
 impl Consumer {
     /// Passes batches of rows to the sink until the channel closes. Returns the features that could not
     /// be applied. Leaves the sink open.
-    #[doc(hidden)]
     pub async fn apply_rows(
         mut self,
         mut batches: mpsc::Receiver<Vec<StateRow>>,

@@ -4,7 +4,6 @@ use async_trait::async_trait;
 use geoclaim_common::Fault;
 
 /// Layer whose spatial index and columns can be compared with those of a new copy of its rows.
-#[doc(hidden)]
 #[async_trait]
 pub trait LayerCheck: Send + Sync {
     /// Returns what is wrong with the spatial index, if anything.

@@ -55,7 +55,6 @@ impl ClippingSink {
     }
 
     /// Sets whether a feature within an area stays in its CRS. Default: it gets WGS 84.
-    #[doc(hidden)]
     #[must_use]
     pub fn keeping_systems(mut self, keeps_crs: bool) -> Self {
         self.keeps_crs = keeps_crs;
@@ -149,7 +148,6 @@ impl ClippingSink {
 }
 
 /// Returns whether a state lies within a single area, as most do, and needs no other CRS.
-#[doc(hidden)]
 pub fn stays_whole(state: &FeatureState, keeps_crs: bool) -> bool {
     !matches!(state.body, BodyBytes::Partial(_))
         && (keeps_crs || !matches!(state.crs, BodyCrs::Epsg(_)))
@@ -157,7 +155,6 @@ pub fn stays_whole(state: &FeatureState, keeps_crs: bool) -> bool {
 }
 
 /// Clips a small feature on this thread. Returns `None` if no part of it remains. One that cannot be clipped stays whole.
-#[doc(hidden)]
 pub fn clipped_at_once(
     id: &str,
     state: FeatureState,

@@ -56,7 +56,6 @@ struct LineState<W: Write> {
 }
 
 /// Writer that first ends the line that a killed process has left in the file of standard output.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OnNewLine<W> {
     out: W,

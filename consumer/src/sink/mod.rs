@@ -56,7 +56,6 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 
-#[doc(hidden)]
 pub use bookkeeping::{Bookkeeping, OwnerKey, StoredOwner};
 pub use bookmark::{Bookmark, BookmarkMove};
 pub use change::{Change, ChangeKind, Effect, FeatureState, MatchedEnvelope, OnLeft};
@@ -65,7 +64,6 @@ pub use emit::Emit;
 pub use line_form::LineForm;
 pub use lines::LineSink;
 pub use replica::{CopyEntry, CopyPhase, CopyStatus, Replica, RowDifference};
-#[doc(hidden)]
 pub use {
     handler_calls::{CallEnd, HandlerCalls},
     plain::PlainFeature,

@@ -35,7 +35,6 @@ fn is_web(text: &str) -> bool {
 }
 
 /// The two parts of the URL of a dataset.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq)]
 pub struct DatasetAddress {
     /// URL or directory of the store, with the query of an HTTP URL.

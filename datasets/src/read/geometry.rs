@@ -379,7 +379,12 @@ impl GeometryJudge {
         let state = match self.clip_bytes {
             #[cfg(feature = "objects")]
             Some(clip_bytes) => state.and_then(|state| {
-                crate::sink::clipping::clipped_at_once(id, state, self.epsg != WGS_84, clip_bytes)
+                geoclaim_consumer::sink::clipping::clipped_at_once(
+                    id,
+                    state,
+                    self.epsg != WGS_84,
+                    clip_bytes,
+                )
             }),
             _ => state,
         };

@@ -13,14 +13,12 @@ mod edges;
 mod fold;
 mod longitudes;
 mod of_wkb;
-#[doc(hidden)]
 pub mod plumbing;
 mod together;
 mod within;
 
 pub use edges::{EdgeTracker, RingEnd};
 pub use longitudes::{planar as planar_longitudes, turns_of};
-#[doc(hidden)]
 pub use of_wkb::{WkbExtent, measure_wkb};
 pub use within::holds;
 
@@ -57,7 +55,6 @@ pub struct Extent {
 impl Extent {
     /// Returns the longitude of the middle of a body whose long edges are known to cross the
     /// antimeridian. If each position is taken in the turn nearest to that, all edges are short.
-    #[doc(hidden)]
     pub fn crossing_middle(&self) -> Option<f64> {
         let bbox = self.bbox?;
         (self.suspect && bbox.east() - bbox.west() < 360.0)
@@ -114,7 +111,6 @@ pub fn measure(body: &[u8], options: &MeasureOptions) -> Result<(Extent, MemberR
 ///
 /// # Errors
 /// Returns the errors of [`measure`].
-#[doc(hidden)]
 #[inline]
 pub fn measure_beside(
     body: &[u8],

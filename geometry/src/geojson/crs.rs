@@ -45,7 +45,6 @@ pub enum BodyCrs {
 
 impl BodyCrs {
     /// Returns the CRS that the coordinates are in.
-    #[doc(hidden)]
     pub const fn epsg(self) -> Epsg {
         match self {
             Self::Epsg(epsg) => epsg,

@@ -201,7 +201,6 @@ impl<'a> Cursor<'a> {
 
     /// Moves over a number and returns it.
     #[inline]
-    #[doc(hidden)]
     pub fn number(&mut self) -> ScanResult<f64> {
         match number::parse(&self.bytes[self.at..]) {
             Ok((value, length)) => {

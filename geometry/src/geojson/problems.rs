@@ -18,7 +18,6 @@ pub(super) enum ScanCause {
 pub(super) const DECLARE_CRS: &str =
     "for projected coordinates, declare their reference system as EPSG:n (setting `crs`)";
 
-#[doc(hidden)]
 impl ScanError {
     pub(super) fn because(self, cause: ScanCause) -> Self {
         Self { cause, ..self }

@@ -112,7 +112,6 @@ impl Transform {
 }
 
 /// A transformation from one CRS to another that does not lead through WGS 84.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct DirectTransform {
     source: Proj,

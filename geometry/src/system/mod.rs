@@ -20,11 +20,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-#[doc(hidden)]
 #[allow(deprecated)]
 pub use antimeridian::{cut_at_antimeridian, cut_long_edges};
 pub use conversion::Conversion;
-#[doc(hidden)]
 pub use registry::epsg_of_esri;
 pub use reprojection::Reprojected;
 use wkt::WktNode;
@@ -311,7 +309,6 @@ impl ReferenceSystem {
     }
 
     /// Returns whether its WKT still has the code of another CRS, whose parameters it lacks.
-    #[doc(hidden)]
     pub fn is_edited_from(&self, other: &Self) -> bool {
         self.epsg != other.epsg && self.code_in_wkt() == Some(other.epsg)
     }
@@ -514,7 +511,6 @@ impl ReferenceSystem {
 ///
 /// # Errors
 /// Returns why the CRS is unknown.
-#[doc(hidden)]
 pub fn declared_crs(name: &str) -> Result<BodyCrs, String> {
     let epsg = match reproject::code(name)? {
         Some(epsg) if ReferenceSystem::of_code(epsg.0).wkt().is_some() => Some(epsg),

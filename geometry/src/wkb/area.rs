@@ -8,7 +8,6 @@ use super::{
 
 /// Returns the area of the polygons of a geometry, in its own units; `None` for invalid bytes or a
 /// curve.
-#[doc(hidden)]
 pub fn area(wkb: &[u8]) -> Option<f64> {
     let mut sum = AreaSum(0.0);
     walk(wkb, &mut sum).ok()?;

@@ -76,21 +76,18 @@ impl PublisherBuilder {
     }
 
     /// Takes the id and the time of each event from properties. A gate must then keep the ids.
-    #[doc(hidden)]
     pub fn event_properties(mut self, properties: EventProperties) -> Self {
         self.publisher.event_properties = properties;
         self
     }
 
     /// Sets how the `crs` members in a feed are treated. A source has its own rule.
-    #[doc(hidden)]
     pub fn crs_rule(mut self, rule: Option<CrsRule>) -> Self {
         self.publisher.crs_rule = rule;
         self
     }
 
     /// Sets the choice of columns that the topic remembers. The ledger records the columns of the input.
-    #[doc(hidden)]
     pub fn columns(mut self, columns: ColumnLedger) -> Self {
         self.publisher.columns = columns;
         self
@@ -130,7 +127,6 @@ impl PublisherBuilder {
     }
 
     /// Makes patches, and asks `bases` about the features that the publisher has not sent.
-    #[doc(hidden)]
     pub fn patches_from(mut self, bases: Arc<dyn PatchBases>) -> Self {
         self.patch_bases = Some(bases);
         self.patches()

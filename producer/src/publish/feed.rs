@@ -40,7 +40,6 @@ use super::{
 use crate::{history::forget_deleted, put::Putter};
 
 /// What the sender of a feed needs besides.
-#[doc(hidden)]
 pub mod plumbing {
     pub use geoclaim_sources::plumbing::trace_headers;
 }

@@ -17,7 +17,6 @@
 mod builder;
 mod delivery;
 mod event;
-#[doc(hidden)]
 pub mod feed;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
@@ -40,7 +39,6 @@ mod report;
 mod room;
 mod settings;
 mod store;
-#[doc(hidden)]
 pub mod table;
 
 use std::{
@@ -78,7 +76,6 @@ pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
 pub use patch::{PatchBases, PatchCounters, PatchReport};
-#[doc(hidden)]
 pub use prepare::record_of;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
@@ -239,7 +236,6 @@ impl Publisher {
     ///
     /// # Errors
     /// The errors of [`Publisher::run_until`].
-    #[doc(hidden)]
     pub async fn run_feed(
         self,
         feed: feed::FeedInput,

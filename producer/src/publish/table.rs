@@ -241,7 +241,6 @@ impl TableReader {
     }
 
     /// Returns the name of the property that the ids must come from, if the settings name one.
-    #[doc(hidden)]
     pub fn id_property(&self) -> Option<&str> {
         match &self.settings.id_rule {
             IdRule::Property(name) => Some(name),

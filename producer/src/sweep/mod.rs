@@ -220,7 +220,6 @@ impl Sweep {
     }
 
     /// Returns the spool in [`Self::spool_directory`].
-    #[doc(hidden)]
     pub fn spool(&self) -> Spool {
         let mut spool = Spool::default();
         spool.directory = self.spool_directory.clone().unwrap_or(spool.directory);

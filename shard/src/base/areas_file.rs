@@ -16,7 +16,7 @@ pub(crate) const GEOJSON_AND_WKT: AreaReader = AreaReader {
 /// Number of bytes at the start of a file that show its format.
 const START_BYTES: usize = 4_096;
 
-/// Reads the areas of a file: GeoJSON or WKT, as [`parse_areas`](crate::areas::parse_areas) describes it.
+/// Reads the areas of a file: GeoJSON or WKT, as [`parse_areas`](geoclaim_consumer::areas::parse_areas) describes it.
 /// Blocks while it reads.
 ///
 /// # Errors

@@ -184,8 +184,7 @@ impl Connection {
 
 impl ConsumeJob {
     /// Makes the job of [`Connection::consume_with`].
-    #[doc(hidden)]
-    pub fn of_handler(connection: &Connection, handler: impl SendHandler) -> Self {
+    fn of_handler(connection: &Connection, handler: impl SendHandler) -> Self {
         let closure: Box<dyn SendHandler> = Box::new(handler);
         Self {
             handler: Some(Arc::new(parking_lot::Mutex::new(closure))),

@@ -38,7 +38,7 @@ impl OpenConsume {
     /// finishes the records in flight, commits their offsets, and closes the sink.
     ///
     /// # Errors
-    /// The errors of [`Consumer::run_until`](crate::Consumer::run_until).
+    /// The errors of [`Consumer::run_until`](geoclaim_consumer::Consumer::run_until).
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
         let connection = self.status().connection;
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await

@@ -42,7 +42,6 @@ impl Notice {
         }
     }
 
-    #[cfg(any(feature = "kafka", feature = "gpkg"))]
     #[doc(hidden)]
     pub fn upgraded(name: &str, release: u64) -> Self {
         let name = name.to_owned();

@@ -14,7 +14,6 @@ use geoclaim_common::InputNote;
 
 use crate::base::owner::SinkOwner;
 pub(crate) use gap::COMPLETING;
-#[cfg(any(feature = "kafka", feature = "gpkg"))]
 pub(crate) use gap::RESYNCING;
 pub use gap::{CopyGap, Shortfall};
 pub(crate) use list::{NoticeHandler, NoticeList, log};

@@ -56,15 +56,6 @@ impl SinkOptions {
 /// `Connection::consume` takes the URL itself. Only it can open `kafka:TOPIC`, because that sink
 /// commits the offsets of its consumer, and `http://…`, which needs an ordered job.
 ///
-/// ```
-/// # #[tokio::main]
-/// # async fn main() -> Result<(), geoclaim_shard::Fault> {
-/// let sink = geoclaim_shard::sink::open("stdout:", "alps").await?;
-/// let consumer = geoclaim_shard::Consumer::builder(geoclaim_shard::store::open("memory://")?, sink);
-/// # Ok(())
-/// # }
-/// ```
-///
 /// # Errors
 /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the URL is wrong or needs a
 /// missing Cargo feature, and the errors of the sink.

@@ -19,10 +19,8 @@ pub struct InputBody {
     /// Reference system of the coordinates.
     pub crs: BodyCrs,
     /// For a push, the WKB of a row of a table. The bytes have only what GeoJSON can hold of that.
-    #[doc(hidden)]
     pub wkb: Option<Bytes>,
     /// The id, version and time that the sender of a feed has set for the event.
-    #[doc(hidden)]
     pub metadata: Option<Box<EventMetadata>>,
     rule: CrsRule,
     /// What [`Self::accept`] removes.
@@ -33,7 +31,7 @@ pub struct InputBody {
 }
 
 impl InputBody {
-    #[doc(hidden)]
+    /// Creates a body in this CRS, without WKB or metadata.
     pub fn new(raw: RawBody, crs: BodyCrs, rule: CrsRule) -> Self {
         Self {
             raw,
@@ -48,13 +46,11 @@ impl InputBody {
     }
 
     /// Returns whether a choice of columns applies, which withholds all foreign members of the geometry.
-    #[doc(hidden)]
     pub fn has_column_choice(&self) -> bool {
         self.cut.is_some()
     }
 
     /// Returns whether a push stores a member of the feature.
-    #[doc(hidden)]
     pub fn keeps_member(&self, name: &str) -> bool {
         self.cut
             .as_ref()
@@ -110,7 +106,6 @@ impl InputBody {
     }
 
     /// Names the id in a problem of a row of a table.
-    #[doc(hidden)]
     pub fn with_id(&self, problem: String) -> String {
         if let Some(ids) = &self.object_ids
             && let Some(explained) = ids.explain(self.raw.place, &problem)

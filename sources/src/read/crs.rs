@@ -23,7 +23,7 @@ pub struct CrsRule {
 }
 
 impl CrsRule {
-    #[doc(hidden)]
+    /// Returns the rule for the CRS of the settings.
     pub fn of(declared: BodyCrs) -> Self {
         Self {
             declared,
@@ -34,7 +34,6 @@ impl CrsRule {
     }
 
     /// Adds what a user has said beside the CRS: that the names are wrong, or that it is WGS 84.
-    #[doc(hidden)]
     #[must_use]
     pub fn overruled(mut self, ignores_names: bool, declares_wgs84: bool) -> Self {
         self.ignores_names |= ignores_names;

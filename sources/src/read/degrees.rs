@@ -14,7 +14,6 @@ use super::{CrsRule, InputNotes, NoteKind, RawBody, ReadProblem};
 ///
 /// # Errors
 /// Returns the problem if they look like degrees, and are outside the area of the CRS.
-#[doc(hidden)]
 pub fn check(
     raw: &RawBody,
     crs: &ReferenceSystem,

@@ -21,7 +21,6 @@ mod collection;
 mod context;
 mod crs;
 mod cut;
-#[doc(hidden)]
 pub mod degrees;
 mod format;
 mod nested;
@@ -38,7 +37,6 @@ use geoclaim_common::{Setting, Spool, limits, not_geojson};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError, member};
 
 pub use accept::InputBody;
-#[doc(hidden)]
 pub use crs::CrsRule;
 pub use crs::with_conversion;
 pub use geoclaim_common::{InputNote, NoteKind};
@@ -79,7 +77,6 @@ pub(crate) fn with_row_id(id: Option<String>, problem: String) -> String {
 }
 
 /// Returns why a row is no feature, if the text of [`Source::open`](crate::source::Source::open) has such a row.
-#[doc(hidden)]
 pub fn first_unreadable_row(text: &[u8]) -> Option<String> {
     let mut lines = text.split(|byte| *byte == b'\n');
     let rest = lines.find_map(|line| line.strip_prefix(UNREADABLE_ROW.as_bytes()))?;

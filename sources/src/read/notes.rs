@@ -43,7 +43,6 @@ impl InputNotes {
     }
 
     /// Returns how to get the missing pages, if the URL or the headers of a download show them.
-    #[doc(hidden)]
     pub fn advice_for_pages(&self) -> Option<String> {
         let advice = self.0.lock().responses.gap()?.advice;
         Some(Setting::AcceptPage.after(format!(
@@ -52,7 +51,6 @@ impl InputNotes {
     }
 
     /// Returns whether a collection is not even a whole page.
-    #[doc(hidden)]
     pub fn has_broken_page(&self) -> bool {
         self.0.lock().pages.broken().is_some()
     }
@@ -66,7 +64,6 @@ impl InputNotes {
     }
 
     /// Counts a case. Only the first one keeps its details.
-    #[doc(hidden)]
     pub fn add(&self, kind: NoteKind, detail: impl fmt::Display) {
         let mut state = self.0.lock();
         let note = state

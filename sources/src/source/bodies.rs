@@ -219,7 +219,6 @@ impl SourceBodies {
     }
 
     /// Returns the withheld properties that the members `id` of the features so far repeat.
-    #[doc(hidden)]
     pub fn copied_properties(&self) -> Vec<String> {
         self.filter
             .as_ref()
@@ -274,7 +273,6 @@ impl SourceBodies {
     /// Returns the next rows of a table that gives batches, and the bodies of those rows that had to
     /// be written as GeoJSON. `first` is the index of the first row. After the last batch, the
     /// iterator has the problem that has ended the source.
-    #[doc(hidden)]
     pub fn next_batch(
         &mut self,
         first: u64,
@@ -354,13 +352,12 @@ impl SourceBodies {
         Some((rows, bodies))
     }
 
-    #[doc(hidden)]
+    /// Returns what is known about the table, if the bodies were made from one.
     pub fn table(&self) -> Option<&TableFacts> {
         self.table.as_ref()
     }
 
     /// Returns the schema of a table with the chosen columns, and whether the table declares their types.
-    #[doc(hidden)]
     pub fn declared(&self) -> Option<(geoclaim_common::schema::Schema, bool)> {
         let table = self.table.as_ref()?;
         let mut schema = table.schema.clone();

@@ -50,24 +50,15 @@ use crate::{
     table::{BatchRequest, GeometryFacts, TableFacts, TableOutput, TypedBatches},
 };
 pub use bodies::SourceBodies;
-#[doc(hidden)]
 pub use csv::wkb_of_cells;
-#[doc(hidden)]
 pub use database::is_database;
-#[doc(hidden)]
 pub use file_ids::{FileIds, IdPlace};
-#[doc(hidden)]
 pub use id_values::{IdColumns, IdSpelling};
 pub use names::{DecimalMark, FileOptions, LAYER_SEPARATOR, split_layer};
-#[doc(hidden)]
 pub use run::InputRun;
-#[doc(hidden)]
 pub use run::{DescriptionNeed, EarlierData, EarlierKey, InputRole, WrittenLayer};
-#[doc(hidden)]
 pub use size::InputSize;
-#[doc(hidden)]
 pub use tables::TableSet;
-#[doc(hidden)]
 pub use web::{WebDownload, WebRequest, advice_for_pages, is_address};
 #[cfg(feature = "parquet")]
 pub(crate) use {files::check_folder, names::is_data};

@@ -13,21 +13,17 @@ use crate::{identity::IdRule, metadata::EventProperties};
 pub struct InputRun {
     pub(crate) id_rule: IdRule,
     pub(super) version_property: Option<String>,
-    #[doc(hidden)]
+    /// The properties that describe the event of a feature.
     pub event_properties: EventProperties,
     /// Whether a table gives batches instead of lines.
-    #[doc(hidden)]
     pub wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
-    #[doc(hidden)]
     pub takes_any_system: bool,
     /// Whether the features enter a stream, which does not remember where its ids come from.
-    #[doc(hidden)]
     pub is_stream: bool,
-    #[doc(hidden)]
+    /// What earlier runs have published.
     pub earlier: Arc<EarlierData>,
     /// The choice of columns, and the columns of the sources.
-    #[doc(hidden)]
     pub columns: ColumnLedger,
     so_far: Arc<Mutex<EarlierSources>>,
 }
@@ -143,7 +139,7 @@ struct IndexedSource {
 }
 
 impl InputRun {
-    #[doc(hidden)]
+    /// Creates a run that identifies features and their versions in this way.
     pub fn new(id_rule: IdRule, version_property: Option<String>) -> Self {
         Self {
             id_rule,

@@ -31,7 +31,6 @@ pub struct SourceKey {
     /// Whether the table is an export of geoclaim, whose rows bring their ids.
     pub is_exported: bool,
     /// Whether the table is a frame or Arrow data, which cannot declare a geometry type.
-    #[doc(hidden)]
     pub is_frame: bool,
 }
 

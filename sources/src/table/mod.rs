@@ -25,6 +25,7 @@ use geoclaim_table::description::TableDescription;
 pub struct TableFacts {
     /// Reference system of the lines.
     pub crs: BodyCrs,
+    /// What the table says about its geometries.
     pub geometries: GeometryFacts,
     /// Whether each row of the table is a line.
     pub has_all_rows: bool,
@@ -35,6 +36,7 @@ pub struct TableFacts {
     pub(crate) has_types: bool,
     /// Whether its ids are row numbers or a primary key, which count only within the table.
     pub(crate) is_numbered: bool,
+    /// The key of the table.
     pub key: SourceKey,
     /// Columns that are no properties: those of the geometry, and a primary key.
     pub(crate) other_columns: Vec<String>,

@@ -173,7 +173,6 @@ fn id_of<'a>(value: &'a Cell<'_>) -> Option<(Cow<'a, str>, bool)> {
 }
 
 /// Returns the problem of a row with a value that its column cannot hold.
-#[doc(hidden)]
 pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> String {
     let Column { name, kind } = &columns[unfit.column];
     let kind = geoclaim_common::schema::ColumnType::of(kind);

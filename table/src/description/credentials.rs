@@ -164,7 +164,6 @@ impl About {
 
 impl TableDescription {
     /// Removes all that can be a credential. Returns whether it had any.
-    #[doc(hidden)]
     pub fn remove_credentials(&mut self) -> bool {
         let about = self.about.without_credentials();
         let mut had_any = about != self.about;

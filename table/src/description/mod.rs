@@ -320,7 +320,6 @@ impl TableDescription {
 
     /// Like [`Self::leave_out`], for a table with the `kept` columns, whose names can contain those
     /// of the others.
-    #[doc(hidden)]
     pub fn leave_out_beside(
         &mut self,
         columns: &[String],

@@ -7,8 +7,11 @@ use std::{
     time::Duration,
 };
 
-use geoclaim::kafka::{KafkaSettings, group_progress, read_topic};
-use geoclaim_common::Envelope;
+use geoclaim::kafka::KafkaSettings;
+use geoclaim_common::{
+    Envelope,
+    kafka::{group_progress, read_topic},
+};
 use geoclaim_tests::sample::{lines, point};
 use rdkafka::{
     producer::{BaseRecord, Producer as _},

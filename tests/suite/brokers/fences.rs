@@ -1,6 +1,7 @@
 //! The offset that Redpanda puts before the records of each transaction, imitated in Apache Kafka.
 
-use geoclaim::kafka::{Follower, KafkaSettings};
+use geoclaim::kafka::KafkaSettings;
+use geoclaim_common::kafka::Follower;
 use geoclaim_tests::{
     components::kafka::BROKERS_VARIABLE,
     kafka_proxy::{BrokerDisguise, KafkaProxy},

@@ -8,7 +8,8 @@ use std::{
 };
 
 use futures_executor::block_on;
-use geoclaim::kafka::{KafkaSettings, readable_partitions};
+use geoclaim::kafka::KafkaSettings;
+use geoclaim_common::kafka::readable_partitions;
 use geoclaim_tests::{
     binary::FinishedRun,
     components::{Kafka, require},

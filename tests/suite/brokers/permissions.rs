@@ -9,7 +9,8 @@ use std::{
     },
 };
 
-use geoclaim::kafka::{KafkaProperties, KafkaSettings, delete_records};
+use geoclaim::kafka::{KafkaProperties, KafkaSettings};
+use geoclaim_common::kafka::delete_records;
 use geoclaim_tests::{
     binary::FinishedRun,
     components::{

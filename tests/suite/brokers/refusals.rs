@@ -2,7 +2,8 @@
 
 use std::{net::TcpListener, thread, time::Duration};
 
-use geoclaim::kafka::{KafkaSettings, facts_of_existing};
+use geoclaim::kafka::KafkaSettings;
+use geoclaim_common::kafka::facts_of_existing;
 use geoclaim_tests::{
     components::{Kafka, kafka::BROKERS_VARIABLE, ports, require},
     identity::TokenServer,

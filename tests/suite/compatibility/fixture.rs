@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use geoclaim::stream::{EnvelopeWriter, FileTopic, OutgoingRecord};
+use geoclaim_common::stream::{EnvelopeWriter, FileTopic, OutgoingRecord};
 use geoclaim_tests::{
     binary,
     components::{Kafka, Postgres, workspace},

@@ -6,10 +6,8 @@
 use std::{collections::BTreeMap, fs, ops::ControlFlow, path::PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use geoclaim::{
-    Connection,
-    kafka::{KafkaSettings, commit_offsets, read_topic, topic_extent},
-};
+use geoclaim::{Connection, kafka::KafkaSettings};
+use geoclaim_common::kafka::{commit_offsets, read_topic, topic_extent};
 use geoclaim_tests::{
     components::{Kafka, Postgres, require},
     kafka_proxy::{BrokerDisguise, KafkaProxy},

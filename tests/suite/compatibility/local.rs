@@ -1,7 +1,7 @@
 //! Tests that continue directories of `--local`. The release published the first and the second
 //! state to `local`, and copied them to `local.gpkg`.
 
-use geoclaim::stream::FileTopic;
+use geoclaim_common::stream::FileTopic;
 use geoclaim_tests::components::{Postgres, require};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};

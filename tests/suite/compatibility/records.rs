@@ -1,7 +1,9 @@
 //! Tests that continue the records and the store of a release.
 
 #[cfg(feature = "servers")]
-use geoclaim::kafka::{KafkaSettings, KafkaTopic};
+use geoclaim::kafka::KafkaSettings;
+#[cfg(feature = "servers")]
+use geoclaim_common::kafka::KafkaTopic;
 use geoclaim_tests::components::{Kafka, require};
 
 use super::{

@@ -1,6 +1,6 @@
 //! Tests that give the topics of the release a state, and verify its copies.
 
-use geoclaim::stream::FileTopic;
+use geoclaim_common::stream::FileTopic;
 use geoclaim_tests::components::{Postgres, require};
 
 use super::{

@@ -10,7 +10,9 @@ use async_trait::async_trait;
 use geoclaim::{
     Fault,
     sink::{Change, Effect, Sink},
-    stream::{EnvelopeSource, IntoSource, MemorySource, MemoryTopic, Prefilter, SourceItem},
+};
+use geoclaim_common::stream::{
+    EnvelopeSource, IntoSource, MemorySource, MemoryTopic, Prefilter, SourceItem,
 };
 use tokio::time::{Instant, sleep_until};
 

@@ -12,10 +12,10 @@ use std::{
 use async_trait::async_trait;
 use geoclaim::{
     AreaSet, ConsumeOrder, Fault, FeatureChange, PublishSettings, RegionEvent,
-    sink::{Change, Effect, Sink},
+    sink::{Change, Effect, PartitionProgress, Sink},
     store::Store,
-    stream::{MemorySource, MemoryTopic, OutgoingRecord, PartitionProgress},
 };
+use geoclaim_common::stream::{MemorySource, MemoryTopic, OutgoingRecord};
 use geoclaim_tests::{
     faulty::{Behaviour, FaultyStore, Operation},
     random::Random,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim::{Fault, NewFeature, Notice, SelectionHandle, geo_types::Point, stream::ReplayFrom};
+use geoclaim::{Fault, NewFeature, Notice, ReplayFrom, SelectionHandle, geo_types::Point};
 use tokio::sync::Notify;
 
 use super::table::{HandlerTable, send};

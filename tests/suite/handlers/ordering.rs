@@ -3,9 +3,8 @@
 use std::{fs, future::pending, sync::Arc};
 
 use geoclaim::{
-    Fault, async_trait,
+    Fault, ReplayFrom, async_trait,
     sink::{Change, Effect, Sink},
-    stream::ReplayFrom,
 };
 
 use super::table::{HandlerTable, send};

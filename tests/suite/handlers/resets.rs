@@ -6,7 +6,7 @@ use crate::support::{release::WEST, site::Site};
 fn reset_to_end(site: &Site) {
     let kafka = site.data.place().kafka().unwrap();
     let topic = site.data.topic_name();
-    geoclaim::kafka::commit_offsets(kafka, topic, topic, &site.ends()).unwrap();
+    geoclaim_common::kafka::commit_offsets(kafka, topic, topic, &site.ends()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use futures_util::TryStreamExt as _;
 use geoclaim::{
-    kafka::{CommitReader, CommittedOffset, GroupReader},
     object_store::{ObjectStore as _, ObjectStoreExt as _},
     store::Store,
 };
+use geoclaim_common::kafka::{CommitReader, CommittedOffset, GroupReader};
 use geoclaim_tests::binary::{self, FinishedRun, RunningProcess};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -109,7 +109,7 @@ impl IngestService {
         wait_until(&format!("the group has {count} members"), || {
             // Each look opens a connection.
             std::thread::sleep(std::time::Duration::from_millis(200));
-            let state = geoclaim::kafka::group_state(kafka, &self.group);
+            let state = geoclaim_common::kafka::group_state(kafka, &self.group);
             state
                 .ok()
                 .flatten()

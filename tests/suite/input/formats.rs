@@ -26,7 +26,7 @@ fn random_tables_in_each_format_arrive_as_they_are() {
 
 #[test]
 fn files_tell_their_size_for_the_progress() {
-    use geoclaim::producer::source::InputSize::{self, Bytes, Rows};
+    use geoclaim_producer::source::InputSize::{self, Bytes, Rows};
     let Some(site) = with_files() else {
         return;
     };

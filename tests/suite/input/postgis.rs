@@ -1,6 +1,7 @@
 //! Tables, views and queries of PostGIS as input.
 
-use geoclaim::{FileOptions, Source, producer::read::ReadOptions};
+use geoclaim::{FileOptions, Source};
+use geoclaim_producer::read::ReadOptions;
 use geoclaim_tests::{
     components::Postgres,
     proxy::{Proxy, ProxyMode},

@@ -192,7 +192,7 @@ fn a_file_of_areas_can_have_its_own_system() {
 
 #[tokio::test]
 async fn what_a_release_has_published_in_such_systems_is_still_applied() {
-    use geoclaim::stream::{EnvelopeWriter as _, OutgoingRecord};
+    use geoclaim_common::stream::{EnvelopeWriter as _, OutgoingRecord};
 
     let site = Site::local();
     site.run(0, "publish -", &point(0, [0.0, 0.0]));

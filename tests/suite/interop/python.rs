@@ -1,6 +1,6 @@
 //! Tests with a consumer and a producer in Python, which use only the wire format.
 
-use geoclaim::{Content, Envelope};
+use geoclaim::envelope::{Content, Envelope};
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::{cache, require, workspace},

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, fs};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use geoclaim::{Content, Envelope, stream::OutgoingRecord};
+use geoclaim::envelope::{Content, Envelope};
 use geoclaim_common::{
     fetch::{BodyDestination, fetch},
     patch::PatchCheck,
     store,
+    stream::OutgoingRecord,
 };
 use geoclaim_tests::{
     components::{Kafka, workspace},

@@ -11,8 +11,10 @@ use std::{
 
 use futures_util::FutureExt as _;
 use geoclaim::{
-    Connection, Content, Envelope, EventOrder, FaultKind, FeedReceipt, FeedSender, NewFeature,
-    PublishJob, PublishSettings, geo_types::Point,
+    Connection, EventOrder, FaultKind, FeedReceipt, FeedSender, NewFeature, PublishJob,
+    PublishSettings,
+    envelope::{Content, Envelope},
+    geo_types::Point,
 };
 use geoclaim_tests::{
     faulty::{Behaviour, FaultyStore, Operation},
@@ -81,7 +83,7 @@ fn by_feature(job: PublishJob, change: impl FnOnce(&mut PublishSettings)) -> Pub
 
 /// Returns the records of the topic as `ID@LONGITUDE`, or `ID@gone`. Checks that each has its body.
 pub(super) fn logged(site: &Site) -> Vec<String> {
-    let describe = |record: geoclaim::stream::StoredRecord| {
+    let describe = |record: geoclaim_common::stream::StoredRecord| {
         let envelope = Envelope::decode(&record.value.unwrap()).unwrap();
         if let Content::Claim(claim) = &envelope.content {
             let body = site.directory.join("bodies").join(claim.key().as_ref());

@@ -4,7 +4,7 @@ use std::{process::Command, time::Duration};
 
 use geoclaim::{
     Connection, ConsumeSettings, Referrers, Setting, object_store::ObjectStoreExt as _,
-    producer::SweepSettings, sink::OutputOptions, store::Lifecycle,
+    retention::SweepSettings, sink::OutputOptions, store::Lifecycle,
 };
 use geoclaim_tests::{
     binary,
@@ -124,7 +124,9 @@ async fn the_example_keeps_a_regional_copy_of_the_countries_from_compressed_bodi
         std::ops::ControlFlow::Continue(record.key.as_deref() == Some(b"RUS"))
     });
     let russia = records.recv().await.unwrap().unwrap().value.unwrap();
-    let geoclaim::Content::Claim(claim) = geoclaim::Envelope::decode(&russia).unwrap().content
+    let geoclaim::envelope::Content::Claim(claim) = geoclaim::envelope::Envelope::decode(&russia)
+        .unwrap()
+        .content
     else {
         panic!("the body is inline");
     };

@@ -4,9 +4,8 @@
 use std::{fs, time::Duration};
 
 use geoclaim::{
-    Connection, Notice, Shortfall, Source,
-    consumer::redrive::{LetterFilter, RedriveSettings},
-    stream::ReplayFrom,
+    Connection, Notice, ReplayFrom, Shortfall, Source,
+    dead_letters::{LetterFilter, RedriveSettings},
 };
 use geoclaim_tests::{
     components::{Kafka, Postgres, require},

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use geoclaim::{
-    Compression, Connection, Consumer, FaultKind, PublishSettings, Publisher, Setting, Source,
-    sink, store, stream::MemoryTopic,
-};
+use geoclaim::{Compression, Connection, FaultKind, PublishSettings, Setting, Source, sink};
+use geoclaim_common::{store, stream::MemoryTopic};
+use geoclaim_consumer::Consumer;
+use geoclaim_producer::Publisher;
 use geoclaim_tests::sample::{large, point};
 
 use super::{copy, points, rows};

@@ -6,7 +6,10 @@ use std::{
     process::Command,
 };
 
-use geoclaim::{Connection, Content, Envelope};
+use geoclaim::{
+    Connection,
+    envelope::{Content, Envelope},
+};
 use geoclaim_tests::{
     binary::{self, RunningProcess},
     components::{Postgres, ports, require},

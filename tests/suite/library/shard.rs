@@ -204,14 +204,12 @@ fn only_geoclaim_reads_areas_in_other_formats() {
 #[test]
 fn the_events_for_a_unit_test_are_the_same_in_both_crates() -> Result<(), Fault> {
     let west: geojson::Feature = WEST.replacen('{', r#"{"id":"west","#, 1).parse().unwrap();
-    // Only the signature of `upsert` names the target of these conversions.
-    let whole = geoclaim::RegionEvent::upsert((&west).try_into()?)?;
-    let mut light = shard::RegionEvent::upsert(west.try_into()?)?;
+    let whole = geoclaim::RegionEvent::upsert(geoclaim::NewFeature::try_from(&west)?)?;
+    let mut light = shard::RegionEvent::upsert(shard::NewFeature::try_from(west)?)?;
     assert_eq!(whole.feature.bounds, Some([0.0, 0.0, 10.0, 2.0]));
 
-    // This shows a field that only one of the two types has.
     light.event_id.clone_from(&whole.event_id);
-    assert_eq!(format!("{whole:?}"), format!("{light:?}"));
+    assert_eq!(whole, light);
 
     let tram = shard::NewFeature::new("tram", &Point::new(8.5, 47.4), ())?;
     assert_eq!(shard::RegionEvent::upsert(tram)?.feature.id, "tram");

@@ -2,8 +2,8 @@
 
 use std::{fs, time::Duration};
 
-use geoclaim::kafka::{KafkaSettings, topic_facts};
-use geoclaim_common::{Body, Spool};
+use geoclaim::kafka::KafkaSettings;
+use geoclaim_common::{Body, Spool, kafka::topic_facts};
 use geoclaim_tests::{
     components::{Kafka, SeaweedFs, require},
     sample::{large, lines, point},

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use geoclaim::{
-    Connection, Content, Envelope, EventOrder, FeedReceipt, FeedSender, NewFeature, PatchReport,
-    Source, geo_types::Point,
+    Connection, EventOrder, FeedReceipt, FeedSender, NewFeature, PatchReport, Source,
+    envelope::{Content, Envelope},
+    geo_types::Point,
 };
 use geoclaim_common::{Digest, patch::PatchCheck, stream::MemoryTopic};
 use geoclaim_producer::Publisher;

@@ -2,12 +2,15 @@
 
 use std::{fs, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
-use geoclaim::{Connection, Publisher, Source};
+use geoclaim::{Connection, Source};
 use geoclaim_common::{
     kafka::{self, KafkaSettings, KafkaTopic},
     store::Lifecycle,
 };
-use geoclaim_producer::sweep::{Sweep, SweepSettings, TopicLog};
+use geoclaim_producer::{
+    Publisher,
+    sweep::{Sweep, SweepSettings, TopicLog},
+};
 use geoclaim_tests::{
     binary::{self, FinishedRun},
     components::{Kafka, require},

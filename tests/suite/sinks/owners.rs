@@ -310,7 +310,8 @@ async fn a_topic_that_an_earlier_release_has_counted_twice_is_one_owner(database
     layer.publish("", &first);
     layer.run(0, "consume");
     // That release gave a moved directory a second number.
-    let topic = geoclaim::stream::FileTopic::open(layer.0.path("data/features.topic")).unwrap();
+    let topic =
+        geoclaim_common::stream::FileTopic::open(layer.0.path("data/features.topic")).unwrap();
     layer.1.query(&format!(
         "INSERT INTO geoclaim_copies SELECT consumer, 7, phase, token, beat, '{} 0/1' FROM geoclaim_copies",
         topic.id().unwrap()

@@ -2,8 +2,11 @@
 
 use std::ops::ControlFlow;
 
-use geoclaim::stream::{EnvelopeWriter as _, FileTopic, OutgoingRecord, ReplayFrom};
-use geoclaim_common::{FaultKind, Timestamp};
+use geoclaim::ReplayFrom;
+use geoclaim_common::{
+    FaultKind, Timestamp,
+    stream::{EnvelopeWriter as _, FileTopic, OutgoingRecord},
+};
 
 use crate::support::{release::Release, site::Site};
 

@@ -133,7 +133,8 @@ async fn a_reset_past_forgotten_deletions_leaves_each_run_incomplete() {
     delete_long_ago(&site, 64).await;
     let kafka = site.data.place().kafka().unwrap();
     let group = group(&site, "lines");
-    geoclaim::kafka::commit_offsets(kafka, site.data.topic_name(), &group, &site.ends()).unwrap();
+    geoclaim_common::kafka::commit_offsets(kafka, site.data.topic_name(), &group, &site.ends())
+        .unwrap();
     lines.read_lines(&site, 1);
     lines.read_lines(&site, 1);
 }

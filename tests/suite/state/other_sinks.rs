@@ -217,6 +217,6 @@ async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimm
         std::ops::ControlFlow::Continue(())
     };
     let kafka = world.data.place().kafka().unwrap();
-    geoclaim::kafka::read_topic(kafka, "state-region", count).unwrap();
+    geoclaim_common::kafka::read_topic(kafka, "state-region", count).unwrap();
     assert_eq!(records, 4);
 }

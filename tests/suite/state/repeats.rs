@@ -1,6 +1,7 @@
 //! A record that comes again changes neither the state, nor a copy, nor what a follower gets.
 
-use geoclaim::{CopyGap, stream::StoredRecord};
+use geoclaim::CopyGap;
+use geoclaim_common::stream::StoredRecord;
 
 use crate::support::{
     copy::{Follower, SiteCopy},

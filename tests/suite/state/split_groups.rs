@@ -3,11 +3,8 @@
 
 use std::{io, time::Duration};
 
-use geoclaim::{
-    Connection,
-    common::kafka::{KafkaSettings, group_state},
-    topics::TopicPlace,
-};
+use geoclaim::{Connection, kafka::KafkaSettings, topics::TopicPlace};
+use geoclaim_common::kafka::group_state;
 use geoclaim_tests::{
     components::ports,
     kafka_proxy::{BrokerDisguise, KafkaProxy},

@@ -8,7 +8,7 @@ use std::{
 };
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use geoclaim::stream::{OutgoingRecord, StoredRecord};
+use geoclaim_common::stream::{OutgoingRecord, StoredRecord};
 #[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig,
@@ -68,7 +68,7 @@ impl Site {
         };
         #[cfg(feature = "servers")]
         if let Some(kafka) = self.data.place().kafka() {
-            geoclaim::kafka::read_topic(kafka, self.data.topic_name(), keep).unwrap();
+            geoclaim_common::kafka::read_topic(kafka, self.data.topic_name(), keep).unwrap();
             records.sort_by_key(|record| record.timestamp);
             return records;
         }

@@ -9,11 +9,10 @@ use std::{
 };
 
 use futures_executor::block_on;
+use geoclaim::{Connection, ConsumeJob, Consumed, DeleteLimit, PublishJob, Published};
 #[cfg(feature = "servers")]
-use geoclaim::kafka::{TopicFacts, topic_extent, topic_facts};
-use geoclaim::{
-    Connection, ConsumeJob, Consumed, DeleteLimit, PublishJob, Published, stream::FileTopic,
-};
+use geoclaim_common::kafka::{TopicFacts, topic_extent, topic_facts};
+use geoclaim_common::stream::FileTopic;
 use geoclaim_tests::{
     binary::{self, FinishedRun, RunningProcess},
     components::{Kafka, require},

@@ -5,10 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    BodyCache, ConsumeOrder, ConsumeSettings, Fault,
-    common::{fault::RetrySettings, limits},
+    BodyCache, ConsumeOrder, ConsumeSettings, Fault, RetrySettings,
     sink::{OnLeft, SinkUrl},
 };
+use geoclaim_common::limits;
 
 use super::{copies::ObjectArgs, http::HttpArgs, output_topic::TopicArgs, replay::ReplayArgs};
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use geoclaim::sink::{CopyOptions, object::Existing};
+use geoclaim::sink::{CopyOptions, Existing};
 
 use crate::args::time;
 

@@ -20,7 +20,8 @@ pub(crate) use args::{CacheArgs, ConsumeArgs};
 use report::ConsumeOutput;
 pub(crate) use status::Backlog;
 
-use geoclaim::{common::platform::allocator::return_free_memory, consumer::sink::lines::OnNewLine};
+use geoclaim_common::platform::allocator::return_free_memory;
+use geoclaim_consumer::sink::lines::OnNewLine;
 
 use crate::{
     args::Given as _,

@@ -4,11 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use geoclaim::{
-    ConsumeStatus,
-    common::{Timestamp, stream::ReplayFrom},
-    consumer::compare::{self, Comparison},
+    ConsumeStatus, ReplayFrom, Timestamp,
     sink::{DEFAULT_LAYER, SinkUrl},
 };
+use geoclaim_consumer::compare::{self, Comparison};
 
 use crate::{args::time, failure::Failure, output};
 

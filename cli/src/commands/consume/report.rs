@@ -2,9 +2,9 @@
 
 use geoclaim::{
     ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, PatchCounts, SinkOwner,
-    consumer::compare::Comparison,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
+use geoclaim_consumer::compare::Comparison;
 use serde::Serialize;
 
 use super::ConsumeArgs;
@@ -122,7 +122,7 @@ pub(super) fn print(
 /// Returns the text of a notice. It spells out a bounding box that has no feature, so that the user
 /// notices swapped axes.
 fn notice_text(notice: &Notice, aoi: &str) -> String {
-    let corners = geoclaim::areas::box_numbers(aoi).unwrap_or_default();
+    let corners = geoclaim_consumer::areas::box_numbers(aoi).unwrap_or_default();
     match (notice, &corners[..]) {
         (Notice::NothingInAreas { .. }, [west, south, east, north]) => {
             format!(

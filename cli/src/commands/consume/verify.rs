@@ -161,7 +161,7 @@ async fn pulled_layers(args: &ConsumeArgs) -> Result<Vec<PullJob>, Failure> {
     let aoi = args.areas.value();
     // With areas and a topic, the options are those of a consumer, which has a default layer.
     let is_of_consumer = aoi.is_some() && !args.connection.is_empty();
-    let default_layer = is_of_consumer.then_some(geoclaim::consumer::sink::DEFAULT_LAYER);
+    let default_layer = is_of_consumer.then_some(geoclaim::sink::DEFAULT_LAYER);
 
     let job = crate::commands::pull::of_source(
         args.sink.clone(),

@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeSet, path::Path, process::ExitCode};
 
-use geoclaim::{
-    CheckedDataset, Connection, DatasetCheck, FileRemedy, common::text::ranges, sink::SinkUrl,
-};
+use geoclaim::{CheckedDataset, Connection, DatasetCheck, FileRemedy, sink::SinkUrl};
+use geoclaim_common::text::ranges;
 
 use super::ConsumeArgs;
 use crate::{

@@ -5,10 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim::{
-    Connection, common::store::is_own_path, sink::SinkUrl, stream::FileTopic,
-    topics::LocalDirectory,
-};
+use geoclaim::{Connection, sink::SinkUrl, topics::LocalDirectory};
+use geoclaim_common::{store::is_own_path, stream::FileTopic};
 
 use crate::{failure::Failure, output};
 

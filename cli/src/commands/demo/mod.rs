@@ -11,15 +11,9 @@ mod update;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use geoclaim::{
-    FileOptions,
-    consumer::{
-        ConsumeReport,
-        areas::{Area, parse_areas},
-    },
-    geometry::geojson::BodyCrs,
-    producer::{PublishReport, Source},
-};
+use geoclaim::{ConsumeReport, FileOptions, PublishReport, Source, areas::Area};
+use geoclaim_consumer::areas::parse_areas;
+use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_map::MapReport;
 use serde::Serialize;
 

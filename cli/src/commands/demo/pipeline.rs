@@ -3,21 +3,15 @@
 use std::{collections::HashMap, sync::Arc};
 
 use geoclaim::{
-    ConsumeJob, Verified,
-    consumer::{
-        ConsumeReport,
-        areas::{Area, AreaSet},
-        sink::{
-            Change, Effect,
-            gpkg::{GeoPackageHook, GeoPackageSink, rusqlite},
-        },
+    AreaSet, ConsumeJob, ConsumeReport, IdRule, PublishReport, PublishSettings, Source, Verified,
+    areas::Area,
+    input::{LongEdges, MeasureOptions, ScanOptions},
+    sink::{
+        Change, Effect,
+        gpkg::{GeoPackageHook, GeoPackageSink, rusqlite},
     },
-    geometry::{
-        extent::{LongEdges, MeasureOptions},
-        geojson::{BodyCrs, ScanOptions},
-    },
-    producer::{IdRule, PublishReport, PublishSettings, Source},
 };
+use geoclaim_geometry::geojson::BodyCrs;
 use parking_lot::Mutex;
 
 use super::directory::DemoDirectory;
@@ -52,7 +46,7 @@ pub(super) async fn publish_all(
             id_rule: ID_RULE,
             measure: MeasureOptions {
                 scan: ScanOptions::for_crs(crs),
-                cover_bytes: geoclaim::common::limits::COVER_BYTES,
+                cover_bytes: geoclaim_common::limits::COVER_BYTES,
                 long_edges: LongEdges::Suspect,
             },
             ..PublishSettings::default()

@@ -1,12 +1,8 @@
 //! Report of the demo, on the terminal and at the top of the map.
 
-use geoclaim::{
-    Spool,
-    common::{encoding, limits::DEFAULT_MESSAGE_BYTES},
-    consumer::{ConsumeReport, areas::Area},
-    geometry::geojson::BodyCrs,
-    producer::PublishReport,
-};
+use geoclaim::{ConsumeReport, PublishReport, Spool, areas::Area};
+use geoclaim_common::{encoding, limits::DEFAULT_MESSAGE_BYTES};
+use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_map::{FeatureResult, MapFeature};
 
 use super::{

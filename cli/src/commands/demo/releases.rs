@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim::{AreaSet, Connection, Fault, Pulled, Pushed, Source, consumer::areas::Area};
+use geoclaim::{AreaSet, Connection, Fault, Pulled, Pushed, Source, areas::Area};
 use serde::Serialize;
 use serde_json::Value;
 

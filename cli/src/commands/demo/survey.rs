@@ -8,21 +8,21 @@ use std::{
 };
 
 use geoclaim::{
+    Source,
+    areas::{Area, Bbox},
     bytes::Bytes,
-    common::{Envelope, envelope::Content, stream::FileTopic},
-    consumer::areas::{Area, AreaIndex},
-    geometry::{
-        Bbox,
-        cover::Cover,
-        geojson::{BodyCrs, MemberRanges, ScanOptions, member, scalar_text},
-        reproject::scan,
-    },
-    producer::{
-        Source,
-        read::{InputNotes, RawBody, ReadOptions, ReadProblem},
-    },
+    envelope::{Content, Envelope},
+    input::ScanOptions,
+};
+use geoclaim_common::stream::FileTopic;
+use geoclaim_consumer::areas::AreaIndex;
+use geoclaim_geometry::{
+    cover::Cover,
+    geojson::{BodyCrs, MemberRanges, member, scalar_text},
+    reproject::scan,
 };
 use geoclaim_map::{FeatureResult, MapFeature, Outline};
+use geoclaim_producer::read::{InputNotes, RawBody, ReadOptions, ReadProblem};
 
 use super::pipeline::{ID_RULE, MetAreas};
 use crate::{failure::Failure, output::progress::ProgressLine};

@@ -1,11 +1,7 @@
 //! Second round of the demo: the sample is published again, with one change.
 
-use geoclaim::{
-    Source, Verified,
-    consumer::{ConsumeReport, areas::Area},
-    geometry::geojson::BodyCrs,
-    producer::PublishReport,
-};
+use geoclaim::{ConsumeReport, PublishReport, Source, Verified, areas::Area};
+use geoclaim_geometry::geojson::BodyCrs;
 use serde::Serialize;
 
 use super::{FEATURES, directory::DemoDirectory, island, pipeline};

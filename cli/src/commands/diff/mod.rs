@@ -13,9 +13,10 @@ use std::{
 
 use bytesize::ByteSize;
 use clap::{Arg, Args};
-use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, common::limits, sink::SinkUrl};
+use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, sink::SinkUrl};
 #[cfg(feature = "parquet")]
 use geoclaim::{DiffDetail, PullJob, TableDiff};
+use geoclaim_common::limits;
 
 use crate::{
     args::{

@@ -1,10 +1,8 @@
 //! Prints the ledger entries of an event or a feature. With the records of the topic, they show
 //! whether an event was published twice or redelivered.
 
-use geoclaim::{
-    consumer::ledger::{LedgerEntry, LedgerKey},
-    sink::SinkUrl,
-};
+use geoclaim::sink::SinkUrl;
+use geoclaim_consumer::ledger::{LedgerEntry, LedgerKey};
 use serde::Serialize;
 
 use super::InspectOutput;

@@ -7,14 +7,13 @@ use std::{borrow::Cow, ops::ControlFlow, process::ExitCode, time::Duration};
 
 use clap::Args;
 use geoclaim::{
-    FeatureVerdict,
-    common::{
-        ClaimCheck, Envelope, Fault, envelope::Content, patch::PatchCheck, store::Bucket,
-        stream::StoredRecord,
-    },
-    consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver},
+    Fault,
+    envelope::{ClaimCheck, Content, Envelope},
     sink::{DEFAULT_LAYER, SinkUrl},
 };
+use geoclaim_common::{patch::PatchCheck, store::Bucket, stream::StoredRecord};
+use geoclaim_consumer::{dead_letter::HEADER_PREFIX, ledger::LedgerKey, resolve::Resolver};
+use geoclaim_shard::plumbing::FeatureVerdict;
 use serde::Serialize;
 use tokio::sync::mpsc;
 

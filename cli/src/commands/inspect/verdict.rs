@@ -1,7 +1,8 @@
 //! Options of the verdict about a feature.
 
 use clap::Args;
-use geoclaim::{FeatureQuestion, FeatureVerdict, common::message::unmarked};
+use geoclaim_common::message::unmarked;
+use geoclaim_shard::plumbing::{FeatureQuestion, FeatureVerdict};
 
 use super::InspectArgs;
 use crate::{

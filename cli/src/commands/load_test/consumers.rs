@@ -8,15 +8,14 @@ use std::{
 };
 
 #[cfg(feature = "kafka")]
-use geoclaim::kafka::{KafkaSettings, group_state};
-use geoclaim::{
-    Fault,
-    common::{
-        clock::Stopwatch,
-        platform::{self, terminate, usage},
-        telemetry::metrics,
-    },
-    topics::blocking,
+use geoclaim::kafka::KafkaSettings;
+use geoclaim::{Fault, topics::blocking};
+#[cfg(feature = "kafka")]
+use geoclaim_common::kafka::group_state;
+use geoclaim_common::{
+    clock::Stopwatch,
+    platform::{self, terminate, usage},
+    telemetry::metrics,
 };
 use serde::Serialize;
 use serde_json::Value;

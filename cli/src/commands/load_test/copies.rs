@@ -3,13 +3,13 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use geoclaim::{
-    Connection, Fault, Verified,
-    common::clock::Stopwatch,
-    consumer::{areas::AreaSet, ledger::LedgerReader},
-    geometry::Bbox,
+    AreaSet, Connection, Fault, Verified,
+    areas::Bbox,
     sink::{self, SinkUrl},
     topics::blocking,
 };
+use geoclaim_common::clock::Stopwatch;
+use geoclaim_consumer::ledger::LedgerReader;
 use geoclaim_load::{CheckedCopy, CheckedSink, FleetLedger, regions};
 
 use super::LoadTestArgs;
@@ -52,7 +52,7 @@ impl TestedCopy {
             return Ok(vec![copy(args.aoi.clone(), "")]);
         };
 
-        let area = match geoclaim::areas::box_numbers(&args.aoi).as_deref() {
+        let area = match geoclaim_consumer::areas::box_numbers(&args.aoi).as_deref() {
             Some(&[west, south, east, north]) => Bbox::new(west, south, east, north).ok(),
             _ => None,
         };

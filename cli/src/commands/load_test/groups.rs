@@ -7,9 +7,9 @@ use geoclaim::{
     topics::{TopicPlace, blocking},
 };
 #[cfg(feature = "kafka")]
-use geoclaim::{
-    common::stream::GroupPosition,
+use geoclaim_common::{
     kafka::{CommitReader, extent_without_settings, read_ranges},
+    stream::GroupPosition,
 };
 use geoclaim_load::plumbing::{
     FollowedGroup, GroupResult, GroupTestReport, LoadPublisher, PositionReader, plot_lags,

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use geoclaim::{Connection, areas::box_numbers};
+use geoclaim::Connection;
+use geoclaim_consumer::areas::box_numbers;
 use serde_json::{Value, json};
 
 use super::copies::TestedCopy;

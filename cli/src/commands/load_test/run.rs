@@ -2,15 +2,12 @@
 
 use std::{process::ExitCode, sync::Arc};
 
-use geoclaim::{
-    common::{limits, platform::usage},
-    consumer::areas::AreaSet,
-    geometry::extent::MeasureOptions,
-    producer::{PublishSettings, identity::new_run},
-};
+use geoclaim::{AreaSet, PublishSettings, input::MeasureOptions};
+use geoclaim_common::{limits, platform::usage};
 use geoclaim_load::{
     LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot, plumbing::LoadPublisher,
 };
+use geoclaim_producer::identity::new_run;
 use serde::Serialize;
 
 #[cfg(feature = "kafka")]
@@ -47,9 +44,11 @@ async fn skip_earlier_events(
     };
     let topic = connection.topic_name().to_owned();
     let group = copy.group.clone();
-    let from = geoclaim::stream::ReplayFrom::Offsets(Default::default());
-    geoclaim::topics::blocking(move || geoclaim::kafka::begin_at(&kafka, &topic, &group, &from))
-        .await?;
+    let from = geoclaim::ReplayFrom::Offsets(Default::default());
+    geoclaim::topics::blocking(move || {
+        geoclaim_common::kafka::begin_at(&kafka, &topic, &group, &from)
+    })
+    .await?;
 
     let job = connection
         .consume(copy.url())

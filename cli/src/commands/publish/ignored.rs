@@ -1,9 +1,7 @@
 //! Warns of the options of `geoclaim publish` that have no effect on its input. A listener refuses them.
 
-use geoclaim::{
-    EventOrder, Source,
-    producer::source::{is_address, is_database},
-};
+use geoclaim::{EventOrder, Source};
+use geoclaim_producer::source::{is_address, is_database};
 
 use super::PublishArgs;
 use crate::{failure::Failure, invocation, output};

@@ -3,10 +3,8 @@
 use std::{env, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
-use geoclaim::{
-    Connection, FeedListener, FeedSender, ListenAccess, PublishJob, PublishSettings,
-    common::{clock::short_duration, platform::raise_open_files_limit},
-};
+use geoclaim::{Connection, FeedListener, FeedSender, ListenAccess, PublishJob, PublishSettings};
+use geoclaim_common::{clock::short_duration, platform::raise_open_files_limit};
 use tokio::task::JoinHandle;
 
 use crate::{

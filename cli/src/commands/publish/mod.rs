@@ -11,17 +11,19 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::{Args, builder::ArgPredicate};
 use geoclaim::{
-    Clock as _, Compression, DeleteLimit, EnvelopeForm, EventMetadata, EventOrder, OpenPublish,
-    PublishJob, PublishSettings, Published, Timestamp,
-    common::{
-        Encoding, chunk_table::COORDINATES_LEVEL, clock::SystemClock, encoding::LEVELS, limits,
-        retention::ProtocolTiming,
-    },
-    geometry::{Bbox, extent::MeasureOptions},
-    producer::{
-        event_time::{read_time, read_version},
-        source::InputSize,
-    },
+    Compression, DeleteLimit, EventMetadata, EventOrder, OpenPublish, PublishJob, PublishSettings,
+    Published, Timestamp,
+    areas::Bbox,
+    envelope::{Encoding, EnvelopeForm},
+    input::MeasureOptions,
+    retention::ProtocolTiming,
+};
+use geoclaim_common::{
+    Clock as _, chunk_table::COORDINATES_LEVEL, clock::SystemClock, encoding::LEVELS, limits,
+};
+use geoclaim_producer::{
+    event_time::{read_time, read_version},
+    source::InputSize,
 };
 use tokio::task::JoinHandle;
 
@@ -187,7 +189,7 @@ struct DeletionArgs {
 }
 
 pub(super) fn parse_box(text: &str) -> Result<Bbox, String> {
-    match geoclaim::areas::box_numbers(text).as_deref() {
+    match geoclaim_consumer::areas::box_numbers(text).as_deref() {
         Some([west, south, east, north]) => {
             Bbox::new(*west, *south, *east, *north).map_err(|error| error.to_string())
         }

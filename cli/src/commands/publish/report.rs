@@ -6,8 +6,7 @@ use std::sync::{
 };
 
 use geoclaim::{
-    PatchReport, Published, Setting,
-    producer::{Problem, ProblemKind, PublishReport, read::SourceLocation},
+    PatchReport, Problem, ProblemKind, PublishReport, Published, Setting, input::SourceLocation,
 };
 
 use crate::{failure::Failure, output};

@@ -74,7 +74,6 @@ impl Membership {
     }
 
     /// Sets the metadata of the offsets that a transactional member commits. Only the first call counts.
-    #[doc(hidden)]
     pub fn label_offsets(&self, label: String) {
         self.0.offset_label.get_or_init(|| label);
     }

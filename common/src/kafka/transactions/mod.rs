@@ -108,7 +108,6 @@ impl TransactionalWriter {
     ///
     /// # Errors
     /// As [`Self::open`].
-    #[doc(hidden)]
     pub fn for_topics(
         settings: &KafkaSettings,
         topics: &str,
@@ -151,7 +150,6 @@ impl TransactionalWriter {
 
     /// Says whether no other process can have the transactional id. Each fence then follows from an
     /// outage, such as one that has delayed a request of an earlier producer.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_unique_id(mut self, is_unique: bool) -> Self {
         self.outlives_fences = is_unique;
@@ -159,7 +157,6 @@ impl TransactionalWriter {
     }
 
     /// Lets the writer use the id `PREFIX` + `PARTITION` for one of its [partitions](Self::set_partitions).
-    #[doc(hidden)]
     #[must_use]
     pub fn with_ids_of_partitions(self, prefix: String) -> Self {
         self.ids.lock().follow_partitions(prefix);
@@ -167,13 +164,11 @@ impl TransactionalWriter {
     }
 
     /// Tells such a writer which partitions its member has now.
-    #[doc(hidden)]
     pub fn set_partitions(&self, owned: &BTreeSet<i32>) {
         self.ids.lock().choose(owned);
     }
 
     /// Lets the broker abort what the last owners of some partitions have left open. Blocks.
-    #[doc(hidden)]
     pub fn fence_owners(&self, gained: &[i32]) {
         for partitions in gained.chunks(FENCED_AT_ONCE) {
             thread::scope(|scope| {
@@ -285,7 +280,6 @@ impl TransactionalWriter {
     ///
     /// # Errors
     /// As [`Self::open`].
-    #[doc(hidden)]
     pub fn reopen(&self, input: InputTopic) -> Result<Self, Fault> {
         self.close();
         Self::open(
@@ -315,7 +309,6 @@ impl TransactionalWriter {
 
     /// Closes the producer, even if another thread hangs in a transaction, as when one of its topics
     /// was deleted. That transaction then fails. Blocks.
-    #[doc(hidden)]
     pub fn abandon(&self) {
         // A second producer with the same id fences the first, and the broker aborts its transaction.
         let hangs = self.producer.try_lock_for(OVERTIME).is_none();

@@ -34,7 +34,6 @@ impl<'a> TransactionRecord<'a> {
     }
 
     /// Sends the record to this topic.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_topic(mut self, topic: &'a str) -> Self {
         self.topic = Some(topic);

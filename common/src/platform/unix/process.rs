@@ -43,7 +43,6 @@ pub fn lower_priority(niceness: i32) -> io::Result<()> {
 }
 
 /// Lets the process open as many files and connections as the system allows. Most systems begin with 1,024.
-#[doc(hidden)]
 pub fn raise_open_files_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

@@ -12,7 +12,6 @@ use tokio::signal::windows::{self, CtrlBreak, CtrlC, CtrlClose};
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
 
 /// Does nothing, because Windows has no such limit.
-#[doc(hidden)]
 pub fn raise_open_files_limit() {}
 
 /// Listens for the requests to stop: Ctrl-C, Ctrl-Break, and the closing of the console.

@@ -67,7 +67,6 @@ impl FileTopic {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
-    #[doc(hidden)]
     pub fn deleted_digest(&self, offset: i64) -> Result<Option<crate::Digest>, Fault> {
         self.with_connection(|connection| super::tables::deleted_digest(connection, offset))
     }

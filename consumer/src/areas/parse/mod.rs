@@ -78,7 +78,6 @@ pub fn parse_areas(text: &[u8]) -> Result<Vec<Area>, AreaError> {
 ///
 /// # Errors
 /// Returns the errors of [`parse_areas`].
-#[doc(hidden)]
 pub fn parse_areas_where(
     text: &[u8],
     filter: Option<&FeatureFilter>,

@@ -54,7 +54,6 @@ const EXTENSIONS: [&str; 28] = [
 ];
 
 /// The arguments of a push that can end with the URL of its dataset.
-#[doc(hidden)]
 pub struct PushArguments<'a> {
     /// The inputs, perhaps followed by the URL.
     pub paths: &'a [PathBuf],

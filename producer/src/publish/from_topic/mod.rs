@@ -63,7 +63,6 @@ impl FeatureTopic {
 }
 
 /// How the records of a topic are read.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct RecordOptions {
     /// Text before the id of each feature.
@@ -89,7 +88,7 @@ struct TopicRun {
 }
 
 impl Publisher {
-    #[doc(hidden)]
+    /// Sets how the records of a topic are read.
     #[must_use]
     pub fn with_record_options(mut self, options: RecordOptions) -> Self {
         self.record_options = options;

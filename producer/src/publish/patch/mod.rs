@@ -52,7 +52,6 @@ pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(90);
 const ENCODER_BYTES: u64 = 1 << 20;
 
 /// Knows the bodies that were published before a publisher began.
-#[doc(hidden)]
 pub trait PatchBases: Send + Sync {
     /// Returns the stored body that an event replaces.
     fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>>;

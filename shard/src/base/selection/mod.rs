@@ -33,7 +33,7 @@ impl Selection {
         #[cfg(feature = "objects")]
         let sink: Arc<dyn Sink> = match self.clip_bytes {
             Some(bytes) => {
-                let clipping = crate::sink::clipping::ClippingSink::new(sink);
+                let clipping = geoclaim_consumer::sink::clipping::ClippingSink::new(sink);
                 Arc::new(
                     clipping
                         .clipping_up_to(bytes)
@@ -51,7 +51,7 @@ impl Selection {
     pub fn leaves_whole(&self, state: &FeatureState) -> bool {
         match self.clip_bytes {
             #[cfg(feature = "objects")]
-            Some(_) => crate::sink::clipping::stays_whole(state, self.keeps_systems),
+            Some(_) => geoclaim_consumer::sink::clipping::stays_whole(state, self.keeps_systems),
             _ => true,
         }
     }

@@ -24,21 +24,23 @@ use topic::TopicFeature;
 const SINK_PATIENCE: Duration = Duration::from_secs(20);
 
 /// What `geoclaim inspect --feature` asks.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct FeatureQuestion {
+    /// Id of the feature.
     pub feature_id: String,
+    /// The copy to look into, if any.
     pub sink: Option<SinkUrl>,
+    /// Layer of that copy.
     pub layer: String,
     /// Chooses among several copies in the layer. Without a sink, it names a group.
     pub consumer: Option<String>,
     /// The areas of the consumer. A copy keeps only a digest of its areas and its filter.
     pub areas: Option<AreaSet>,
+    /// The filter of the consumer.
     pub filter: Option<FeatureFilter>,
 }
 
 /// Answer to a [`FeatureQuestion`].
-#[doc(hidden)]
 #[derive(Debug, Serialize)]
 pub struct FeatureVerdict {
     /// Stable name in the JSON report.

@@ -316,7 +316,6 @@ impl GeometrySource {
 
 /// Returns the WKB in one cell, or of the point in two, as a CSV file with a decimal point has them.
 /// Returns `None` if the cells are empty.
-#[doc(hidden)]
 pub fn wkb_of_cells(cells: &[&str]) -> Result<Option<Vec<u8>>, String> {
     let geometry = match cells {
         [] => GeometrySource::Absent,

@@ -2,9 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use geoclaim::{
-    ConsumeJob, ConsumeSettings, Consumed, Fault, FaultKind, sink::OnLeft, stream::ReplayFrom,
-};
+use geoclaim::{ConsumeJob, ConsumeSettings, Consumed, Fault, FaultKind, ReplayFrom, sink::OnLeft};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{History, kill};

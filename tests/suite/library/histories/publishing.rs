@@ -4,9 +4,10 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use geoclaim::{
     Connection, DeleteLimit, EventOrder, PublishJob, PublishSettings, Source,
-    common::clock::SystemClock,
-    consumer::redrive::{LetterFilter, Redrive, RedriveSettings},
+    dead_letters::{LetterFilter, RedriveSettings},
 };
+use geoclaim_common::clock::SystemClock;
+use geoclaim_consumer::redrive::Redrive;
 use geoclaim_tests::faulty::{Behaviour, FaultyStore, Operation};
 
 use super::{History, HistorySubject, kill, pick, source::IDS};

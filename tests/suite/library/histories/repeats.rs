@@ -1,6 +1,6 @@
 //! Steps of a history in which another producer writes to the topic.
 
-use geoclaim::stream::StoredRecord;
+use geoclaim_common::stream::StoredRecord;
 use serde_json::Value;
 
 use super::{History, pick, source::IDS};

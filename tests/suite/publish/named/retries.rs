@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use geoclaim::{Clock as _, ConsumeSettings, EventMetadata, common::clock::SystemClock};
+use geoclaim::{ConsumeSettings, EventMetadata};
+use geoclaim_common::{Clock as _, clock::SystemClock};
 use serde_json::json;
 
 use super::{DELETED, INSIDE, OUTSIDE, line, members, named, only, send};

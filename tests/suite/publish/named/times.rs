@@ -5,7 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use geoclaim::{Clock as _, Timestamp, common::clock::SystemClock};
+use geoclaim::Timestamp;
+use geoclaim_common::{Clock as _, clock::SystemClock};
 use geoclaim_tests::faulty::{Behaviour, FaultyStore, Operation};
 use serde_json::json;
 
