@@ -182,18 +182,19 @@ pub use {
 // Consuming, and what all jobs share.
 #[cfg(feature = "prometheus")]
 pub use geoclaim_shard::PrometheusMetrics;
+#[cfg(feature = "kafka")]
+pub use geoclaim_shard::kafka;
 pub use geoclaim_shard::{
     AreaSet, BodyCache, ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeOrder,
     ConsumeReport, ConsumeSettings, ConsumeStatus, Consumed, ConsumedLayer, CopyGap, Fault,
     FaultKind, FeatureChange, FeatureFilter, InputNote, JobFuture, LayerOwners, NoteKind, Notice,
     Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature, ReplayFrom, RetrySettings,
     SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner, SnapshotJob, SnapshotReport,
-    Spool, StateProgress, Timestamp, Verified, VerifyJob, areas, common, envelope, lease,
+    Spool, StateProgress, Timestamp, Verified, VerifyJob, areas, common, dead_letters, envelope,
+    lease,
     plumbing::{GroupLag, GroupStatus, RouterStatus},
     schema, sink, store, topics,
 };
-#[cfg(feature = "kafka")]
-pub use geoclaim_shard::{dead_letters, kafka};
 
 // Datasets.
 pub use geoclaim_datasets::{

@@ -180,7 +180,6 @@ pub mod common {
 }
 
 /// Records that a consumer has set aside, and the settings and results of `Connection::redrive`.
-#[cfg(feature = "kafka")]
 pub mod dead_letters {
     pub use geoclaim_consumer::{
         dead_letter::Letter,
