@@ -45,9 +45,18 @@ class Database:
 
     def value(self, query: str) -> str:
         """Returns the only value of a query, or an empty text if it has none."""
+        return self.answer(f"SELECT ({query})")
+
+    def commit(self, statement: str) -> float:
+        """Runs a statement in a transaction of its own, and returns the Unix time at which the commit has ended."""
+        # With `\;`, psql sends one message, so the server reads its clock without waiting for the client.
+        return float(self.answer(rf"BEGIN\; {statement}\; COMMIT\; SELECT extract(epoch FROM clock_timestamp())"))
+
+    def answer(self, query: str) -> str:
+        """Returns the one line that the open session prints for a query."""
         assert self.session.stdin
         assert self.session.stdout
-        print(f"SELECT ({query});", file=self.session.stdin, flush=True)
+        print(f"{query};", file=self.session.stdin, flush=True)
         line: str = self.session.stdout.readline()
         if not line:
             sys.exit(f"cannot use this run: a query has failed: {query}")

@@ -71,9 +71,15 @@ def arguments() -> argparse.Namespace:
     lone = command("lone", "the delay of a small event on a quiet stream, direct and behind a router")
     lone.add_argument("--count", type=int, default=100, help="number of events on each route")
 
-    follow = command("follow", "the delay of an edit in a table that publish --follow follows")
+    follow = command("follow", "the delay of an edit behind publish --follow, beside Debezium, and the costs of the follower")
+    tasks = table_follower.TASKS
+    follow.add_argument("--tasks", nargs="*", choices=tasks, default=tasks, help="what follows the edits of the small zone")
     follow.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000], help="sizes of the table")
-    follow.add_argument("--edits", type=int, default=11, help="edits of each zone")
+    follow.add_argument("--edits", type=int, default=15, help="edits of the small zone, for each delay")
+    follow.add_argument("--large-edits", type=int, default=3, help="edits of the zone of 30 MB")
+    follow.add_argument("--pause", type=float, default=1.5, help="longest pause before an edit, in seconds; a multiple of 0.5")
+    follow.add_argument("--idle", type=float, default=10, help="seconds without a commit")
+    follow.add_argument("--bulk-rows", type=int, default=100_000, help="rows of the bulk update, at most those of the table")
 
     backlog = command("backlog", "the rate of a router that has been paused")
     backlog.add_argument("--count", type=int, default=500_000, help="number of positions that wait")
@@ -127,8 +133,11 @@ def main() -> None:
     elif args.command == "lone":
         lone_events.measure(variants, args.count, figures)
     elif args.command == "follow":
+        steps = table_follower.Plan(
+            set(args.tasks), args.rows, args.edits, args.large_edits, args.pause, args.idle, args.bulk_rows
+        )
         for variant in variants:
-            table_follower.measure(variant, args.rows, args.edits, figures)
+            table_follower.measure(variant, steps, figures)
     elif args.command == "backlog":
         router_backlog.measure_rate(variants, args.vehicles, args.areas, args.count, args.rounds, figures)
     elif args.command == "restart":

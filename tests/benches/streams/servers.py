@@ -1,13 +1,16 @@
 """Asks the broker and the store of `tests/services` what they hold."""
 
+import contextlib
 import io
 import os
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
 
 import boto3
+from confluent_kafka import Consumer, TopicPartition
 
 from group_offsets import ask
+from jobs import PATIENCE
 
 DESCRIBE_LOG_DIRS = 35
 
@@ -36,6 +39,16 @@ def log_bytes(topics: Collection[str]) -> int:
                 if topic in topics:
                     total += size
     return total
+
+
+@contextlib.contextmanager
+def record_counter(topic: str) -> Iterator[Callable[[], int]]:
+    """Yields a function that returns how many records a topic has received. All calls share one connection."""
+    with contextlib.closing(Consumer({"bootstrap.servers": broker(), "group.id": f"{topic}-counter"})) as client:
+        numbers = client.list_topics(topic, PATIENCE).topics[topic].partitions
+        # As a time, -1 asks for the end of a partition.
+        ends = [TopicPartition(topic, number, -1) for number in numbers]
+        yield lambda: sum(it.offset for it in client.offsets_for_times(ends, PATIENCE))
 
 
 def object_sizes(store: str, folder: str) -> dict[str, int]:

@@ -78,7 +78,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let kafka = Kafka::start()?;
     let store = SeaweedFs::start()?;
-    let postgres = Postgres::start()?;
+    let postgres = if env::var_os("GEOCLAIM_SERVICES_LOGICAL_LOG").is_some() {
+        Postgres::start_with_logical_log()?
+    } else {
+        Postgres::start()?
+    };
     store.create_bucket(BUCKET)?;
     postgres.query("postgres", "CREATE DATABASE geoclaim")?;
     let mut variables = vec![
