@@ -8,7 +8,7 @@ use geoclaim_common::kafka::KafkaSettings;
 use geoclaim_common::{Fault, store::Store};
 #[cfg(feature = "kafka")]
 use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
-use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::Sink};
+use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::IntoSink};
 use geoclaim_datasets::{DatasetAddress, plumbing as datasets};
 #[cfg(feature = "kafka")]
 use geoclaim_producer::sweep::SweepSettings;
@@ -231,7 +231,7 @@ impl Connection {
     /// [ordered](ConsumeJob::ordered), so the closure only has to upsert and delete by feature id.
     ///
     /// A change counts as stored when the closure returns `Ok`. After a crash, the last changes come again in their
-    /// order. The kind of an error decides what the job does, as for [`Sink::apply`].
+    /// order. The kind of an error decides what the job does, as for [`Sink::apply`](crate::sink::Sink::apply).
     ///
     /// Each call uses a clone of the closure, so that an `async move` closure can own what it needs. Keep state
     /// that calls share in an `Arc`, or in a client that is cheap to clone.
@@ -254,7 +254,7 @@ impl Connection {
 
     /// Keeps a sink of your own up to date. The job closes it at the end. Choose with
     /// [`ordered`](ConsumeJob::ordered) whether the sink gets only the changes that win.
-    pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
+    pub fn consume_into(&self, sink: impl IntoSink) -> ConsumeJob {
         self.0.consume_into(sink)
     }
 

@@ -8,7 +8,7 @@ use crate::{
     Bookmarks, ConsumeCounters, ConsumeOrder, ConsumeSettings, Consumer, DeadLetters,
     areas::{AreaSet, LiveAreas},
     resolve::{BodyBudgets, BodyCache},
-    sink::Sink,
+    sink::{HandlerCalls, IntoSink, Sink},
 };
 
 /// Builder for a [`Consumer`]. Made by [`Consumer::builder`].
@@ -23,10 +23,11 @@ pub struct ConsumerBuilder {
 
 impl Consumer {
     /// Starts building a consumer that fetches bodies from `store` and writes to `sink`.
-    pub fn builder(store: Store, sink: impl Sink + 'static) -> ConsumerBuilder {
+    pub fn builder(store: Store, sink: impl IntoSink) -> ConsumerBuilder {
         let consumer = Self {
             store,
-            sink: Arc::new(sink),
+            sink: sink.into_sink(),
+            calls: None,
             settings: ConsumeSettings::default(),
             areas: Arc::new(LiveAreas::new(AreaSet::default())),
             features: Arc::default(),
@@ -67,6 +68,12 @@ impl ConsumerBuilder {
     /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
     pub fn waits_for_room(mut self, waits: bool) -> Self {
         self.consumer.waits_for_room = waits;
+        self
+    }
+
+    /// Says that the sink calls a handler. It then gets several batches at once, each of one change.
+    pub fn calls(mut self, calls: Option<Arc<HandlerCalls>>) -> Self {
+        self.consumer.calls = calls;
         self
     }
 

@@ -161,7 +161,7 @@ pub(super) async fn convert<T: Send + 'static>(
 pub(crate) struct HandlerSink {
     pub(crate) handler: Arc<dyn ChangeCall>,
     pub(crate) spool: Spool,
-    pub(crate) calls: HandlerCalls,
+    pub(crate) calls: Arc<HandlerCalls>,
 }
 
 #[async_trait]
@@ -180,9 +180,5 @@ impl Sink for HandlerSink {
 
     fn max_events(&self) -> Option<usize> {
         Some(1)
-    }
-
-    fn calls(&self) -> Option<&HandlerCalls> {
-        Some(&self.calls)
     }
 }

@@ -279,7 +279,7 @@ async fn apply_part(
             .collect();
 
         // What a handler logs belongs to its event.
-        let span = match context.sink.calls() {
+        let span = match context.calls {
             Some(_) => records[0].ticket.span().clone(),
             None => Span::none(),
         };

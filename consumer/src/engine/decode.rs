@@ -22,7 +22,7 @@ use crate::{
     feature_index::hash,
     report::{Outcome, add},
     resolve::{BodyBytes, BodyReservation},
-    sink::{Change, ChangeKind, MatchedEnvelope, Sink},
+    sink::{Change, ChangeKind, MatchedEnvelope},
 };
 
 impl EngineContext {

@@ -23,7 +23,7 @@ use crate::{
     resolve::{
         AdmittedFetch, BodyBytes, BodyReservation, FetchFailure, OfferedPatch, sleep_while_assigned,
     },
-    sink::{MatchedEnvelope, Sink as _},
+    sink::MatchedEnvelope,
     waits::Awaited,
 };
 

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     areas::boxes_meet,
     resolve::{BodyReservation, PartialBody, sleep_while_assigned},
-    sink::{ChangeKind, MatchedEnvelope, Sink as _},
+    sink::{ChangeKind, MatchedEnvelope},
 };
 
 /// Maximum share of a cover's cells that are near the areas. Above it, the consumer fetches the

@@ -64,7 +64,7 @@ use crate::{
     feature_index::FeatureIndex,
     report::{ConsumeCounters, ConsumeReport},
     resolve::{BodyBudgets, BodyCache},
-    sink::Sink,
+    sink::{HandlerCalls, Sink},
 };
 #[allow(deprecated)]
 pub use calls::call_once;
@@ -89,6 +89,7 @@ pub struct Consumer {
     pub(crate) areas: Arc<LiveAreas>,
     pub(crate) store: Store,
     pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) calls: Option<Arc<HandlerCalls>>,
     pub(crate) dead_letters: DeadLetters,
     pub(crate) cache: Option<Arc<BodyCache>>,
     pub(crate) features: Arc<FeatureIndex>,

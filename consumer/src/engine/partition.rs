@@ -23,7 +23,6 @@ use super::{
     record::{EngineContext, InFlightRecord, PendingChange, Processing, RecordResult},
     slots::{MAX_WAITING, PartitionSlots},
 };
-use crate::sink::Sink;
 
 /// Processes the records of one partition until the channel closes.
 ///

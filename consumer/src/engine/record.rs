@@ -26,7 +26,7 @@ use crate::{
     feature_index::FeatureIndex,
     report::{ConsumeCounters, Outcome},
     resolve::{BodyBytes, BodyReservation, Resolver},
-    sink::{Change, MatchedEnvelope, Sink},
+    sink::{Change, HandlerCalls, MatchedEnvelope, Sink},
 };
 
 /// Why rows of the state are passed through the engine.
@@ -58,6 +58,8 @@ pub(super) struct EngineContext {
     pub(super) areas: Arc<LiveAreas>,
     pub(super) resolver: Resolver,
     pub(super) sink: Arc<dyn Sink>,
+    /// `None` unless the sink calls a handler.
+    pub(super) calls: Option<Arc<HandlerCalls>>,
     pub(super) dead_letters: DeadLetters,
     pub(super) features: Arc<FeatureIndex>,
     pub(super) clock: Arc<dyn Clock>,
@@ -94,7 +96,7 @@ impl EngineContext {
     /// Returns whether the source drains the partition of a change whose last request is in doubt.
     pub(super) fn ends_in_doubt(&self, pending: &PendingChange) -> bool {
         let feature_id = &pending.change.feature_id;
-        let calls = self.sink.calls();
+        let calls = self.calls.as_ref();
         pending.in_flight.ticket.assignment().is_ending()
             && !self.is_abandoned(pending)
             && calls.is_some_and(|calls| calls.doubt_of(feature_id).is_some())

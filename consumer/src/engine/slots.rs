@@ -10,7 +10,6 @@ use geoclaim_common::{Fault, patch::PatchCheck, task::spawned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::record::{EngineContext, RecordResult, SlowWork};
-use crate::sink::Sink as _;
 
 /// Maximum number of records of a partition that wait for a body, or for an earlier record.
 ///

@@ -60,6 +60,7 @@ impl ConsumerTasks {
             areas: consumer.areas,
             resolver,
             sink: consumer.sink,
+            calls: consumer.calls,
             dead_letters: consumer.dead_letters,
             features: consumer.features,
             clock: consumer.clock,
@@ -87,13 +88,13 @@ impl ConsumerTasks {
         });
 
         settings.batch_events = settings.batch_events_of(&*context.sink);
-        let calls = context.sink.calls().map_or(1, |calls| calls.allowed);
+        let calls = context.calls.as_ref().map_or(1, |calls| calls.allowed);
         let (ready, changes) = mpsc::channel(settings.batch_events * calls);
         let concurrency = settings.concurrency;
         let mut tasks = JoinSet::new();
         let shared = Arc::clone(&context);
         tasks.spawn(async move {
-            match shared.sink.calls() {
+            match shared.calls.as_deref() {
                 Some(calls) => calls::run(&shared, calls, changes, &settings).await,
                 None => apply::run(shared, changes, settings).await,
             }

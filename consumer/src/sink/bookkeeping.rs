@@ -39,6 +39,13 @@ pub trait Bookkeeping: Send + Sync {
     /// rows, the status and the bookmarks of the `retired` ones, and is then doubtful.
     async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault>;
 
+    /// Returns the digests of the areas for which the sink has all that its group has read. Releases
+    /// before the [bookmarks](super::Sink::bookmarks) stored only these.
+    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault>;
+
+    /// Replaces the digests of [`areas`](Self::areas), whatever the fence says.
+    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault>;
+
     /// Says whether the topic has a complete state, from which the copy is loaded when its areas change.
     /// Without one, a repeated event can make a feature enter or leave the new areas.
     fn set_has_state(&self, _has_state: bool) {}

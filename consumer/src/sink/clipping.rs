@@ -254,14 +254,6 @@ impl Sink for ClippingSink {
         self.sink.has_applied(Arc::new(events.collect())).await
     }
 
-    fn calls(&self) -> Option<&super::HandlerCalls> {
-        self.sink.calls()
-    }
-
-    fn trust_ordering(&self) {
-        self.sink.trust_ordering();
-    }
-
     fn keeps_newest(&self) -> bool {
         self.sink.keeps_newest()
     }
@@ -296,16 +288,6 @@ impl Sink for ClippingSink {
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
         self.sink.load_discarded().await
-    }
-
-    #[allow(deprecated)]
-    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        self.sink.areas().await
-    }
-
-    #[allow(deprecated)]
-    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        self.sink.store_areas(digests).await
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {

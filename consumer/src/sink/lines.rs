@@ -9,6 +9,7 @@
 //! for the features that the areas had before.
 
 use std::{
+    any::Any,
     collections::{HashMap, HashSet, VecDeque},
     fs::{self, File},
     io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write},
@@ -32,13 +33,14 @@ const REMEMBERED: usize = 500_000;
 /// Maximum size of the earlier events of all features, in bytes.
 const EARLIER_BYTES: usize = 16 << 20;
 
-/// Sink that writes lines to any [`Write`].
-pub struct LineSink<W: Write> {
-    state: Arc<Mutex<LineState<W>>>,
+/// Sink that writes lines to any [`Write`]. Its clones share the writer.
+#[derive(Clone)]
+pub struct LineSink {
+    state: Arc<Mutex<LineState>>,
 }
 
-struct LineState<W: Write> {
-    out: BufWriter<OnNewLine<W>>,
+struct LineState {
+    out: BufWriter<Box<dyn Write + Send>>,
     form: LineForm,
     /// Hashes of the remembered events, and the same in the order of their arrival.
     seen: HashSet<u64>,
@@ -101,34 +103,18 @@ fn ends_within_line(path: &str) -> io::Result<bool> {
     Ok(last != *b"\n")
 }
 
-impl LineSink<io::Stdout> {
+impl LineSink {
     /// Returns a sink that writes to standard output. On Linux, if that is a file that ends within
     /// a line, the sink begins with a line break.
     pub fn stdout() -> Self {
-        Self::writing_to(OnNewLine::of_standard_output(io::stdout()))
+        Self::new(OnNewLine::of_standard_output(io::stdout()))
     }
-}
 
-impl<W: Write + Send + 'static> LineSink<W> {
     /// Creates a sink that writes to `out`.
-    pub fn new(out: W) -> Self {
-        Self::writing_to(OnNewLine {
-            out,
-            must_check: false,
-        })
-    }
-
-    /// Sets the form of the lines. Default: WGS 84.
-    #[must_use]
-    pub fn form(self, form: LineForm) -> Self {
-        self.state.lock().form = form;
-        self
-    }
-
-    fn writing_to(out: OnNewLine<W>) -> Self {
+    pub fn new(out: impl Write + Send + 'static) -> Self {
         Self {
             state: Arc::new(Mutex::new(LineState {
-                out: BufWriter::with_capacity(BUFFER_BYTES, out),
+                out: BufWriter::with_capacity(BUFFER_BYTES, Box::new(out)),
                 form: LineForm::default(),
                 seen: HashSet::new(),
                 events: VecDeque::new(),
@@ -141,16 +127,40 @@ impl<W: Write + Send + 'static> LineSink<W> {
             })),
         }
     }
+
+    /// Returns a sink as lines, if it has this type.
+    pub fn of(sink: &dyn Sink) -> Option<&Self> {
+        (sink as &dyn Any).downcast_ref()
+    }
+
+    /// Sets the form of the lines. Default: WGS 84.
+    #[must_use]
+    pub fn form(self, form: LineForm) -> Self {
+        self.state.lock().form = form;
+        self
+    }
+
+    /// Says which features the reader may have from earlier events.
+    pub fn assume_held(&self, features: Features) {
+        let mut state = self.state.lock();
+        state.is_assumed = Box::new(features.clone().into_test());
+        state.assumed = features;
+    }
+
+    /// Says that the sink gets only winning changes and real removals, and must write all of them.
+    pub fn trust_ordering(&self) {
+        self.state.lock().is_ordered = true;
+    }
 }
 
-impl<W: Write> std::fmt::Debug for LineSink<W> {
+impl std::fmt::Debug for LineSink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("LineSink")
     }
 }
 
 #[async_trait]
-impl<W: Write + Send + 'static> Sink for LineSink<W> {
+impl Sink for LineSink {
     fn keeps_newest(&self) -> bool {
         true
     }
@@ -177,22 +187,12 @@ impl<W: Write + Send + 'static> Sink for LineSink<W> {
         Ok(features)
     }
 
-    fn assume_held(&self, features: Features) {
-        let mut state = self.state.lock();
-        state.is_assumed = Box::new(features.clone().into_test());
-        state.assumed = features;
-    }
-
-    fn trust_ordering(&self) {
-        self.state.lock().is_ordered = true;
-    }
-
     fn memory_for(&self, _length: u64, _vertex_count: Option<u64>) -> u64 {
         0
     }
 }
 
-impl<W: Write> LineState<W> {
+impl LineState {
     fn apply_batch(&mut self, batch: &[Change]) -> io::Result<Vec<Effect>> {
         let effects = batch
             .iter()

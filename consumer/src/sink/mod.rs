@@ -51,7 +51,7 @@ pub(crate) mod tables;
 #[cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(dead_code))]
 mod wkb;
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
@@ -119,7 +119,7 @@ fn encoded_twice(length: u64, vertex_count: Option<u64>) -> u64 {
 /// }
 /// ```
 #[async_trait]
-pub trait Sink: Send + Sync + std::fmt::Debug {
+pub trait Sink: Any + Send + Sync + std::fmt::Debug {
     /// Applies a batch in order and returns the effect of each change once all changes are durable.
     /// A sink with transactions uses one for the whole batch. Another number of effects than of
     /// changes stops the consumer with an error.
@@ -208,21 +208,6 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         Ok(Features::since(cursor))
     }
 
-    /// Tells a sink that keeps nothing between runs which features its reader may have from earlier
-    /// events. Default: does nothing.
-    #[doc(hidden)]
-    fn assume_held(&self, _features: Features) {}
-
-    /// Returns the calls of a handler. Such a sink gets batches of one change, and several at once.
-    #[doc(hidden)]
-    fn calls(&self) -> Option<&HandlerCalls> {
-        None
-    }
-
-    /// Tells a sink that it gets only winning changes and real removals, and must apply all of them.
-    #[doc(hidden)]
-    fn trust_ordering(&self) {}
-
     /// Stores a note about discarded events, which [`Sink::load_discarded`] returns in a later run.
     /// Deletes the oldest notes if all notes exceed `max_bytes`. Default: does nothing.
     ///
@@ -238,26 +223,6 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// The consumer retries after [`geoclaim_common::FaultKind::Unavailable`].
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
         Ok(Vec::new())
-    }
-
-    /// Returns the digests of the areas whose features the sink has, as [`Sink::store_areas`]
-    /// stored them. Default: `None`, unknown.
-    ///
-    /// # Errors
-    /// Returns an error if the sink cannot be read.
-    #[deprecated(note = "implement `bookmarks` and `move_bookmarks`")]
-    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        Ok(None)
-    }
-
-    /// Stores the digests of the areas whose features the sink has. [Bookmarks](Sink::bookmarks)
-    /// supersede them: a consumer reads the digests only to continue a sink that has none. Default: does nothing.
-    ///
-    /// # Errors
-    /// Returns an error if nothing was stored.
-    #[deprecated(note = "implement `bookmarks` and `move_bookmarks`")]
-    async fn store_areas(&self, _digests: Vec<u64>) -> Result<(), Fault> {
-        Ok(())
     }
 
     /// Returns the bookmarks of this consumer in a topic. With them, a consumer reads the records
@@ -305,96 +270,20 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     }
 }
 
-/// Implements [`Sink`] for a sink that the program chooses at run time.
-#[async_trait]
-impl Sink for Arc<dyn Sink> {
-    async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        (**self).apply(batch).await
-    }
+/// A [`Sink`], or an `Arc<dyn Sink>` that the program shares or chooses at run time.
+pub trait IntoSink {
+    /// Returns the sink in the form that can be shared.
+    fn into_sink(self) -> Arc<dyn Sink>;
+}
 
-    async fn apply_with_progress(
-        &self,
-        batch: Arc<Vec<Change>>,
-        progress: Vec<PartitionProgress>,
-    ) -> Result<Vec<Effect>, Fault> {
-        (**self).apply_with_progress(batch, progress).await
+impl<S: Sink> IntoSink for S {
+    fn into_sink(self) -> Arc<dyn Sink> {
+        Arc::new(self)
     }
+}
 
-    async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
-        (**self).has_applied(events).await
-    }
-
-    fn keeps_newest(&self) -> bool {
-        (**self).keeps_newest()
-    }
-
-    fn max_events(&self) -> Option<usize> {
-        (**self).max_events()
-    }
-
-    fn takes_parts(&self) -> bool {
-        (**self).takes_parts()
-    }
-
-    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, String> {
-        (**self).prepare_part(state).await
-    }
-
-    fn memory_for(&self, length: u64, vertex_count: Option<u64>) -> u64 {
-        (**self).memory_for(length, vertex_count)
-    }
-
-    async fn features(&self, cursor: u64) -> Result<Features, Fault> {
-        (**self).features(cursor).await
-    }
-
-    fn calls(&self) -> Option<&HandlerCalls> {
-        (**self).calls()
-    }
-
-    fn trust_ordering(&self) {
-        (**self).trust_ordering();
-    }
-
-    fn assume_held(&self, features: Features) {
-        (**self).assume_held(features);
-    }
-
-    async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
-        (**self).store_discarded(note, max_bytes).await
-    }
-
-    async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        (**self).load_discarded().await
-    }
-
-    #[allow(deprecated)]
-    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        (**self).areas().await
-    }
-
-    #[allow(deprecated)]
-    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        (**self).store_areas(digests).await
-    }
-
-    async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
-        (**self).bookmarks(topic).await
-    }
-
-    async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
-        (**self).move_bookmarks(topic, moves).await
-    }
-
-    fn replica(&self) -> Option<&dyn Replica> {
-        (**self).replica()
-    }
-
-    async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        (**self).forget(older_than, most).await
-    }
-
-    async fn close(&self) -> Result<(), Fault> {
-        (**self).close().await
+impl IntoSink for Arc<dyn Sink> {
+    fn into_sink(self) -> Self {
+        self
     }
 }

@@ -53,7 +53,7 @@ use geoclaim_consumer::{
     ConsumeOrder, ConsumeSettings,
     areas::AreaSet,
     resolve::BodyCache,
-    sink::{LineSink, OnLeft, Sink},
+    sink::{IntoSink, LineSink, OnLeft, Sink},
 };
 use tokio::sync::Mutex;
 
@@ -95,7 +95,7 @@ pub struct ConsumeJob {
     /// Sink that is used instead of opening `url`.
     sink: Option<Arc<dyn Sink>>,
     /// The sink of [`Connection::consume_lines`], until the job has given it its form.
-    lines: Option<LineSink<Box<dyn std::io::Write + Send>>>,
+    lines: Option<LineSink>,
     options: SinkOptions,
     is_clipping: bool,
     areas: Arc<AreaSet>,
@@ -168,15 +168,15 @@ impl Connection {
 
     /// Keeps a sink of your own up to date. The job closes it at the end. By default, the job is
     /// [ordered](ConsumeJob::ordered), so the sink gets only the changes that win.
-    pub fn consume_into(&self, sink: impl Sink + 'static) -> ConsumeJob {
-        ConsumeJob::new(self, None, Some(Arc::new(sink)))
+    pub fn consume_into(&self, sink: impl IntoSink) -> ConsumeJob {
+        ConsumeJob::new(self, None, Some(sink.into_sink()))
     }
 
     /// Writes lines of GeoJSON to `out`, as the sink `stdout:` does to standard output. With a
     /// local directory and without a [group](ConsumeJob::group), each job writes all events.
     pub fn consume_lines(&self, out: impl std::io::Write + Send + 'static) -> ConsumeJob {
         ConsumeJob {
-            lines: Some(LineSink::new(Box::new(out))),
+            lines: Some(LineSink::new(out)),
             ..ConsumeJob::new(self, Some(SinkUrl::StandardOutput), None)
         }
     }

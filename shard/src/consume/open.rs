@@ -11,7 +11,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     ConsumeSettings, Consumer, DeadLetters,
-    sink::{HandlerCalls, OnLeft, Sink},
+    sink::{HandlerCalls, LineSink, OnLeft, Sink},
 };
 
 use super::{
@@ -85,13 +85,6 @@ impl ConsumeJob {
         if !self.has_end() {
             geoclaim_common::plumbing::warn_of_unusable_spool(&self.settings.spool);
         }
-        if let Some(handler) = self.handler.clone() {
-            self.sink = Some(Arc::new(HandlerSink {
-                handler,
-                spool: self.settings.spool.clone(),
-                calls: HandlerCalls::new(self.concurrent_calls),
-            }));
-        }
         self.read_selection();
         self.check_start()?;
         if self.starts_from_state {
@@ -161,11 +154,13 @@ impl ConsumeJob {
             // Standard output keeps nothing of the last job, so this one reads all records again.
             rewind()?;
         }
-        if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url) {
+        if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url)
+            && let Some(lines) = LineSink::of(&*context.sink)
+        {
             // The reader of the output can have features from before the replay, and needs their
             // removals.
             let features = super::replayed::held_before(&context, &state, &group, from).await?;
-            context.sink.assume_held(features);
+            lines.assume_held(features);
         }
 
         let mut letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
@@ -378,10 +373,16 @@ impl ConsumeJob {
             notices: notices.clone(),
         };
         let url = self.url.as_ref().unwrap_or(&SinkUrl::Unknown);
-        let sink: Arc<dyn Sink> = match (&self.sink, self.lines.take()) {
-            (Some(sink), _) => Arc::clone(sink),
-            (None, Some(lines)) => Arc::new(lines.form(self.options.line_form(&context))),
-            (None, None) => url.open(&self.options, context).await?,
+        let mut calls = None;
+        let sink: Arc<dyn Sink> = match (&self.handler, &self.sink, self.lines.take()) {
+            (Some(handler), ..) => Arc::new(HandlerSink {
+                handler: Arc::clone(handler),
+                spool: context.spool,
+                calls: Arc::clone(calls.insert(Arc::new(HandlerCalls::new(self.concurrent_calls)))),
+            }),
+            (_, Some(sink), _) => Arc::clone(sink),
+            (.., Some(lines)) => Arc::new(lines.form(self.options.line_form(&context))),
+            _ => url.open(&self.options, context).await?,
         };
 
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
@@ -398,6 +399,7 @@ impl ConsumeJob {
             connection: self.connection.clone(),
             store,
             sink,
+            calls,
             selection: Selection {
                 areas: Arc::clone(&self.areas),
                 clip_bytes: clips.then_some(clip_bytes),

@@ -6,6 +6,7 @@ use std::{
 };
 
 use geoclaim_common::Fault;
+use geoclaim_consumer::sink::LineSink;
 
 use super::{ConsumeJob, parts::JobParts};
 use crate::{
@@ -113,7 +114,9 @@ impl ConsumeJob {
             }
         }
 
-        sink.trust_ordering();
+        if let Some(lines) = LineSink::of(&**sink) {
+            lines.trust_ordering();
+        }
         Some(Arc::new(CheckpointStore::new(
             context,
             state,

@@ -83,6 +83,7 @@ impl SinkJob {
         let job = &self.parts.job;
         let status = self.status();
         let sink = Arc::clone(&self.parts.context.sink);
+        let calls = self.parts.context.calls.clone();
         let has_end = job.has_end();
         #[cfg(feature = "gpkg")]
         let url = job.url.clone();
@@ -102,7 +103,7 @@ impl SinkJob {
         let running = self.run_after_transactions(&control).boxed();
         let ending = async {
             let outcome = running.await;
-            if let Some(calls) = sink.calls() {
+            if let Some(calls) = &calls {
                 doubts::wait_out(calls).await;
             }
             outcome

@@ -12,7 +12,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     Bookmarks,
-    sink::{CopyPhase, CopyStatus},
+    sink::{CopyPhase, CopyStatus, LineSink},
 };
 
 use super::{
@@ -112,10 +112,11 @@ impl RunStart {
 
         if job.url == Some(SinkUrl::StandardOutput)
             && parts.checkpoints.is_none()
+            && let Some(lines) = LineSink::of(&*parts.context.sink)
             && let Some(offsets) = start.earlier_offsets(parts).await
         {
             let features = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
-            parts.context.sink.assume_held(features);
+            lines.assume_held(features);
         }
         if let Some(checkpoints) = &parts.checkpoints
             && job.starts_from_state
@@ -283,7 +284,6 @@ impl RunStart {
 }
 
 /// Reads the bookmarks of the sink. Also returns why the sink is behind its group, if it is.
-#[allow(deprecated)]
 async fn open_bookmarks(
     parts: &JobParts,
     state: &CurrentState,
@@ -296,7 +296,11 @@ async fn open_bookmarks(
     };
 
     // Earlier releases stored only the areas for which the sink has all that its group has read.
-    let filled_areas = sink.areas().await?.map(BTreeSet::from_iter);
+    let bookkeeping = parts.context.bookkeeping();
+    let filled_areas = match bookkeeping {
+        Some(bookkeeping) => bookkeeping.areas().await?.map(BTreeSet::from_iter),
+        None => None,
+    };
     let is_filled = filled_areas.as_ref() == Some(&parts.context.selection.area_digests());
     let cause = if bookmarks.have_other_areas() {
         Shortfall::NewAreas
@@ -335,10 +339,11 @@ async fn open_bookmarks(
 
     // The bookmarks replace the stored areas. If those stayed, the sink would also look filled for another
     // topic, or after changes of other areas.
-    if filled_areas.is_some_and(|filled_areas| !filled_areas.is_empty())
+    if let Some(bookkeeping) = bookkeeping
+        && filled_areas.is_some_and(|filled_areas| !filled_areas.is_empty())
         && !bookmarks.all().is_empty()
     {
-        sink.store_areas(Vec::new()).await?;
+        bookkeeping.store_areas(Vec::new()).await?;
     }
     if is_replay {
         bookmarks = bookmarks.of_replay();

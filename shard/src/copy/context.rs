@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, store::Store};
-use geoclaim_consumer::{Bookmarks, ConsumeCounters, ConsumerBuilder, sink::Sink};
+use geoclaim_consumer::{
+    Bookmarks, ConsumeCounters, ConsumerBuilder,
+    sink::{Bookkeeping, HandlerCalls, Sink},
+};
 
 use super::{position::position_in_tail, stamp::ComparedWith};
 use crate::{
@@ -21,6 +24,8 @@ pub(crate) struct CopyContext {
     pub(crate) store: Store,
     /// The sink, before any clipping.
     pub(crate) sink: Arc<dyn Sink>,
+    /// `None` unless the sink calls a handler.
+    pub(crate) calls: Option<Arc<HandlerCalls>>,
     pub(crate) selection: Selection,
     /// Whether the sink marks the rows of features that leave.
     pub(crate) marks: bool,
@@ -37,7 +42,13 @@ impl CopyContext {
     /// Returns the engine that writes the selection to `sink`.
     pub(crate) fn engine_of(&self, sink: Arc<dyn Sink>) -> ConsumerBuilder {
         let engine = self.engine.clone().counters(Arc::clone(&self.counters));
-        self.selection.applied_to(engine, sink)
+        self.selection
+            .applied_to(engine.calls(self.calls.clone()), sink)
+    }
+
+    /// Returns the bookkeeping of a GeoPackage or PostGIS.
+    pub(crate) fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
+        self.sink.replica()?.bookkeeping()
     }
 
     /// Returns the name under which the sink keeps its bookmarks. A recreated topic has another.
@@ -93,11 +104,7 @@ impl CopyContext {
 
     /// Returns what a comparison with this state would hold for.
     pub(crate) async fn compared_with(&self, state: &CurrentState) -> Result<ComparedWith, Fault> {
-        let table = match self
-            .sink
-            .replica()
-            .and_then(|replica| replica.bookkeeping())
-        {
+        let table = match self.bookkeeping() {
             Some(bookkeeping) => bookkeeping.table_identity().await?,
             None => String::new(),
         };

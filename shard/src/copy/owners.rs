@@ -119,10 +119,6 @@ impl CopyContext {
         Ok(owners.into_iter().partition(is_of_topic))
     }
 
-    fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
-        self.sink.replica()?.bookkeeping()
-    }
-
     /// Returns whether each consumer name has its own rows, as in PostGIS.
     fn has_rows_for_each_name(&self) -> bool {
         self.bookkeeping()

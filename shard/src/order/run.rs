@@ -84,7 +84,7 @@ impl OrderedRun {
 
     /// Returns the calls of the sink, if that is a handler.
     pub(crate) fn calls(&self) -> Option<&HandlerCalls> {
-        self.context.sink.calls()
+        self.context.calls.as_deref()
     }
 
     /// Forgets the gaps of partitions that other members have now.

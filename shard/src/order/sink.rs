@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use geoclaim_common::{Fault, stream::PartitionProgress};
 use geoclaim_consumer::{
     ConsumerBuilder,
-    sink::{CallEnd, Change, Effect, FeatureState, Features, HandlerCalls, Sink},
+    sink::{CallEnd, Change, Effect, FeatureState, Features, Sink},
 };
 
 use super::run::OrderedRun;
@@ -32,7 +32,7 @@ struct RunningCalls<'a> {
 impl Drop for RunningCalls<'_> {
     fn drop(&mut self) {
         // A handler gets one change in each batch.
-        let doubt = match (self.sink.calls(), self.changes.first()) {
+        let doubt = match (self.sink.run.calls(), self.changes.first()) {
             (Some(calls), Some(change)) => calls.doubt_of(&change.feature_id),
             _ => None,
         };
@@ -112,7 +112,7 @@ impl Sink for OrderedSink {
         progress: Vec<PartitionProgress>,
     ) -> Result<Vec<Effect>, Fault> {
         // The engines of a handler take turns for each feature instead.
-        let _applying = match self.calls() {
+        let _applying = match self.run.calls() {
             Some(_) => None,
             None => Some(self.run.applying.lock().await),
         };
@@ -134,10 +134,6 @@ impl Sink for OrderedSink {
         let mut state = self.run.state.lock();
         let applied = applied.inspect_err(|_| state.batch_failed(&batch))?;
         Ok(state.batch_ended(&batch, begun.withheld, applied))
-    }
-
-    fn calls(&self) -> Option<&HandlerCalls> {
-        self.sink.calls()
     }
 
     fn keeps_newest(&self) -> bool {

@@ -101,6 +101,7 @@ fn member(log: &TwoFeatures, store: Store) -> HandlerMember {
         engine: Consumer::builder(store.clone(), Inbox::default()),
         store,
         sink: inbox.clone(),
+        calls: None,
         selection: Selection {
             areas: Arc::new(AreaSet::world()),
             clip_bytes: None,

@@ -19,8 +19,8 @@ pub use geoclaim_consumer::{
     resolve::BodyBytes,
     sink::{
         Bookmark, BookmarkMove, Change, ChangeKind, ColumnFlaw, CopyEntry, CopyPhase, CopyStatus,
-        DEFAULT_LAYER, Effect, Emit, FeatureState, Features, MatchedEnvelope, OnLeft, Replica,
-        RowDifference, Sink, side_effect,
+        DEFAULT_LAYER, Effect, Emit, FeatureState, Features, IntoSink, MatchedEnvelope, OnLeft,
+        Replica, RowDifference, Sink, side_effect,
     },
 };
 

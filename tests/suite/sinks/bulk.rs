@@ -99,7 +99,10 @@ async fn a_load_leaves_the_rows_that_events_leave(database: SinkDatabase) {
     // Partitions take turns, so the ids do not always rise.
     batch.swap(10, 290);
     for part in batch.chunks(170) {
-        assert_eq!(overrule(&loaded, part).await, apply(&followed, part).await);
+        assert_eq!(
+            overrule(&*loaded, part).await,
+            apply(&*followed, part).await
+        );
     }
     let bulk = match database.is_postgis() {
         // The usual path updates each last change after it has inserted it.
@@ -132,7 +135,7 @@ async fn a_load_leaves_the_rows_that_events_leave(database: SinkDatabase) {
         assert!(!loaded.is_empty());
         assert_eq!(loaded, followed, "{query}");
     }
-    let again = overrule(&loaded, &batch).await;
+    let again = overrule(&*loaded, &batch).await;
     assert!(!again.contains(&Effect::Applied));
 }
 
@@ -147,7 +150,7 @@ async fn a_large_batch_leaves_what_small_ones_leave(database: SinkDatabase) {
         let sink = database.layer(layer).await.unwrap();
         let mut effects = Vec::new();
         for part in batch.chunks(size).chain(batch.chunks(size)) {
-            effects.extend(apply(&sink, part).await);
+            effects.extend(apply(&*sink, part).await);
         }
         let rows = [
             "SELECT feature_id, geom, properties, areas, event_id, version, occurred_at FROM LAYER ORDER BY 1",
@@ -164,7 +167,7 @@ async fn a_large_batch_leaves_what_small_ones_leave(database: SinkDatabase) {
 
 async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase) {
     let sink = database.sink("c").await;
-    enter(&sink, CopyPhase::Current).await;
+    enter(&*sink, CopyPhase::Current).await;
     let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
     let recorded = async || {
         let entries = ledger.find(&LedgerKey::Feature("f".into())).await.unwrap();
@@ -175,7 +178,7 @@ async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase
     let first = [change("f", "1", None, 1)];
     for effect in [Effect::Applied, Effect::Duplicate] {
         let is_first = effect == Effect::Applied;
-        assert_eq!(overrule(&sink, &first).await, [effect]);
+        assert_eq!(overrule(&*sink, &first).await, [effect]);
         assert_eq!(recorded().await, ["1applied"]);
         if is_first {
             assert_eq!(database.query("SELECT count(*) FROM geoclaim_ledger"), "0");
@@ -184,15 +187,15 @@ async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase
     let mut later = [change("f", "2", None, 2), change("f", "1", None, 1)];
     (later[0].position.offset, later[1].position.offset) = (1 << 40, 1 << 41);
     assert_eq!(
-        apply(&sink, &later).await,
+        apply(&*sink, &later).await,
         [Effect::Applied, Effect::Duplicate]
     );
     assert_eq!(recorded().await, ["1applied", "2applied"]);
 
-    overrule(&sink, &[change("g", "3", None, 1)]).await;
+    overrule(&*sink, &[change("g", "3", None, 1)]).await;
     let mut next = change("g", "4", None, 2);
     next.position.offset = 1 << 42;
-    assert_eq!(apply(&sink, &[next]).await, [Effect::Applied]);
+    assert_eq!(apply(&*sink, &[next]).await, [Effect::Applied]);
     let events = "SELECT event_id FROM geoclaim_ledger WHERE feature_id = 'g' ORDER BY 1";
     assert_eq!(database.query(events), "3\n4");
 }
@@ -215,8 +218,8 @@ async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has
     database.query("DROP TABLE geoclaim_notes");
     let sink = database.sink("c").await;
     assert_eq!(database.query(version), "9");
-    enter(&sink, CopyPhase::Loading).await;
-    overrule(&sink, &[change("f", "1", None, 1)]).await;
+    enter(&*sink, CopyPhase::Loading).await;
+    overrule(&*sink, &[change("f", "1", None, 1)]).await;
     assert_eq!(database.query("SELECT event_id FROM geoclaim_ledger"), "1");
     let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
     let found = ledger.find(&LedgerKey::Event("1".into())).await.unwrap();
@@ -230,7 +233,7 @@ async fn a_load_gives_postgis_each_type_exactly_and_respects_a_type_of_the_user(
         return;
     };
     let sink = database.sink("c").await;
-    enter(&sink, CopyPhase::Loading).await;
+    enter(&*sink, CopyPhase::Loading).await;
     let feature = |id: &str, properties: &str| {
         let point = r#"{"type":"Point","coordinates":[1,2,3]}"#;
         with_body(id, id, None, properties, point)
@@ -239,7 +242,7 @@ async fn a_load_gives_postgis_each_type_exactly_and_respects_a_type_of_the_user(
         r#"{"b":false,"i":-9223372036854775808,"r":1e-300,"d":"0001-01-01","z":"1999-12-31T23:59:59+15:30","l":"1582-10-10 01:02:03"}"#,
         r#"{"b":true,"i":7,"r":3,"d":"9999-12-31","z":"2026-06-01T00:00:00.000Z","l":"2000-01-01T00:00:00"}"#,
     ];
-    overrule(&sink, &[feature("a", first[0]), feature("b", first[1])]).await;
+    overrule(&*sink, &[feature("a", first[0]), feature("b", first[1])]).await;
     // The usual path would have written the ledger.
     assert_eq!(database.query("SELECT count(*) FROM geoclaim_ledger"), "0");
     let exact = "SELECT count(*) FROM features WHERE ST_AsEWKT(geom_z) = 'SRID=4326;POINT(1 2 3)'
@@ -249,7 +252,7 @@ async fn a_load_gives_postgis_each_type_exactly_and_respects_a_type_of_the_user(
 
     // Money has eight bytes too, but counts cents.
     database.query("ALTER TABLE features ALTER i TYPE money USING NULL");
-    overrule(&sink, &[feature("c", r#"{"i":5}"#)]).await;
+    overrule(&*sink, &[feature("c", r#"{"i":5}"#)]).await;
     assert_eq!(
         database.query("SELECT sum(i::numeric) FROM features"),
         "5.00"
@@ -274,20 +277,20 @@ fn has_index(database: &SinkDatabase) -> bool {
 async fn the_index_is_built_after_a_load_also_after_a_killed_one(database: SinkDatabase) {
     let sink = database.sink("c").await;
     assert!(has_index(&database));
-    enter(&sink, CopyPhase::Loading).await;
-    overrule(&sink, &[square("a", "1", [1.0, 1.0])]).await;
+    enter(&*sink, CopyPhase::Loading).await;
+    overrule(&*sink, &[square("a", "1", [1.0, 1.0])]).await;
     // Opening the sink does not slow down a load.
     database.sink("c").await;
     assert!(!has_index(&database));
-    enter(&sink, CopyPhase::Doubtful).await;
+    enter(&*sink, CopyPhase::Doubtful).await;
     database.sink("c").await;
     assert!(has_index(&database));
     // Readers of a layer with features keep their index.
-    overrule(&sink, &[square("b", "2", [1.0, 1.0])]).await;
+    overrule(&*sink, &[square("b", "2", [1.0, 1.0])]).await;
     assert!(has_index(&database));
     let removals = ["a", "b"].map(|id| of_kind(id, "3", None, ChangeKind::Delete));
-    overrule(&sink, &removals).await;
-    overrule(&sink, &[square("c", "4", [1.0, 1.0])]).await;
+    overrule(&*sink, &removals).await;
+    overrule(&*sink, &[square("c", "4", [1.0, 1.0])]).await;
     assert!(!has_index(&database));
     sink.replica().unwrap().build_indexes().await.unwrap();
     assert!(has_index(&database));
@@ -305,12 +308,12 @@ async fn the_index_of_a_geopackage_finds_what_a_scan_finds() {
             let square = |(n, place): (usize, &[f64; 2])| square(&n.to_string(), event, *place);
             Vec::from_iter(places.iter().enumerate().map(square))
         };
-        overrule(&sink, &changes(&places, "1")).await;
+        overrule(&*sink, &changes(&places, "1")).await;
         sink.replica().unwrap().build_indexes().await.unwrap();
         for has_moved in [false, true] {
             if has_moved {
                 places.iter_mut().take(40).for_each(|it| *it = place());
-                overrule(&sink, &changes(&places[..places.len().min(60)], "2")).await;
+                overrule(&*sink, &changes(&places[..places.len().min(60)], "2")).await;
             }
             let check = "SELECT rtreecheck('rtree_my \"roads\"_geom')";
             assert_eq!(database.query(check), "ok");

@@ -32,8 +32,8 @@ async fn apply(sink: &dyn Sink, id: &str, properties: &str) {
 
 async fn views_survive_a_wider_type(database: SinkDatabase) {
     let sink = database.layer("Road s").await.unwrap();
-    apply(&sink, "a", r#"{"h":5,"last":true}"#).await;
-    apply(&sink, "b", r#"{"h":9007199254740993}"#).await;
+    apply(&*sink, "a", r#"{"h":5,"last":true}"#).await;
+    apply(&*sink, "b", r#"{"h":9007199254740993}"#).await;
     for statement in [
         r#"CREATE VIEW tall AS SELECT feature_id, h FROM "Road s" WHERE h > 5"#,
         r#"CREATE VIEW whole AS SELECT * FROM "Road s""#,
@@ -42,7 +42,7 @@ async fn views_survive_a_wider_type(database: SinkDatabase) {
     ] {
         database.query(statement);
     }
-    apply(&sink, "c", r#"{"h":5.5}"#).await;
+    apply(&*sink, "c", r#"{"h":5.5}"#).await;
     assert_eq!(database.query("SELECT * FROM tallest ORDER BY 1"), "b\nc");
     assert_eq!(
         database.query("SELECT h FROM tall WHERE feature_id = 'c'"),
@@ -50,7 +50,7 @@ async fn views_survive_a_wider_type(database: SinkDatabase) {
     );
     database.query("DROP VIEW tallest");
     database.query("DROP VIEW tall");
-    apply(&sink, "d", r#"{"h":"high"}"#).await;
+    apply(&*sink, "d", r#"{"h":"high"}"#).await;
     let values = database.query("SELECT h FROM whole ORDER BY feature_id");
     assert_eq!(values, "5\n9007199254740993\n5.5\nhigh");
     if !database.is_postgis() {
@@ -66,7 +66,7 @@ async fn dates_have_columns_of_their_type(database: SinkDatabase) {
         .overrule(Arc::new(vec![state("a", FIRST)]))
         .await
         .unwrap();
-    apply(&sink, "b", FIRST).await;
+    apply(&*sink, "b", FIRST).await;
     let (types, values, expected) = match database.is_postgis() {
         true => (
             "SELECT udt_name FROM information_schema.columns WHERE column_name IN ('day', 'seen', 'wall') ORDER BY column_name",
@@ -88,7 +88,7 @@ async fn dates_have_columns_of_their_type(database: SinkDatabase) {
     assert_eq!([types, values].map(|sql| database.query(sql)), expected);
     let differences = || replica.differences(Arc::new(vec![state("a", FIRST)]));
     assert_eq!(differences().await.unwrap(), [None]);
-    apply(&sink, "c", r#"{"day":"2023-02-29","seen":"2024-05-01"}"#).await;
+    apply(&*sink, "c", r#"{"day":"2023-02-29","seen":"2024-05-01"}"#).await;
     assert_eq!(
         database.query("SELECT DISTINCT day, seen FROM features ORDER BY day"),
         "2023-02-29|2024-05-01\n2024-05-01|2024-05-01T12:00:00+02:00"
@@ -105,8 +105,8 @@ async fn a_name_with_a_backslash_can_become_text(database: SinkDatabase) {
         layer = r"a\";
     }
     let sink = database.layer(layer).await.unwrap();
-    apply(&sink, "a", r#"{"a\\":1,"b\"":1}"#).await;
-    apply(&sink, "b", r#"{"a\\":"x","b\"":"y"}"#).await;
+    apply(&*sink, "a", r#"{"a\\":1,"b\"":1}"#).await;
+    apply(&*sink, "b", r#"{"a\\":"x","b\"":"y"}"#).await;
     let values = format!(r#"SELECT "a\", b FROM "{layer}" ORDER BY feature_id"#);
     assert_eq!(database.query(&values), "1|1\nx|y");
 }
@@ -115,7 +115,7 @@ async fn a_name_with_a_backslash_can_become_text(database: SinkDatabase) {
 async fn triggers_of_a_geopackage_survive_and_see_only_events() {
     let database = SinkDatabase::gpkg();
     let sink = database.sink("c").await;
-    apply(&sink, "a", r#"{"h":5}"#).await;
+    apply(&*sink, "a", r#"{"h":5}"#).await;
     database.query("CREATE TABLE log (h)");
     for event in ["INSERT", "UPDATE"] {
         database.query(&format!(
@@ -126,7 +126,7 @@ async fn triggers_of_a_geopackage_survive_and_see_only_events() {
     let sum = || reader.query_row("SELECT total(h) FROM features", [], |row| row.get(0));
     reader.execute_batch("BEGIN").unwrap();
     assert_eq!(sum(), Ok(5.0));
-    apply(&sink, "b", r#"{"h":5.5}"#).await;
+    apply(&*sink, "b", r#"{"h":5.5}"#).await;
     assert_eq!(sum(), Ok(5.0));
     reader.execute_batch("COMMIT").unwrap();
     assert_eq!(sum(), Ok(10.5));
@@ -140,7 +140,7 @@ async fn views_in_postgis_keep_their_owners_privileges_and_triggers() {
         return;
     };
     let sink = database.sink("c").await;
-    apply(&sink, "a", r#"{"h":5}"#).await;
+    apply(&*sink, "a", r#"{"h":5}"#).await;
     database.query(
         "CREATE ROLE analyst; CREATE ROLE guest; GRANT SELECT ON features TO analyst; CREATE SCHEMA \"My views\";
          CREATE VIEW \"My views\".v WITH (security_barrier) AS SELECT fid, h FROM features WITH CHECK OPTION;
@@ -161,7 +161,7 @@ async fn views_in_postgis_keep_their_owners_privileges_and_triggers() {
         )
     };
     let before = described();
-    apply(&sink, "b", r#"{"h":5.5}"#).await;
+    apply(&*sink, "b", r#"{"h":5.5}"#).await;
     assert_eq!(database.query("SELECT sum(h) FROM \"My views\".v"), "10.5");
     assert_eq!(
         database.query("SELECT h, pg_typeof(h) FROM m"),
@@ -183,10 +183,10 @@ async fn postgis_fills_the_columns_after_a_long_query() {
     let begin = || reader.batch_execute("BEGIN; SELECT FROM features");
     let sum = || database.query("SELECT sum(h) FROM features");
     let sink = database.sink("c").await;
-    apply(&sink, "a", r#"{"h":5}"#).await;
+    apply(&*sink, "a", r#"{"h":5}"#).await;
     begin().await.unwrap();
-    apply(&sink, "b", r#"{"h":5.5}"#).await;
-    apply(&sink, "c", r#"{"h":0.25,"new":true}"#).await;
+    apply(&*sink, "b", r#"{"h":5.5}"#).await;
+    apply(&*sink, "c", r#"{"h":0.25,"new":true}"#).await;
     assert_eq!(sum(), "5");
     reader.batch_execute("COMMIT").await.unwrap();
     wait_until("the running sink has filled the column", || {
@@ -198,7 +198,7 @@ async fn postgis_fills_the_columns_after_a_long_query() {
     );
 
     begin().await.unwrap();
-    apply(&sink, "d", r#"{"last":1}"#).await;
+    apply(&*sink, "d", r#"{"last":1}"#).await;
     let (closed, ended) = tokio::join!(sink.close(), reader.batch_execute("COMMIT"));
     assert!(closed.is_ok() && ended.is_ok());
     assert_eq!(database.query("SELECT sum(last) FROM features"), "1");
@@ -212,9 +212,9 @@ async fn postgis_fills_a_column_when_a_view_no_longer_needs_its_old_type() {
         return;
     };
     let sink = database.sink("c").await;
-    apply(&sink, "a", r#"{"h":5}"#).await;
+    apply(&*sink, "a", r#"{"h":5}"#).await;
     database.query("CREATE VIEW total AS SELECT sum(h) FROM features");
-    apply(&sink, "b", r#"{"h":"tall"}"#).await;
+    apply(&*sink, "b", r#"{"h":"tall"}"#).await;
     sink.close().await.unwrap();
     assert_eq!(database.query("SELECT * FROM total"), "5");
     database.query("DROP VIEW total");
@@ -237,12 +237,12 @@ async fn a_batch_that_waits_for_a_wider_type_writes_for_that_type() {
     tokio::spawn(connection);
     let sink = Arc::new(database.sink("c").await);
     let seen = r#"{"seen":"2024-05-01T12:00:00+02:00"}"#;
-    apply(&*sink, "a", seen).await;
+    apply(&**sink, "a", seen).await;
     let widen = "BEGIN; ALTER TABLE features ALTER seen TYPE text USING properties ->> 'seen';
       UPDATE geoclaim_columns SET type = 'text'";
     other.batch_execute(widen).await.unwrap();
     let writer = Arc::clone(&sink);
-    let batch = tokio::spawn(async move { apply(&*writer, "b", seen).await });
+    let batch = tokio::spawn(async move { apply(&**writer, "b", seen).await });
     let waiting =
         "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'features'::regclass
       AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";

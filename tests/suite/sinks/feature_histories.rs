@@ -41,8 +41,8 @@ const ROWS: &str = "SELECT feature_id, x FROM features ORDER BY 1";
 async fn an_earlier_event_is_a_duplicate_without_the_ledger(database: SinkDatabase) {
     let sink = database.sink("c").await;
     let event = |x: i32| change("f", &x.to_string(), None, x);
-    apply(&sink, [event(1), event(2)]).await;
-    apply(&sink, [event(3)]).await;
+    apply(&*sink, [event(1), event(2)]).await;
+    apply(&*sink, [event(3)]).await;
     database.query("DELETE FROM geoclaim_ledger");
     let state = event(1).state().unwrap().clone();
     let matched = |event_id| MatchedEnvelope {
@@ -53,7 +53,7 @@ async fn an_earlier_event_is_a_duplicate_without_the_ledger(database: SinkDataba
     };
     let applied = sink.has_applied(Arc::new(vec![matched("1"), matched("4")]));
     assert_eq!(applied.await.unwrap(), [true, false]);
-    let effects = apply(&sink, [event(1), event(2)]).await;
+    let effects = apply(&*sink, [event(1), event(2)]).await;
     assert_eq!(effects, [Effect::Duplicate, Effect::Duplicate]);
     assert_eq!(database.query(ROWS), "f|3");
 }
@@ -69,7 +69,7 @@ async fn a_loaded_feature_gets_its_history(database: SinkDatabase) {
         ("g".into(), history(&[("a", Some(5)), ("c", None)])),
         ("unknown".into(), known.clone()),
     ];
-    let remember = || bookkeeping(&sink).remember(histories.clone());
+    let remember = || bookkeeping(&*sink).remember(histories.clone());
     remember().await.unwrap();
     database.query("UPDATE features SET event_id = 'by hand' WHERE feature_id = 'g'");
     let entries = replica.entries(None, 10).await.unwrap().into_iter();
@@ -77,7 +77,10 @@ async fn a_loaded_feature_gets_its_history(database: SinkDatabase) {
     let plain = history(&[("b", None)]);
     assert_eq!(entries, [("b".into(), known), ("by hand".into(), plain)]);
     let late = [change("f", "a", None, 1), change("f", "c", Some(4), 3)];
-    assert_eq!(apply(&sink, late).await, [Effect::Duplicate, Effect::Stale]);
+    assert_eq!(
+        apply(&*sink, late).await,
+        [Effect::Duplicate, Effect::Stale]
+    );
     assert_eq!(database.query(ROWS), "f|2\ng|2");
     replica.bind(1, 1);
     assert_eq!(remember().await.unwrap_err().kind, FaultKind::Fenced);
@@ -90,17 +93,17 @@ async fn removals_are_forgotten_after_their_time(database: SinkDatabase) {
         change
     };
     let ids = ["held", "marked", "old", "recent"];
-    apply(&sink, ids.map(|id| at(0, change(id, "1", Some(3), 1)))).await;
+    apply(&*sink, ids.map(|id| at(0, change(id, "1", Some(3), 1)))).await;
     let removals = [
         at(1, of_kind("marked", "2", None, ChangeKind::Leave)),
         at(1, of_kind("old", "2", None, ChangeKind::Delete)),
         at(2, of_kind("recent", "2", None, ChangeKind::Delete)),
     ];
-    apply(&sink, removals).await;
+    apply(&*sink, removals).await;
     let now = (REMOVALS_KEPT + Duration::from_millis(2)).as_millis();
     let now = Timestamp::from_millis(now.try_into().unwrap());
-    bookkeeping(&sink).forget_removed(now).await.unwrap();
-    apply(&sink, ids.map(|id| at(3, change(id, "3", Some(1), 9)))).await;
+    bookkeeping(&*sink).forget_removed(now).await.unwrap();
+    apply(&*sink, ids.map(|id| at(3, change(id, "3", Some(1), 9)))).await;
     assert_eq!(database.query(ROWS), "held|1\nmarked|1\nold|9");
 }
 
@@ -108,15 +111,15 @@ async fn removals_are_forgotten_in_all_pages(database: SinkDatabase) {
     let sink = database.sink("c").await;
     let ids = Vec::from_iter((0..4_500).map(|number| format!("f{number:04}")));
     let upserts = ids.iter().map(|id| change(id, "1", None, 1));
-    apply(&sink, Vec::from_iter(upserts)).await;
+    apply(&*sink, Vec::from_iter(upserts)).await;
     let deleted = ids.iter().filter(|id| !id.ends_with('7'));
     let deletions = deleted.map(|id| of_kind(id, "2", None, ChangeKind::Delete));
-    apply(&sink, Vec::from_iter(deletions)).await;
+    apply(&*sink, Vec::from_iter(deletions)).await;
     database.query("UPDATE geoclaim_features SET record_time = 0");
     let count = || database.query("SELECT count(*) FROM geoclaim_features");
     assert_eq!(count(), "4500");
     let now = Timestamp::from_millis(0).after(2 * REMOVALS_KEPT);
-    bookkeeping(&sink).forget_removed(now).await.unwrap();
+    bookkeeping(&*sink).forget_removed(now).await.unwrap();
     assert_eq!(count(), "450");
 }
 
@@ -127,9 +130,9 @@ async fn a_table_that_is_restored_alone_has_another_identity() {
         return;
     };
     let sink = database.layer("maps.roads").await.unwrap();
-    let identity = async || bookkeeping(&sink).table_identity().await.unwrap();
+    let identity = async || bookkeeping(&*sink).table_identity().await.unwrap();
     let mut last = identity().await;
-    apply(&sink, [change("f", "e", None, 1)]).await;
+    apply(&*sink, [change("f", "e", None, 1)]).await;
     assert_eq!(identity().await, last);
     for restore in [
         "TRUNCATE maps.roads",
@@ -148,13 +151,13 @@ async fn features_from_the_dump_of_another_cluster_are_listed_once() {
         return;
     };
     let sink = database.sink("c").await;
-    apply(&sink, [change("restored", "e", None, 1)]).await;
+    apply(&*sink, [change("restored", "e", None, 1)]).await;
     // A dump has the transaction numbers of its cluster.
     database.query("UPDATE geoclaim_features SET entered = '4000000000'");
     let sink = database.sink("c").await;
     let first = sink.features(0).await.unwrap();
     assert_eq!(first.len(), 1);
-    apply(&sink, [change("new", "e", None, 1)]).await;
+    apply(&*sink, [change("new", "e", None, 1)]).await;
     let has = sink.features(first.cursor).await.unwrap().into_test();
     assert_eq!([has("restored"), has("new")], [false, true]);
 }

@@ -1,8 +1,5 @@
 //! Several layers in one GeoPackage or PostGIS database.
 
-// A layer also keeps the digests of its areas apart.
-#![allow(deprecated)]
-
 use std::{process::Command, sync::Arc, time::Duration};
 
 use geoclaim::sink::SinkUrl;
@@ -49,7 +46,8 @@ async fn start_bookkeeping(sink: &dyn Sink) {
     assert_eq!(replica.entries(None, 9).await.unwrap(), []);
     assert_eq!(sink.bookmarks("t").await.unwrap().unwrap(), []);
     assert_eq!(sink.load_discarded().await.unwrap().len(), 0);
-    assert_eq!(sink.areas().await.unwrap(), None);
+    let bookkeeping = replica.bookkeeping().unwrap();
+    assert_eq!(bookkeeping.areas().await.unwrap(), None);
     let status = CopyStatus::new(CopyPhase::Current, 1, 0, String::new());
     assert!(
         replica
@@ -61,7 +59,7 @@ async fn start_bookkeeping(sink: &dyn Sink) {
     let moves = vec![BookmarkMove::new(Bookmark::new(0, 0, 5, 1), 0)];
     assert!(sink.move_bookmarks("t", moves).await.unwrap());
     sink.store_discarded(vec![1], 9).await.unwrap();
-    sink.store_areas(vec![1]).await.unwrap();
+    bookkeeping.store_areas(vec![1]).await.unwrap();
     assert!(!replica.is_shared(1).await.unwrap());
 }
 
@@ -88,14 +86,14 @@ async fn layers_of_any_name_share_nothing(database: SinkDatabase) {
     ];
     for (number, layer) in layers.into_iter().enumerate() {
         let sink = database.layer(layer).await.unwrap();
-        start_bookkeeping(&sink).await;
+        start_bookkeeping(&*sink).await;
         // The properties have the names of tables, and the second one widens a column.
         let properties = format!(
             r#"{{"features":{number},"geoclaim_ledger":1,"p{number}":1,"q{{features}}":1}}"#
         );
         let first = with_body("f", "e", Some(1), &properties, POINT);
         let second = with_body("g", "e", Some(1), r#"{"features":"text"}"#, POINT);
-        assert_eq!(apply(&sink, first.clone()).await, Effect::Applied);
+        assert_eq!(apply(&*sink, first.clone()).await, Effect::Applied);
         let replica = sink.replica().unwrap();
         let batch = Arc::new(vec![first, second]);
         assert_eq!(
@@ -173,7 +171,7 @@ async fn a_table_of_the_user_is_not_touched(database: SinkDatabase) {
 
 async fn a_dropped_layer_is_filled_again(database: SinkDatabase) {
     let kept = database.layer("kept").await.unwrap();
-    apply(&kept, change("f", "e", Some(1), 1)).await;
+    apply(&*kept, change("f", "e", Some(1), 1)).await;
     let mut losses = vec![("features", "DROP TABLE"), ("roads", "DROP TABLE")];
     losses.extend(database.is_postgis().then_some(("parcels", "TRUNCATE")));
     for (layer, loss) in losses {
@@ -182,9 +180,9 @@ async fn a_dropped_layer_is_filled_again(database: SinkDatabase) {
                 database.query(&format!("{loss} {layer}"));
             }
             let sink = database.layer(layer).await.unwrap();
-            start_bookkeeping(&sink).await;
+            start_bookkeeping(&*sink).await;
             assert_eq!(
-                apply(&sink, change("f", "e", Some(1), 4)).await,
+                apply(&*sink, change("f", "e", Some(1), 4)).await,
                 Effect::Applied
             );
             assert_eq!(database.query(&format!("SELECT x FROM {layer}")), "4");
@@ -199,17 +197,17 @@ async fn a_dropped_layer_is_filled_again(database: SinkDatabase) {
 async fn a_dropped_column_is_restored(database: SinkDatabase) {
     let state = |id| with_body(id, "e", None, r#"{"h":5,"number":1}"#, POINT);
     let sink = database.layer("roads").await.unwrap();
-    apply(&sink, state("f")).await;
+    apply(&*sink, state("f")).await;
     database.query("ALTER TABLE roads DROP COLUMN h");
     let differences = sink
         .replica()
         .unwrap()
         .differences(Arc::new(vec![state("f")]));
     assert!(differences.await.unwrap()[0].is_some());
-    apply(&database.layer("roads").await.unwrap(), state("g")).await;
+    apply(&*database.layer("roads").await.unwrap(), state("g")).await;
     assert_eq!(database.query("SELECT h FROM roads"), "5\n5");
     database.query("ALTER TABLE roads DROP COLUMN h");
-    apply(&sink, state("while running")).await;
+    apply(&*sink, state("while running")).await;
     assert_eq!(
         database.query("SELECT h FROM roads WHERE feature_id = 'while running'"),
         "5"
@@ -273,7 +271,7 @@ async fn names_that_differ_in_case_are_one_layer_of_a_geopackage() {
     for names in [["Äcker A", "äcker a"], ["FEATURES", "features"]] {
         for (name, effect) in names.into_iter().zip([Effect::Applied, Effect::Duplicate]) {
             let sink = database.layer(name).await.unwrap();
-            assert_eq!(apply(&sink, change("f", "e", None, 1)).await, effect);
+            assert_eq!(apply(&*sink, change("f", "e", None, 1)).await, effect);
         }
     }
     assert_eq!(
@@ -301,7 +299,7 @@ async fn gdal_lists_the_layers_and_can_drop_one() {
     let fill = async |layer| {
         let sink = database.layer(layer).await.unwrap();
         assert_eq!(
-            apply(&sink, change("f", "e", None, 1)).await,
+            apply(&*sink, change("f", "e", None, 1)).await,
             Effect::Applied
         );
         sink.close().await.unwrap();
@@ -341,9 +339,9 @@ async fn schemas_are_created_and_share_postgis_in_public() {
     let layers = ["My region.features", "other.roads", "roads"];
     for (x, layer) in (1..).zip(layers) {
         let sink = database.layer(layer).await.unwrap();
-        start_bookkeeping(&sink).await;
+        start_bookkeeping(&*sink).await;
         assert_eq!(
-            apply(&sink, change("f", "e", None, x)).await,
+            apply(&*sink, change("f", "e", None, x)).await,
             Effect::Applied
         );
         assert_eq!(sink.forget(Duration::from_secs(3_600), 1).await.unwrap(), 0);

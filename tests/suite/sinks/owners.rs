@@ -115,9 +115,9 @@ async fn no_event_and_no_load_touches_the_row_of_another_owner(database: SinkDat
     let apply =
         async |sink: &dyn Sink, changes: Vec<Change>| sink.apply(Arc::new(changes)).await.unwrap();
     let ids = ["a", "b", "c", "gone", "old"];
-    apply(&first, ids.map(|id| change(id, "1", Some(5), 1)).into()).await;
+    apply(&*first, ids.map(|id| change(id, "1", Some(5), 1)).into()).await;
     apply(
-        &first,
+        &*first,
         ["gone", "old"]
             .map(|id| of_kind(id, "2", None, ChangeKind::Delete))
             .into(),
@@ -132,7 +132,7 @@ async fn no_event_and_no_load_touches_the_row_of_another_owner(database: SinkDat
     };
     let replica = second.replica().unwrap();
     let loaded = replica.overrule(Arc::new(conflicts())).await.unwrap();
-    for effects in [loaded, apply(&second, conflicts()).await] {
+    for effects in [loaded, apply(&*second, conflicts()).await] {
         let [Effect::Rejected(why), Effect::NotStored, Effect::NotStored] = &effects[..] else {
             panic!("{effects:?}");
         };
@@ -142,7 +142,7 @@ async fn no_event_and_no_load_touches_the_row_of_another_owner(database: SinkDat
     assert_eq!(differences, [Some(RowDifference::Missing), None, None]);
     // The version of the other owner's deleted feature does not count.
     assert_eq!(
-        apply(&second, vec![change("gone", "4", Some(1), 2)]).await,
+        apply(&*second, vec![change("gone", "4", Some(1), 2)]).await,
         [Effect::Applied]
     );
     let forgetting = replica
@@ -170,14 +170,14 @@ async fn no_event_and_no_load_touches_the_row_of_another_owner(database: SinkDat
     );
     assert_eq!(owners.remove("c@00000001").await.unwrap().rows, 3);
     assert_eq!(second.bookmarks("t").await.unwrap(), Some(Vec::new()));
-    apply(&second, conflicts()).await;
+    apply(&*second, conflicts()).await;
     assert_eq!(database.query(rows), "a|2\ngone|2");
 
     // The rows of an owner without a status belong to any other.
     let third = owner(&database, 3).await;
     database.query("DELETE FROM geoclaim_copies WHERE dataset <> 3");
     assert_eq!(
-        apply(&third, vec![change("a", "5", Some(10), 3)]).await,
+        apply(&*third, vec![change("a", "5", Some(10), 3)]).await,
         [Effect::Applied]
     );
 }

@@ -48,9 +48,9 @@ async fn an_edit_of_any_column_is_found_and_repaired(database: SinkDatabase) {
         occurred_at: Some(Timestamp::from_millis(1_798_223_452_910)),
         ..with_body(id, "e", Some(2), properties, POINT)
     });
-    assert_eq!(differences(&sink, &batch).await, [Some(Missing); 2]);
+    assert_eq!(differences(&*sink, &batch).await, [Some(Missing); 2]);
     assert_eq!(
-        overrule(&sink, &batch).await,
+        overrule(&*sink, &batch).await,
         [Effect::Applied, Effect::Applied]
     );
     let mut edits = vec![
@@ -81,7 +81,7 @@ async fn an_edit_of_any_column_is_found_and_repaired(database: SinkDatabase) {
     }
     for edit in edits {
         assert_eq!(
-            differences(&sink, &batch).await,
+            differences(&*sink, &batch).await,
             [None, None],
             "before {edit}"
         );
@@ -89,23 +89,23 @@ async fn an_edit_of_any_column_is_found_and_repaired(database: SinkDatabase) {
             "UPDATE features SET {edit} WHERE feature_id = 'g'"
         ));
         assert_eq!(
-            differences(&sink, &batch).await,
+            differences(&*sink, &batch).await,
             [None, Some(Different)],
             "{edit}"
         );
         assert_eq!(
-            overrule(&sink, &batch).await,
+            overrule(&*sink, &batch).await,
             [Effect::Duplicate, Effect::Applied],
             "{edit}"
         );
     }
     database.query("DELETE FROM features WHERE feature_id = 'f'");
-    assert_eq!(differences(&sink, &batch).await, [Some(Missing), None]);
+    assert_eq!(differences(&*sink, &batch).await, [Some(Missing), None]);
     assert_eq!(
-        overrule(&sink, &batch).await,
+        overrule(&*sink, &batch).await,
         [Effect::Applied, Effect::Duplicate]
     );
-    assert_eq!(differences(&sink, &batch).await, [None, None]);
+    assert_eq!(differences(&*sink, &batch).await, [None, None]);
 }
 
 async fn equal_rows_are_not_written(database: SinkDatabase) {
@@ -132,19 +132,19 @@ async fn equal_rows_are_not_written(database: SinkDatabase) {
         with_body(&format!("f{id}"), "e", None, properties, geometry)
     });
     let batch: Vec<Change> = batch.collect();
-    apply(&sink, &[change("f0", "versioned", Some(9), 0)]).await;
+    apply(&*sink, &[change("f0", "versioned", Some(9), 0)]).await;
     // One by one, so that later changes widen the columns of earlier rows.
     for change in &batch {
         let mut change = change.clone();
         change.position.offset = i64::MAX;
-        assert_eq!(apply(&sink, &[change]).await, [Effect::Applied]);
+        assert_eq!(apply(&*sink, &[change]).await, [Effect::Applied]);
     }
     database.query("DELETE FROM geoclaim_ledger");
     database.query("DELETE FROM geoclaim_features");
     let writes = geoclaim::sink::SinkUrl::from(database.url());
     let writes = writes.log_writes("test").await.unwrap();
-    assert_eq!(differences(&sink, &batch).await, [None; 5]);
-    assert_eq!(overrule(&sink, &batch).await, vec![Effect::Duplicate; 5]);
+    assert_eq!(differences(&*sink, &batch).await, [None; 5]);
+    assert_eq!(overrule(&*sink, &batch).await, vec![Effect::Duplicate; 5]);
     assert_eq!(
         database.query("SELECT count(*) FROM geoclaim_writes_test"),
         "0"
@@ -158,12 +158,12 @@ async fn equal_rows_are_not_written(database: SinkDatabase) {
         "5"
     );
     database.query("UPDATE features SET geom = NULL WHERE feature_id = 'f4'");
-    assert_eq!(overrule(&sink, &batch[4..]).await, [Effect::Applied]);
+    assert_eq!(overrule(&*sink, &batch[4..]).await, [Effect::Applied]);
     assert_eq!(
         database.query("SELECT count(*) FROM geoclaim_writes_test"),
         "1"
     );
-    assert_eq!(differences(&sink, &batch[4..]).await, [None]);
+    assert_eq!(differences(&*sink, &batch[4..]).await, [None]);
     writes.remove().await.unwrap();
 }
 
@@ -174,9 +174,9 @@ async fn removals_follow_the_rows_and_not_the_last_changes(database: SinkDatabas
     let ids = ["marked", "no row", "unmarked"];
     let all = |kind: ChangeKind| ids.map(|id| of_kind(id, "gone", None, kind.clone()));
     let cases = [
-        (&marking, ChangeKind::Leave, None, Duplicate, "2"),
-        (&marking, ChangeKind::Delete, Some(Extra), Left, "0"),
-        (&removing, ChangeKind::Leave, Some(Extra), Left, "0"),
+        (&*marking, ChangeKind::Leave, None, Duplicate, "2"),
+        (&*marking, ChangeKind::Delete, Some(Extra), Left, "0"),
+        (&*removing, ChangeKind::Leave, Some(Extra), Left, "0"),
     ];
     for (sink, kind, difference, effect, rows) in cases {
         overrule(sink, &ids.map(|id| change(id, "e", None, 1))).await;
@@ -207,11 +207,11 @@ async fn overruling_replaces_a_newer_state_and_its_version(database: SinkDatabas
         change("f", "newer", Some(9), 9),
     );
     assert_eq!(
-        apply(&sink, &[newer, older.clone()]).await,
+        apply(&*sink, &[newer, older.clone()]).await,
         [Effect::Applied, Effect::Stale]
     );
     let offset = older.position.offset;
-    assert_eq!(overrule(&sink, &[older]).await, [Effect::Applied]);
+    assert_eq!(overrule(&*sink, &[older]).await, [Effect::Applied]);
     assert_eq!(database.query("SELECT x, version FROM features"), "1|1");
     let last = database.query("SELECT event_id, version, record_offset FROM geoclaim_features");
     assert_eq!(last, format!("older|1|{offset}"));
@@ -220,7 +220,7 @@ async fn overruling_replaces_a_newer_state_and_its_version(database: SinkDatabas
         "applied"
     );
     assert_eq!(
-        apply(&sink, &[change("f", "next", Some(2), 2)]).await,
+        apply(&*sink, &[change("f", "next", Some(2), 2)]).await,
         [Effect::Applied]
     );
 }
@@ -228,7 +228,7 @@ async fn overruling_replaces_a_newer_state_and_its_version(database: SinkDatabas
 async fn a_state_that_is_rejected_differs_and_leaves_the_row(database: SinkDatabase) {
     let sink = database.sink("c").await;
     let fine = change("fine", "e", None, 1);
-    apply(&sink, &[change("f", "e", None, 1), fine.clone()]).await;
+    apply(&*sink, &[change("f", "e", None, 1), fine.clone()]).await;
     let properties = match database.is_postgis() {
         // Only the server finds this number too long.
         true => r#"{"x":1e-999999}"#.to_owned(),
@@ -237,10 +237,10 @@ async fn a_state_that_is_rejected_differs_and_leaves_the_row(database: SinkDatab
     let [stored, new] = ["f", "g"].map(|id| with_body(id, "bad", None, &properties, POINT));
     let batch = [stored, new, fine];
     assert_eq!(
-        differences(&sink, &batch).await,
+        differences(&*sink, &batch).await,
         [Some(Different), Some(Missing), None]
     );
-    let effects = overrule(&sink, &batch).await;
+    let effects = overrule(&*sink, &batch).await;
     assert!(
         matches!(
             effects[..],
@@ -264,17 +264,17 @@ async fn a_state_that_is_rejected_differs_and_leaves_the_row(database: SinkDatab
 
 async fn a_column_that_cannot_be_widened_is_no_difference(database: SinkDatabase) {
     let sink = database.sink("c").await;
-    apply(&sink, &[change("f", "e", None, 1)]).await;
+    apply(&*sink, &[change("f", "e", None, 1)]).await;
     database.query(match database.is_postgis() {
         true => "CREATE VIEW uses AS SELECT sum(x) FROM features",
         false => "ALTER TABLE features ADD COLUMN guard CHECK (typeof(x) <> 'text')",
     });
     let batch = [with_body("g", "e", None, r#"{"x":"text"}"#, POINT)];
-    apply(&sink, &batch).await;
+    apply(&*sink, &batch).await;
     assert_eq!(database.query("SELECT count(x) FROM features"), "1");
     let restarted = database.sink("c").await;
-    assert_eq!(differences(&restarted, &batch).await, [None]);
-    assert_eq!(overrule(&restarted, &batch).await, [Effect::Duplicate]);
+    assert_eq!(differences(&*restarted, &batch).await, [None]);
+    assert_eq!(overrule(&*restarted, &batch).await, [Effect::Duplicate]);
 }
 
 /// Returns the change of a recorded envelope with an inline body.
@@ -313,7 +313,7 @@ async fn rows_of_the_releases_are_equal(database: SinkDatabase) {
             recorded(records.lines().rfind(|line| line.contains(&key)).unwrap())
         });
         let sink = database.sink("region").await;
-        assert_eq!(differences(&sink, &batch).await, [None; 3], "{release}");
+        assert_eq!(differences(&*sink, &batch).await, [None; 3], "{release}");
     }
 }
 
@@ -325,7 +325,7 @@ async fn postgis_compares_and_forgets_as_a_user_who_cannot_change_the_tables() {
     };
     let owner = database.sink("c").await;
     let day = std::time::Duration::from_secs(86_400);
-    apply(&owner, &[change("f", "e", None, 1)]).await;
+    apply(&*owner, &[change("f", "e", None, 1)]).await;
     owner.forget(day, 1).await.unwrap();
     let role = format!("writer_{}", database.query("SELECT current_database()"));
     database.query(&format!(
@@ -336,8 +336,8 @@ async fn postgis_compares_and_forgets_as_a_user_who_cannot_change_the_tables() {
     let url = format!("{url}{separator}options=-crole%3D{role}");
     let open = async || geoclaim::sink::open(&url, "c").await.unwrap();
     let batch = [with_body("g", "e", None, r#"{"new":1}"#, POINT)];
-    assert_eq!(apply(&open().await, &batch).await, [Effect::Applied]);
-    assert_eq!(differences(&open().await, &batch).await, [None]);
-    assert_eq!(differences(&owner, &batch).await, [Some(Different)]);
+    assert_eq!(apply(&*open().await, &batch).await, [Effect::Applied]);
+    assert_eq!(differences(&*open().await, &batch).await, [None]);
+    assert_eq!(differences(&*owner, &batch).await, [Some(Different)]);
     assert_eq!(open().await.forget(day, 1).await.unwrap(), 0);
 }

@@ -57,7 +57,7 @@ fn too_large(feature: &str, event: &str) -> Change {
 
 async fn a_status_is_replaced_only_if_it_is_the_expected_one(database: SinkDatabase) {
     let (sink, other) = (database.sink("c").await, database.sink("other").await);
-    for sink in [&sink, &other] {
+    for sink in [&*sink, &*other] {
         assert!(bookmark(sink, "t").await && bookmark(sink, "u").await);
         sink.store_discarded(vec![1], 100).await.unwrap();
     }
@@ -82,10 +82,10 @@ async fn a_status_is_replaced_only_if_it_is_the_expected_one(database: SinkDatab
     for old in [None, Some(&beaten)] {
         assert!(!replace(old, &second, Some("t")).await);
     }
-    assert_eq!(kept(&sink).await, [1, 1, 1]);
+    assert_eq!(kept(&*sink).await, [1, 1, 1]);
     assert!(replace(Some(&first), &second, Some("t")).await);
     assert_eq!(
-        [kept(&sink).await, kept(&other).await],
+        [kept(&*sink).await, kept(&*other).await],
         [[0, 1, 0], [1, 1, 1]]
     );
     assert_eq!(replica.status(DATASET).await.unwrap(), Some(second));
@@ -107,16 +107,16 @@ async fn another_token_fences_all_writes(database: SinkDatabase) {
         ] {
             assert_eq!(written.unwrap_err().kind, FaultKind::Fenced);
         }
-        assert!(!bookmark(&sink, "late").await);
+        assert!(!bookmark(&*sink, "late").await);
     };
     replica.bind(DATASET, 1);
     is_fenced().await;
     set(replica, DATASET, status(CopyPhase::Current, 1)).await;
     assert_eq!(
-        apply(&sink, vec![change("f", "e", None, 1)]).await,
+        apply(&*sink, vec![change("f", "e", None, 1)]).await,
         [Effect::Applied]
     );
-    assert!(bookmark(&sink, "t").await);
+    assert!(bookmark(&*sink, "t").await);
     set(
         loader.replica().unwrap(),
         DATASET,
@@ -131,7 +131,7 @@ async fn another_token_fences_all_writes(database: SinkDatabase) {
         );
     }
     assert_eq!(database.query("SELECT topic FROM geoclaim_bookmarks"), "t");
-    let unbound = apply(&loader, vec![change("g", "e", None, 1)]).await;
+    let unbound = apply(&*loader, vec![change("g", "e", None, 1)]).await;
     assert_eq!(unbound, [Effect::Applied]);
 }
 
@@ -147,7 +147,7 @@ async fn a_rejection_makes_only_a_current_copy_doubtful(database: SinkDatabase) 
     ];
     for (before, change, after) in cases {
         set(replica, DATASET, status(before, 1)).await;
-        apply(&sink, vec![change]).await;
+        apply(&*sink, vec![change]).await;
         assert_eq!(
             replica.status(DATASET).await.unwrap(),
             Some(status(after, 1))
@@ -159,7 +159,7 @@ async fn entries_list_rows_and_last_changes_in_byte_order(database: SinkDatabase
     let sink = database.open("c", OnLeft::Mark).await.unwrap();
     let replica = sink.replica().unwrap();
     let ids = ["B", "a", "by hand", "marked", "no row", "é"];
-    apply(&sink, ids.map(|id| change(id, "1", None, 1)).into()).await;
+    apply(&*sink, ids.map(|id| change(id, "1", None, 1)).into()).await;
     set(replica, DATASET, status(CopyPhase::Current, 1)).await;
     replica.bind(DATASET, 1);
     let gone = |id, kind| of_kind(id, "2", None, kind);
@@ -168,12 +168,12 @@ async fn entries_list_rows_and_last_changes_in_byte_order(database: SinkDatabase
         gone("marked", ChangeKind::Leave),
         too_large("c", "2"),
     ];
-    apply(&sink, changes).await;
+    apply(&*sink, changes).await;
     database.query("DELETE FROM features WHERE feature_id = 'no row'");
     database.query("DELETE FROM geoclaim_features WHERE feature_id = 'by hand'");
     if database.is_postgis() {
         apply(
-            &database.sink("other").await,
+            &*database.sink("other").await,
             vec![change("other", "1", None, 1)],
         )
         .await;
@@ -210,12 +210,12 @@ async fn entries_list_rows_and_last_changes_in_byte_order(database: SinkDatabase
 async fn other_writers_of_the_same_rows_are_noticed(database: SinkDatabase) {
     let sink = database.sink("c").await;
     let replica = sink.replica().unwrap();
-    apply(&sink, vec![change("f", "e", None, 1)]).await;
+    apply(&*sink, vec![change("f", "e", None, 1)]).await;
     set(replica, DATASET, status(CopyPhase::Current, 1)).await;
     assert!(!replica.is_shared(DATASET).await.unwrap());
     assert!(replica.is_shared(1).await.unwrap());
     let other = database.sink("other").await;
-    let effects = apply(&other, vec![change("f", "e", None, 1)]).await;
+    let effects = apply(&*other, vec![change("f", "e", None, 1)]).await;
     assert_eq!(
         effects,
         [Effect::Applied],
@@ -237,7 +237,7 @@ async fn the_last_event_stays_a_duplicate_after_the_ledger_forgets_it(database: 
             ..change
         }))
     };
-    apply(&sink, changes()).await;
+    apply(&*sink, changes()).await;
     database.query("UPDATE geoclaim_ledger SET recorded_at = '2001-01-01T00:00:00.000Z'");
     assert_eq!(sink.forget(Duration::from_secs(1), 10).await.unwrap(), 2);
     let state = changes().remove(0).state().unwrap().clone();
@@ -250,7 +250,7 @@ async fn the_last_event_stays_a_duplicate_after_the_ledger_forgets_it(database: 
     let events = Arc::new(vec![event("e"), event("new")]);
     assert_eq!(sink.has_applied(events).await.unwrap(), [true, false]);
     assert_eq!(
-        apply(&sink, changes()).await,
+        apply(&*sink, changes()).await,
         [Effect::Duplicate, Effect::Duplicate]
     );
 }

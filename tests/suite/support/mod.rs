@@ -29,7 +29,7 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
-    sink::{Sink, gpkg::GeoPackageSink},
+    sink::{IntoSink, gpkg::GeoPackageSink},
 };
 use geoclaim_producer::{IdRule, PublishReport, PublishSettings, Publisher, Source};
 #[cfg(feature = "servers")]
@@ -158,7 +158,7 @@ impl ConsumerFixture {
     }
 
     /// Returns the builder of a consumer with these areas that writes to `sink`.
-    pub fn builder(&self, sink: impl Sink + 'static, areas: &str, store: Store) -> ConsumerBuilder {
+    pub fn builder(&self, sink: impl IntoSink, areas: &str, store: Store) -> ConsumerBuilder {
         Consumer::builder(store, sink)
             .settings(self.settings.clone())
             .areas(areas.parse().unwrap())

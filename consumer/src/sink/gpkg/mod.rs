@@ -344,18 +344,6 @@ impl Sink for GeoPackageSink {
             .inspect(|notes| self.note_sizes.load(notes))
     }
 
-    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::areas(connection, &consumer))
-            .await
-    }
-
-    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::store_areas(connection, &consumer, &digests))
-            .await
-    }
-
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
         let consumer = Arc::clone(&self.settings.consumer);
         let topic = topic.to_owned();

@@ -124,6 +124,18 @@ impl Bookkeeping for GeoPackageSink {
         Ok(String::new())
     }
 
+    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.with(move |connection| ledger::areas(connection, &consumer))
+            .await
+    }
+
+    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.with(move |connection| ledger::store_areas(connection, &consumer, &digests))
+            .await
+    }
+
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
         self.with(owners::list).await
     }

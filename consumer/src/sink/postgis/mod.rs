@@ -426,16 +426,6 @@ impl Sink for PostgisSink {
         bookkeeping.load_discarded().await.map_err(fault_of)
     }
 
-    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.areas().await.map_err(fault_of)
-    }
-
-    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.store_areas(&digests).await.map_err(fault_of)
-    }
-
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
         let connection = &mut self.lock_connected().await?;
         bookmarks::read(&mut connection.client, &self.tables, &self.consumer, topic)

@@ -199,6 +199,16 @@ impl Bookkeeping for PostgisSink {
         row.and_then(|row| row.try_get(0)).map_err(fault_of)
     }
 
+    async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
+        let bookkeeping = self.consumer_bookkeeping().await?;
+        bookkeeping.areas().await.map_err(fault_of)
+    }
+
+    async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
+        let bookkeeping = self.consumer_bookkeeping().await?;
+        bookkeeping.store_areas(&digests).await.map_err(fault_of)
+    }
+
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
         let client = &mut self.lock_connected().await?.client;
         owners::list(client, &self.tables).await.map_err(fault_of)
