@@ -162,9 +162,9 @@ impl Connection {
             group: Arc::clone(&tracker),
             batch_size,
         };
-        let job = self.consume_into(sink).group(group).areas(areas);
+        let job = ConsumeJob::of_changes(self, Arc::new(sink), tracker);
         (
-            job.ordered(true).of_changes(tracker),
+            job.group(group).areas(areas).ordered(true),
             ChangeBatches(receiver),
         )
     }

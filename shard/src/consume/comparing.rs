@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry};
 use geoclaim_consumer::resolve::BodyBudgets;
 use tokio::task::JoinSet;
 
-use super::{parts::JobParts, start::RunStart};
+use super::{kind::JobKind, parts::JobParts, start::RunStart};
 use crate::{
     Notice,
     copy::{LiveCheckEnd, LoadKind},
@@ -70,10 +70,11 @@ impl<'a> LiveComparisons<'a> {
         {
             return;
         }
-        let Some(copy) = parts.copy.clone() else {
+        let JobKind::Copy(copy) = &parts.kind else {
             return;
         };
 
+        let copy = copy.clone();
         let context = parts
             .context
             .beside_engine(&parts.job.settings, self.budgets.clone());

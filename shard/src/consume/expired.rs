@@ -10,14 +10,14 @@ use crate::{CopyGap, Notice, state::GroupGaps};
 impl JobParts {
     /// Marks and shows the records that a sink other than a copy has missed, also in earlier runs.
     pub(super) async fn note_expired(&self, start: &RunStart) -> Result<(), Fault> {
-        if self.copy.is_some() || !start.state.span.is_trimmed() {
+        if self.kind.is_copy() || !start.state.span.is_trimmed() {
             return Ok(());
         }
         if self.job.accepts_expired {
             return self.set_expired(start, Some(false)).await;
         }
 
-        let has_missed = start.kind == StateKind::Plain && !start.missed(self).is_empty();
+        let has_missed = start.state_kind == StateKind::Plain && !start.missed(self).is_empty();
         let is_known = has_missed || self.status.has_side_gap(CopyGap::ExpiredRecords);
         self.set_expired(start, is_known.then_some(true)).await
     }

@@ -19,7 +19,7 @@ impl RunStart {
         } else {
             progress.missed
         };
-        if events > 0 && self.kind != StateKind::Complete {
+        if events > 0 && self.state_kind != StateKind::Complete {
             notices.give(Notice::DeletedEvents { events });
         }
 
@@ -32,11 +32,14 @@ impl RunStart {
         {
             notices.give(Notice::ReadingAgain { cause, events });
         }
-        if self.cause == Some(Shortfall::NewAreas) && progress.deleted > 0 && !self.kind.is_kept() {
+        if self.cause == Some(Shortfall::NewAreas)
+            && progress.deleted > 0
+            && !self.state_kind.is_kept()
+        {
             notices.give(Notice::OldAreas);
         }
 
-        let continues_topic = matches!(job.url, Some(SinkUrl::Topic(_))) && progress.read > 0;
+        let continues_topic = matches!(job.url(), Some(SinkUrl::Topic(_))) && progress.read > 0;
         if continues_topic && !is_replay && parts.context.sink.features(0).await?.is_empty() {
             notices.give(Notice::EmptyOutput);
         }

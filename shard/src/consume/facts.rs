@@ -6,6 +6,7 @@ use geoclaim_common::Fault;
 use geoclaim_consumer::sink::CopyStatus;
 
 use super::{
+    kind::JobKind,
     parts::JobParts,
     plan::{CopyFacts, CopyPosition, Facts, Missed, Occasion, Reading, SinkFacts, StateKind},
     shared_group::{OtherBookmarks, is_group_shared},
@@ -14,7 +15,6 @@ use super::{
 use crate::{
     Shortfall,
     copy::{CopyStamp, position_in_tail, records_behind},
-    sink::SinkUrl,
     state::{CurrentState, span},
 };
 
@@ -29,7 +29,7 @@ impl JobParts {
     /// Returns whether the sink is a topic that was recreated or handed over during this run.
     pub(super) async fn has_replaced_output(&self) -> Result<bool, Fault> {
         #[cfg(feature = "kafka")]
-        if let Some(output) = &self.output {
+        if let JobKind::Output { output, .. } = &self.kind {
             return output.is_replaced().await;
         }
         Ok(false)
@@ -40,68 +40,69 @@ impl RunStart {
     /// Returns the facts before the engine starts.
     pub(super) async fn facts(&self, parts: &JobParts) -> Result<Facts, Fault> {
         #[cfg(feature = "kafka")]
-        if let Some(output) = &parts.output {
+        if let JobKind::Output { output, .. } = &parts.kind {
             output.begin_run().await?;
         }
 
         let mut missed = self.missed(parts);
-        let mut sink = match parts.job.changes {
-            Some(_) => SinkFacts::Changes,
-            None => SinkFacts::Other,
-        };
-        if let Some(status) = &self.status {
-            let position = self.first_position(parts, missed.is_empty()).await?;
-            // A replay also misses the records that the copy has read before.
-            if let Some(bookmarks) = &self.bookmarks
-                && parts.job.replay.is_some()
-            {
-                missed.retain(|id, range| bookmarks.reached(*id) < range.end);
+        let sink = match (&parts.kind, &self.status) {
+            (JobKind::Copy(_), Some(status)) => {
+                let position = self.first_position(parts, missed.is_empty()).await?;
+                // A replay also misses the records that the copy has read before.
+                if let Some(bookmarks) = &self.bookmarks
+                    && parts.job.replay.is_some()
+                {
+                    missed.retain(|id, range| bookmarks.reached(*id) < range.end);
+                }
+                SinkFacts::Copy(CopyFacts {
+                    phase: status.phase,
+                    position,
+                    // The plan for a start reads only the phase and the position.
+                    has_basis: true,
+                    is_due: false,
+                    is_unsure: false,
+                    gap_in_backoff: None,
+                })
             }
-            sink = SinkFacts::Copy(CopyFacts {
-                phase: status.phase,
-                position,
-                // The plan for a start reads only the phase and the position.
-                has_basis: true,
-                is_due: false,
-                is_unsure: false,
-                gap_in_backoff: None,
-            });
-        }
+            #[cfg(feature = "kafka")]
+            (JobKind::Output { output, .. }, _) if self.watches_output(parts) => {
+                let has_read = self.positions.values().any(|position| position.next > 0)
+                    || !self.state.is_log_enough();
+                let is_outdated = output
+                    .is_outdated(&parts.context, &self.state, has_read)
+                    .await?;
+                SinkFacts::Output { is_outdated }
+            }
+            (JobKind::Batches { .. }, _) => SinkFacts::Changes,
+            _ => SinkFacts::Other,
+        };
 
-        // A sink that begins with the state has none of the forgotten features.
-        let can_lose = missed.values().any(|range| range.start > 0);
-        #[cfg(feature = "kafka")]
-        let can_lose = can_lose && !(self.watches_output(parts) && parts.job.emits_envelopes());
-
-        #[cfg(feature = "kafka")]
-        if let Some(output) = self.output(parts) {
-            let has_read = self.positions.values().any(|position| position.next > 0)
-                || !self.state.is_log_enough();
-            let is_outdated = output
-                .is_outdated(&parts.context, &self.state, has_read)
-                .await?;
-            sink = SinkFacts::Output { is_outdated };
-        }
-
-        let has_lost_deletions = if let Some(tracker) = parts.any_tracker()
+        let can_lose = match parts.kind {
+            JobKind::Objects => false,
+            #[cfg(feature = "kafka")]
+            JobKind::Output { .. } if self.watches_output(parts) && parts.job.emits_envelopes() => {
+                false
+            }
+            // A sink that begins with the state has none of the forgotten features.
+            _ => missed.values().any(|range| range.start > 0),
+        };
+        let has_lost_deletions = if let Some(tracker) = parts.kind.tracker()
             && !self.has_offsets()
             && self.bookmarks.is_none()
         {
             // The group looks new, but Kafka may have deleted its offsets.
             tracker.lock().await.lacks_forgotten(&self.state)
         } else {
-            !matches!(parts.job.url, Some(SinkUrl::Objects(_)))
-                && can_lose
-                && self.state.has_forgotten(&missed)
+            can_lose && self.state.has_forgotten(&missed)
         };
 
         Ok(Facts {
             occasion: Occasion::Start,
             reading: parts.reading(),
-            state: self.kind,
+            state: self.state_kind,
             missed: if missed.is_empty() {
                 Missed::Nothing
-            } else if parts.job.accepts_expired && self.kind == StateKind::Plain {
+            } else if parts.job.accepts_expired && self.state_kind == StateKind::Plain {
                 Missed::Accepted
             } else if has_lost_deletions {
                 Missed::Deletions
@@ -180,9 +181,9 @@ impl RunStart {
         } else {
             Occasion::End
         };
-        let is_ordered = parts.checkpoints.is_some();
+        let is_ordered = parts.kind.is_ordered();
         let has_gained_state =
-            (parts.copy.is_some() || is_ordered) && state.is_kept() && !self.state.is_kept();
+            (parts.kind.is_copy() || is_ordered) && state.is_kept() && !self.state.is_kept();
         let is_output_old =
             (self.watches_output(parts) || is_ordered) && !state.has_basis(&self.state.basis());
 
@@ -201,7 +202,7 @@ impl RunStart {
         if facts.is_replaced {
             return Ok(facts);
         }
-        let (Some(copy), Some(bookmarks)) = (&parts.copy, &self.bookmarks) else {
+        let (JobKind::Copy(copy), Some(bookmarks)) = (&parts.kind, &self.bookmarks) else {
             return Ok(facts);
         };
 

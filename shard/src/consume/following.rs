@@ -16,6 +16,7 @@ use super::{
     catch_up,
     comparing::LiveComparisons,
     control::RunControl,
+    kind::JobKind,
     parts::JobParts,
     plan::{StateKind, Step},
     shared_group::OtherBookmarks,
@@ -153,9 +154,11 @@ impl<'a> EngineRun<'a> {
             .budgets(self.budgets.clone())
             .knowing_since(known_since.map(Timestamp::from_millis));
         // Also in a topic that looks plain, which it does with a wrong store.
-        if let Some(copy) = parts.copy.clone() {
-            let letters =
-                DeadLetters::new(DoubtingWriter(copy, Arc::clone(&parts.input.dead_letters)));
+        if let JobKind::Copy(copy) = &parts.kind {
+            let letters = DeadLetters::new(DoubtingWriter(
+                copy.clone(),
+                Arc::clone(&parts.input.dead_letters),
+            ));
             engine = engine.dead_letters(
                 letters
                     .of_consumer(&*parts.status.name)
@@ -193,7 +196,7 @@ impl<'a> EngineRun<'a> {
         }
 
         let order = parts
-            .ordered_run(start.kind != StateKind::Plain, &start.state_offsets)
+            .ordered_run(start.state_kind != StateKind::Plain, &start.state_offsets)
             .await;
         *status.copy.order.lock() = order.as_ref().map(Arc::downgrade).unwrap_or_default();
 

@@ -32,7 +32,7 @@ impl GapReport {
             status: parts.status.clone(),
             gaps: GroupGaps::of(state.snapshots.clone(), &parts.status.group),
             is_lasting: parts.job.has_lasting_group(),
-            has_checkpoints: parts.checkpoints.is_some(),
+            has_checkpoints: parts.kind.is_ordered(),
             saved_verdict: 0,
         }
     }

@@ -1,6 +1,8 @@
 //! Jobs that keep a regional copy up to date.
 //!
-//! A job repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
+//! `open.rs` opens a job, and `kind.rs` decides once how it keeps its sink right.
+//!
+//! The job then repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
 //! decides the next step from them; and `run.rs` takes that step, with `following.rs` and `steps.rs`.
 
 mod catch_up;
@@ -17,6 +19,7 @@ mod gap_report;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka_topics;
+mod kind;
 mod layers;
 mod live;
 mod loads;
@@ -90,12 +93,7 @@ pub use verify::VerifyJob;
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ConsumeJob {
     connection: Connection,
-    /// Kind and address of the sink. `None` for a sink of the caller.
-    url: Option<SinkUrl>,
-    /// Sink that is used instead of opening `url`.
-    sink: Option<Arc<dyn Sink>>,
-    /// The sink of [`Connection::consume_lines`], until the job has given it its form.
-    lines: Option<LineSink>,
+    sink: GivenSink,
     options: SinkOptions,
     is_clipping: bool,
     areas: Arc<AreaSet>,
@@ -119,12 +117,23 @@ pub struct ConsumeJob {
     cache: Option<BodyCache>,
     /// Whether the job applies the ordering rule for its sink; `None` if the caller has not chosen.
     is_ordered: Option<bool>,
-    /// What the sink calls, for [`Connection::consume_with`] and for a service.
-    handler: Option<Arc<dyn ChangeCall>>,
     concurrent_calls: usize,
-    /// For [`Connection::changes`].
-    changes: Option<Arc<Mutex<GroupTracker>>>,
     token: Option<String>,
+}
+
+/// The sink of a job, as the caller has given it.
+#[derive(Debug)]
+enum GivenSink {
+    /// A sink that the job opens.
+    Url(SinkUrl),
+    /// `stdout:` with the writer of [`Connection::consume_lines`].
+    Lines(LineSink),
+    /// A closure. A sink `http://…` becomes this when its job is opened, and keeps its URL.
+    Handler(Arc<dyn ChangeCall>, Option<SinkUrl>),
+    /// A sink of the caller.
+    Own(Arc<dyn Sink>),
+    /// The sink of [`Connection::changes`], and what the job shares with it.
+    Batches(Arc<dyn Sink>, Arc<Mutex<GroupTracker>>),
 }
 
 impl Connection {
@@ -137,7 +146,7 @@ impl Connection {
     /// With `http://HOST/PATH` or `https://…`, the job is an ordered [handler](Self::consume_with) whose call is a
     /// POST. It takes [`http`](ConsumeJob::http) and [`concurrent_calls`](ConsumeJob::concurrent_calls).
     pub fn consume(&self, sink: impl Into<SinkUrl>) -> ConsumeJob {
-        ConsumeJob::new(self, Some(sink.into()), None)
+        ConsumeJob::new(self, GivenSink::Url(sink.into()))
     }
 
     /// Passes each change of the areas to an async closure, by default one at a time. The job is
@@ -169,16 +178,13 @@ impl Connection {
     /// Keeps a sink of your own up to date. The job closes it at the end. By default, the job is
     /// [ordered](ConsumeJob::ordered), so the sink gets only the changes that win.
     pub fn consume_into(&self, sink: impl IntoSink) -> ConsumeJob {
-        ConsumeJob::new(self, None, Some(sink.into_sink()))
+        ConsumeJob::new(self, GivenSink::Own(sink.into_sink()))
     }
 
     /// Writes lines of GeoJSON to `out`, as the sink `stdout:` does to standard output. With a
     /// local directory and without a [group](ConsumeJob::group), each job writes all events.
     pub fn consume_lines(&self, out: impl std::io::Write + Send + 'static) -> ConsumeJob {
-        ConsumeJob {
-            lines: Some(LineSink::new(out)),
-            ..ConsumeJob::new(self, Some(SinkUrl::StandardOutput), None)
-        }
+        ConsumeJob::new(self, GivenSink::Lines(LineSink::new(out)))
     }
 }
 
@@ -186,18 +192,23 @@ impl ConsumeJob {
     /// Makes the job of [`Connection::consume_with`].
     fn of_handler(connection: &Connection, handler: impl SendHandler) -> Self {
         let closure: Box<dyn SendHandler> = Box::new(handler);
-        Self {
-            handler: Some(Arc::new(parking_lot::Mutex::new(closure))),
-            ..Self::new(connection, None, None)
-        }
+        let handler = Arc::new(parking_lot::Mutex::new(closure));
+        Self::new(connection, GivenSink::Handler(handler, None))
     }
 
-    fn new(connection: &Connection, url: Option<SinkUrl>, sink: Option<Arc<dyn Sink>>) -> Self {
+    /// Makes the job of [`Connection::changes`].
+    pub(crate) fn of_changes(
+        connection: &Connection,
+        sink: Arc<dyn Sink>,
+        tracker: Arc<Mutex<GroupTracker>>,
+    ) -> Self {
+        Self::new(connection, GivenSink::Batches(sink, tracker))
+    }
+
+    fn new(connection: &Connection, sink: GivenSink) -> Self {
         Self {
             connection: connection.for_job(),
-            url,
             sink,
-            lines: None,
             options: SinkOptions::default(),
             is_clipping: false,
             areas: Arc::new(AreaSet::world()),
@@ -218,11 +229,24 @@ impl ConsumeJob {
             order: ConsumeOrder::default(),
             cache: None,
             is_ordered: None,
-            handler: None,
             concurrent_calls: 1,
-            changes: None,
             token: None,
         }
+    }
+
+    /// Returns the kind and the address of the sink; `None` for a sink of the caller.
+    fn url(&self) -> Option<&SinkUrl> {
+        match &self.sink {
+            GivenSink::Url(url) => Some(url),
+            GivenSink::Lines(_) => Some(&SinkUrl::StandardOutput),
+            GivenSink::Handler(_, url) => url.as_ref(),
+            GivenSink::Own(_) | GivenSink::Batches(..) => None,
+        }
+    }
+
+    /// Returns whether the sink is `stdout:`, also with another writer.
+    fn writes_lines(&self) -> bool {
+        self.url() == Some(&SinkUrl::StandardOutput)
     }
 
     /// Sets the areas of interest. Default: the whole world.
@@ -248,12 +272,6 @@ impl ConsumeJob {
             self.areas = selection.areas;
             self.filter = selection.filter.unwrap_or(self.filter.take());
         }
-    }
-
-    /// Sets what the job shares with the sink of [`Connection::changes`].
-    pub(crate) fn of_changes(mut self, changes: Arc<Mutex<GroupTracker>>) -> Self {
-        self.changes = Some(changes);
-        self
     }
 
     /// Sets whether the job applies the ordering rule for a sink of your own.

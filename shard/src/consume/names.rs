@@ -22,7 +22,7 @@ impl ConsumeJob {
     /// Returns the sink and the layer, as the caller has named them.
     pub(super) fn layer_address(&self) -> LayerAddress<'_> {
         LayerAddress {
-            url: self.url.as_ref(),
+            url: self.url(),
             layer: self.options.layer.as_deref(),
         }
     }
@@ -32,7 +32,7 @@ impl ConsumeJob {
     pub(super) fn check_group(&self) -> Result<(), Fault> {
         let has_own_group = self.group.is_some()
             || !self.has_lasting_group()
-            || (self.connection.place().is_local() && self.url.is_some());
+            || (self.connection.place().is_local() && self.url().is_some());
         if has_own_group || self.is_copy() {
             return Ok(());
         }
@@ -60,7 +60,7 @@ impl ConsumeJob {
     fn group_of_layer(&self) -> Option<String> {
         let group = self.group_of_sink()?;
         let layer = self.options.layer.as_deref().unwrap_or(DEFAULT_LAYER);
-        let layer = match self.url {
+        let layer = match self.url() {
             Some(SinkUrl::GeoPackage(_)) => layer.to_lowercase(),
             _ => layer.to_owned(),
         };
@@ -72,7 +72,7 @@ impl ConsumeJob {
 
     /// Returns a group for the sink and its consumer alone, so that they get all events.
     fn group_of_sink(&self) -> Option<String> {
-        let (destination, digits) = match self.url.as_ref()? {
+        let (destination, digits) = match self.url()? {
             SinkUrl::GeoPackage(file) => (file, short_digest(file.as_ref())),
             SinkUrl::Postgis(url) => {
                 // Without the user and the password.
@@ -126,7 +126,7 @@ impl ConsumeJob {
         }
 
         let earlier_name = async {
-            let url = self.url.as_ref().filter(|url| url.keeps_state())?;
+            let url = self.url().filter(|url| url.keeps_state())?;
             // Opening the sink for the job reports its errors.
             let sink = url
                 .open(&self.options, SinkContext::quiet(&name))

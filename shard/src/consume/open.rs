@@ -15,7 +15,7 @@ use geoclaim_consumer::{
 };
 
 use super::{
-    ConsumeJob,
+    ConsumeJob, GivenSink,
     input::ConsumerInput,
     opened::{OpenConsume, OpenJob},
     parts::JobParts,
@@ -25,7 +25,6 @@ use super::{
 use crate::{
     Notice,
     base::selection::Selection,
-    changes::GroupTracker,
     copy::CopyContext,
     handler::{HandlerSink, MAX_CALLS},
     notice::NoticeList,
@@ -47,20 +46,6 @@ fn normalized(url: &str) -> &str {
 }
 
 impl ConsumeJob {
-    /// Returns whether a sink that is no copy goes on from where its group is, and keeps what it is not told to remove.
-    fn can_miss_deletions(&self) -> bool {
-        let is_exempt = match &self.url {
-            // Clipped copies are never deleted.
-            Some(SinkUrl::Objects(_)) => true,
-            Some(SinkUrl::StandardOutput) => self.begins_anew(),
-            // The consumer reads such a topic back.
-            #[cfg(feature = "kafka")]
-            Some(SinkUrl::Topic(_)) => self.emits_envelopes(),
-            _ => false,
-        };
-        !is_exempt && self.changes.is_none() && self.replay.is_none() && self.uncommitted.is_none()
-    }
-
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
     ///
     /// # Errors
@@ -117,7 +102,7 @@ impl ConsumeJob {
             input.fetch_at_once(source);
         }
         if let Some(token) = &self.token
-            && self.changes.is_some()
+            && let GivenSink::Batches(..) = self.sink
         {
             crate::changes::check_token(token, &state).await?;
         }
@@ -127,14 +112,10 @@ impl ConsumeJob {
             input.ledger_check.clone()?;
         }
 
-        // Before the sink is opened, which would fence a running job with its transactional id.
         #[cfg(feature = "kafka")]
-        let output = match &self.url {
-            Some(SinkUrl::Topic(topic)) => Some(
-                crate::copy::Output::open(&self.connection, &store, topic, &name, &group).await?,
-            ),
-            _ => None,
-        };
+        let output = self.open_output(&store, &name, &group).await?;
+        #[cfg(not(feature = "kafka"))]
+        let output = None;
 
         let mut context = self
             .open_sink(store, &name, Some((&input, &group)), notices.clone())
@@ -146,7 +127,10 @@ impl ConsumeJob {
         self.register_topics(&context.store, input.cluster.as_deref(), &notices)
             .await;
 
-        let checkpoints = self.open_ordering(&context, &state, &group).await;
+        let kind = match output {
+            Some(output) => output,
+            None => self.open_kind(&context, &state, &name, &group).await?,
+        };
         if let Some(rewind) = &input.rewind
             && self.begins_anew()
             && self.replay.is_none()
@@ -154,7 +138,8 @@ impl ConsumeJob {
             // Standard output keeps nothing of the last job, so this one reads all records again.
             rewind()?;
         }
-        if let (Some(from), Some(SinkUrl::StandardOutput)) = (&self.replay, &self.url)
+        if let Some(from) = &self.replay
+            && self.writes_lines()
             && let Some(lines) = LineSink::of(&*context.sink)
         {
             // The reader of the output can have features from before the replay, and needs their
@@ -165,8 +150,8 @@ impl ConsumeJob {
 
         let mut letters = DeadLetters::new(Arc::clone(&input.dead_letters)).of_consumer(&*name);
         // These sinks drop an event that a later one has replaced.
-        let is_topic = matches!(self.url, Some(SinkUrl::Topic(_)));
-        if is_topic || checkpoints.is_some() || context.sink.replica().is_some() {
+        let is_topic = matches!(self.url(), Some(SinkUrl::Topic(_)));
+        if is_topic || kind.is_ordered() || kind.is_copy() {
             letters = letters.needing_only_latest();
         }
         context.engine = context.engine.dead_letters(letters);
@@ -193,18 +178,8 @@ impl ConsumeJob {
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
 
-        let copy = context
-            .open_copy(&status.name, &state.span.id, self.layer_address(), true)
-            .await?
-            .map(|open| open.copy);
-        let needs_tracker = copy.is_none() && self.can_miss_deletions();
         let parts = JobParts {
-            copy,
-            checkpoints,
-            tracker: needs_tracker
-                .then(|| GroupTracker::new(self.connection.clone(), &status.group).into()),
-            #[cfg(feature = "kafka")]
-            output,
+            kind,
             #[cfg(feature = "kafka")]
             route: Arc::new(
                 super::route_watch::RouteWatch::open(&status, &state, &self.areas, self.until_end)
@@ -233,11 +208,12 @@ impl ConsumeJob {
             return refuse(detail, Setting::DeadLetterTopic);
         }
 
-        if self.changes.is_some() && self.selection.is_some() {
+        let is_batches = matches!(self.sink, GivenSink::Batches(..));
+        if is_batches && self.selection.is_some() {
             let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS";
             return refuse(detail, Setting::Group);
         }
-        if self.changes.is_some() && self.order != crate::ConsumeOrder::Partition {
+        if is_batches && self.order != crate::ConsumeOrder::Partition {
             return Err(Fault::configuration(
                 "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; hint: keep the order of the partition, or use a handler",
             ));
@@ -249,13 +225,14 @@ impl ConsumeJob {
         }
 
         let calls = self.concurrent_calls;
-        if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && self.handler.is_none()) {
+        let is_handler = matches!(self.sink, GivenSink::Handler(..));
+        if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && !is_handler) {
             return Err(Fault::configuration(format!(
                 "cannot allow {calls} concurrent calls: only the closure of `consume_with` and a sink http://… take them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
             )));
         }
 
-        let writes_geojson = match &self.url {
+        let writes_geojson = match self.url() {
             Some(SinkUrl::StandardOutput | SinkUrl::Http(_)) => true,
             #[cfg(feature = "kafka")]
             Some(SinkUrl::Topic(_)) => !self.emits_envelopes(),
@@ -266,7 +243,7 @@ impl ConsumeJob {
             return refuse(detail, Setting::ToCrs);
         }
 
-        if let Some(url) = &self.url {
+        if let Some(url) = self.url() {
             url.check()?;
             // A GeoPackage and PostGIS take all the settings that are checked below.
             if url.keeps_state() {
@@ -279,7 +256,7 @@ impl ConsumeJob {
             return refuse(detail, Setting::Layer);
         }
 
-        let Some(url) = &self.url else {
+        let Some(url) = self.url() else {
             return Ok(());
         };
         let needs_state =
@@ -372,17 +349,18 @@ impl ConsumeJob {
             connection: Some(&self.connection),
             notices: notices.clone(),
         };
-        let url = self.url.as_ref().unwrap_or(&SinkUrl::Unknown);
         let mut calls = None;
-        let sink: Arc<dyn Sink> = match (&self.handler, &self.sink, self.lines.take()) {
-            (Some(handler), ..) => Arc::new(HandlerSink {
+        let sink: Arc<dyn Sink> = match &self.sink {
+            GivenSink::Url(url) => url.open(&self.options, context).await?,
+            GivenSink::Lines(lines) => {
+                Arc::new(lines.clone().form(self.options.line_form(&context)))
+            }
+            GivenSink::Handler(handler, _) => Arc::new(HandlerSink {
                 handler: Arc::clone(handler),
                 spool: context.spool,
                 calls: Arc::clone(calls.insert(Arc::new(HandlerCalls::new(self.concurrent_calls)))),
             }),
-            (_, Some(sink), _) => Arc::clone(sink),
-            (.., Some(lines)) => Arc::new(lines.form(self.options.line_form(&context))),
-            _ => url.open(&self.options, context).await?,
+            GivenSink::Own(sink) | GivenSink::Batches(sink, _) => Arc::clone(sink),
         };
 
         let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
@@ -394,7 +372,7 @@ impl ConsumeJob {
             .without_closing();
 
         // A sink in an object store always clips.
-        let clips = self.is_clipping && !matches!(url, SinkUrl::Objects(_));
+        let clips = self.is_clipping && !matches!(self.url(), Some(SinkUrl::Objects(_)));
         Ok(CopyContext {
             connection: self.connection.clone(),
             store,
@@ -422,7 +400,7 @@ impl ConsumeJob {
         cluster: Option<&str>,
         notices: &NoticeList,
     ) {
-        let output = match &self.url {
+        let output = match self.url() {
             // Records that are no envelopes refer to no bodies, and a sweep could not read them.
             #[cfg(feature = "kafka")]
             Some(SinkUrl::Topic(topic))
@@ -441,3 +419,6 @@ impl ConsumeJob {
         }
     }
 }
+
+#[cfg(all(test, feature = "gpkg", feature = "kafka"))]
+mod tests;

@@ -6,9 +6,8 @@ use std::{
 };
 
 use geoclaim_common::Fault;
-use geoclaim_consumer::sink::LineSink;
 
-use super::{ConsumeJob, parts::JobParts};
+use super::{ConsumeJob, GivenSink, kind::JobKind, parts::JobParts};
 use crate::{
     CopyGap, Notice,
     copy::CopyContext,
@@ -18,21 +17,13 @@ use crate::{
 };
 
 impl ConsumeJob {
-    /// Returns whether the job can order for its sink. The other built-in sinks have their own ledgers.
-    fn takes_ordering(&self) -> bool {
-        matches!(
-            self.url,
-            None | Some(SinkUrl::StandardOutput | SinkUrl::Http(_))
-        )
-    }
-
     /// Returns whether the sink can be compared with the state.
     pub(super) fn is_copy(&self) -> bool {
-        self.url.as_ref().is_some_and(SinkUrl::keeps_state)
-            || self
-                .sink
-                .as_ref()
-                .is_some_and(|sink| sink.replica().is_some())
+        match &self.sink {
+            GivenSink::Url(url) => url.keeps_state(),
+            GivenSink::Own(sink) => sink.replica().is_some(),
+            _ => false,
+        }
     }
 
     /// Checks that a start from the state fits the sink and the other settings.
@@ -42,8 +33,11 @@ impl ConsumeJob {
         }
 
         let is_copy = self.is_copy();
-        let can_order = self.takes_ordering()
-            && self.is_ordered != Some(false)
+        // The other built-in sinks have their own ledgers.
+        let can_order = matches!(
+            self.url(),
+            None | Some(SinkUrl::StandardOutput | SinkUrl::Http(_))
+        ) && self.is_ordered != Some(false)
             && self.areas.selected_digests().count() == self.areas.digests().len();
         let cause = if self.replay.is_some() {
             "a replay reads the log; hint: choose one of the two"
@@ -61,7 +55,7 @@ impl ConsumeJob {
 
     /// Returns whether each job writes all events, because its lines keep nothing of the last one.
     pub(super) fn begins_anew(&self) -> bool {
-        self.url == Some(SinkUrl::StandardOutput)
+        self.writes_lines()
             && self.group.is_none()
             && self.uncommitted.is_none()
             && self.connection.place().is_local()
@@ -84,17 +78,13 @@ impl ConsumeJob {
             let cause = cause.to_owned();
             context.notices.give(Notice::WeakOrdering { cause });
         };
-        if self.handler.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
+        if context.calls.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
             warn(
                 "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`",
             );
         }
 
-        let sink = &context.sink;
-        if !self.takes_ordering()
-            || sink.replica().is_some()
-            || !self.is_ordered.unwrap_or(self.replay.is_none())
-        {
+        if !self.is_ordered.unwrap_or(self.replay.is_none()) {
             return None;
         }
         if self.areas.selected_digests().count() < self.areas.digests().len() {
@@ -109,14 +99,11 @@ impl ConsumeJob {
                 "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
             );
             // The log must then stand in for a snapshot, which is too slow to be the default for lines.
-            if self.is_ordered.is_none() && self.url == Some(SinkUrl::StandardOutput) {
+            if self.is_ordered.is_none() && self.writes_lines() {
                 return None;
             }
         }
 
-        if let Some(lines) = LineSink::of(&**sink) {
-            lines.trust_ordering();
-        }
         Some(Arc::new(CheckpointStore::new(
             context,
             state,
@@ -133,7 +120,7 @@ impl JobParts {
         has_state: bool,
         first: &BTreeMap<i32, i64>,
     ) -> Option<Arc<OrderedRun>> {
-        let checkpoints = self.checkpoints.clone()?;
+        let checkpoints = Arc::clone(self.kind.checkpoints()?);
         let past = GroupPast {
             first: first.clone(),
             uncommitted: self.job.uncommitted.clone(),
@@ -146,17 +133,17 @@ impl JobParts {
             ..self.context.clone()
         };
         let run = OrderedRun::new(context, checkpoints, past, has_state);
-        if let Some(changes) = &self.job.changes {
-            changes.lock().await.run = Arc::downgrade(&run);
+        if let JobKind::Batches { tracker, .. } = &self.kind {
+            tracker.lock().await.run = Arc::downgrade(&run);
         }
         Some(run)
     }
 
     /// Returns what the checkpoint of the whole group knows.
     pub(super) async fn group_past(&self) -> GroupPast {
-        match self.any_tracker() {
+        match self.kind.tracker() {
             Some(tracker) if self.job.replay.is_none() => GroupPast {
-                was_unordered: self.job.changes.is_none(),
+                was_unordered: !matches!(self.kind, JobKind::Batches { .. }),
                 ..tracker.lock().await.past()
             },
             _ => GroupPast::default(),

@@ -7,15 +7,12 @@ use tokio::sync::OnceCell;
 use super::{
     ConsumeJob,
     input::ConsumerInput,
+    kind::JobKind,
     loads::LoadHistory,
     plan::{Reading, StateKind},
     status::ConsumeStatus,
 };
-use crate::{
-    changes::GroupTracker,
-    copy::{CopyContext, RegionalCopy},
-    state::CurrentState,
-};
+use crate::{copy::CopyContext, state::CurrentState};
 
 /// A consume job with its open topics and its open sink.
 pub(super) struct JobParts {
@@ -24,17 +21,9 @@ pub(super) struct JobParts {
     pub(super) run: String,
     pub(super) input: ConsumerInput,
     pub(super) context: CopyContext,
-    /// `None` if the sink is no replica.
-    pub(super) copy: Option<RegionalCopy>,
-    /// `None` if the sink is no topic.
-    #[cfg(feature = "kafka")]
-    pub(super) output: Option<crate::copy::Output>,
+    pub(super) kind: JobKind,
     #[cfg(feature = "kafka")]
     pub(super) route: std::sync::Arc<super::route_watch::RouteWatch>,
-    /// `None` if the sink needs no checkpoint of its group, or keeps that itself.
-    pub(super) tracker: Option<tokio::sync::Mutex<GroupTracker>>,
-    /// `None` unless the job applies the ordering rule for its sink.
-    pub(super) checkpoints: Option<std::sync::Arc<crate::order::CheckpointStore>>,
     pub(super) status: ConsumeStatus,
     pub(super) loads: Mutex<LoadHistory>,
     /// Whether the bucket has a lifecycle rule.
@@ -42,11 +31,6 @@ pub(super) struct JobParts {
 }
 
 impl JobParts {
-    /// Returns the tracker of the group, also that of `changes`.
-    pub(super) fn any_tracker(&self) -> Option<&tokio::sync::Mutex<GroupTracker>> {
-        self.job.changes.as_deref().or(self.tracker.as_ref())
-    }
-
     pub(super) fn reading(&self) -> Reading {
         let areas = &self.context.selection.areas;
         let has_all_areas = areas.selected_digests().count() == areas.digests().len();

@@ -70,7 +70,7 @@ pub(super) struct OpenRouter {
 impl ConsumeJob {
     /// Returns the name of the regional topics, if the job is a router.
     pub(super) fn route_pattern(&self) -> Option<&str> {
-        match &self.url {
+        match self.url() {
             Some(SinkUrl::Topic(name)) if name.contains(PLACEHOLDER) => Some(name),
             _ => None,
         }

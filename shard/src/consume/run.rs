@@ -37,7 +37,7 @@ const OUTAGE_TIME: Duration = Duration::from_secs(75);
 
 /// An open job that applies its events to one sink.
 pub(super) struct SinkJob {
-    parts: JobParts,
+    pub(super) parts: JobParts,
     start: RunStart,
     first_step: Step,
     _questions: QuestionsEnd,
@@ -86,7 +86,7 @@ impl SinkJob {
         let calls = self.parts.context.calls.clone();
         let has_end = job.has_end();
         #[cfg(feature = "gpkg")]
-        let url = job.url.clone();
+        let url = job.url().cloned();
         #[cfg(feature = "kafka")]
         let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));
@@ -240,7 +240,7 @@ impl SinkJob {
                         // The selection can change during the last check.
                         if step == Step::Done
                             && !control.is_stopped()
-                            && (self.start.bookmarks.is_some() || self.parts.checkpoints.is_some())
+                            && (self.start.bookmarks.is_some() || self.parts.kind.is_ordered())
                             && control.has_other_areas(&self.parts)
                         {
                             Step::Restart
@@ -320,7 +320,7 @@ impl SinkJob {
         start.end(parts).await?;
 
         // A replay of a part makes no copy.
-        let mut needs_check = parts.copy.is_some() && parts.reading() != Reading::PartialReplay;
+        let mut needs_check = parts.kind.is_copy() && parts.reading() != Reading::PartialReplay;
         let mut is_first = true;
         while needs_check {
             let look = async {

@@ -8,7 +8,7 @@ use geoclaim_common::{
     telemetry::LogLimit,
 };
 
-use super::ConsumeJob;
+use super::{ConsumeJob, GivenSink};
 use crate::{
     http_handler::HttpHandler,
     sink::{SinkUrl, service_url},
@@ -17,7 +17,7 @@ use crate::{
 impl ConsumeJob {
     /// Makes the handler, if the sink is `http://…`. Sends no request.
     pub(super) fn open_service(&mut self) -> Result<(), Fault> {
-        let Some(SinkUrl::Http(url)) = &self.url else {
+        let Some(SinkUrl::Http(url)) = self.url() else {
             return Ok(());
         };
         let options = &self.options.http;
@@ -27,12 +27,13 @@ impl ConsumeJob {
             receiver = receiver.outlasting_refusals();
         }
 
-        self.handler = Some(Arc::new(HttpHandler {
+        let handler = Arc::new(HttpHandler {
             receiver,
             topic: self.connection.topic_name().to_owned(),
             keeps_crs: self.options.keeps_crs,
             doubt_warnings: LogLimit::new(),
-        }));
+        });
+        self.sink = GivenSink::Handler(handler, self.url().cloned());
         // A service only upserts and deletes, so a replay must not give it late events either.
         self.is_ordered.get_or_insert(true);
         Ok(())

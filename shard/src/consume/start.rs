@@ -12,10 +12,11 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     Bookmarks,
-    sink::{CopyPhase, CopyStatus, LineSink},
+    sink::{CopyPhase, CopyStatus},
 };
 
 use super::{
+    kind::JobKind,
     parts::JobParts,
     plan::{Reading, StateKind},
 };
@@ -23,7 +24,6 @@ use crate::{
     Shortfall,
     copy::{CopyStamp, RegionalCopy},
     order::Resumption,
-    sink::SinkUrl,
     state::CurrentState,
 };
 
@@ -32,7 +32,7 @@ type Positions = BTreeMap<i32, GroupPosition>;
 /// State of the topic, the group and the sink at the start of a run.
 pub(super) struct RunStart {
     pub(super) state: CurrentState,
-    pub(super) kind: StateKind,
+    pub(super) state_kind: StateKind,
     /// `None` if the sink is no replica.
     pub(super) status: Option<CopyStatus>,
     /// `None` if the sink keeps no bookmarks.
@@ -53,16 +53,8 @@ impl RunStart {
     /// Reads group and sink.
     pub(super) async fn read(parts: &JobParts, state: CurrentState) -> Result<Self, Fault> {
         let job = &parts.job;
-        if let Some(changes) = &job.changes {
-            let mut tracker = changes.lock().await;
-            tracker.prepare_batches(&parts.context, &state);
-            if job.uncommitted.is_none() {
-                tracker.begin_changes(&parts.context, &state).await?;
-            }
-        }
-
         let mut start = Self {
-            kind: parts.kind_of(&state).await,
+            state_kind: parts.kind_of(&state).await,
             state,
             status: None,
             bookmarks: None,
@@ -72,22 +64,30 @@ impl RunStart {
             group_positions: Positions::new(),
             state_offsets: BTreeMap::new(),
         };
-        if let Some(tracker) = &parts.tracker
-            && start.kind.is_kept()
-        {
-            tracker
-                .lock()
-                .await
-                .begin_sink(&parts.context, &start.state)
-                .await?;
-        }
-        if let Some(copy) = &parts.copy {
-            let status = start.status_of(copy, parts).await?;
-            copy.bind(&status, start.kind == StateKind::Complete)?;
-            // Another process loads the copy. The job waits for that, and then reads all this
-            // again.
-            if start.status.insert(status).phase == CopyPhase::Loading {
-                return Ok(start);
+        match &parts.kind {
+            JobKind::Copy(copy) => {
+                let status = start.status_of(copy, parts).await?;
+                copy.bind(&status, start.state_kind == StateKind::Complete)?;
+                // Another process loads the copy. The job waits for that, and then reads all this
+                // again.
+                if start.status.insert(status).phase == CopyPhase::Loading {
+                    return Ok(start);
+                }
+            }
+            JobKind::Batches { tracker, .. } => {
+                let mut tracker = tracker.lock().await;
+                tracker.prepare_batches(&parts.context, &start.state);
+                if job.uncommitted.is_none() {
+                    tracker.begin_changes(&parts.context, &start.state).await?;
+                }
+            }
+            kind => {
+                if let Some(tracker) = kind.tracker()
+                    && start.state_kind.is_kept()
+                {
+                    let mut tracker = tracker.lock().await;
+                    tracker.begin_sink(&parts.context, &start.state).await?;
+                }
             }
         }
 
@@ -96,7 +96,7 @@ impl RunStart {
         if let Some((mut bookmarks, cause)) =
             open_bookmarks(parts, &start.state, &start.positions).await?
         {
-            if parts.copy.is_some() && start.kind == StateKind::Complete {
+            if parts.kind.is_copy() && start.state_kind == StateKind::Complete {
                 bookmarks = bookmarks.without_redrives();
             }
             if job.replay.is_none() {
@@ -110,17 +110,15 @@ impl RunStart {
             start.cause = Some(cause);
         }
 
-        if job.url == Some(SinkUrl::StandardOutput)
-            && parts.checkpoints.is_none()
-            && let Some(lines) = LineSink::of(&*parts.context.sink)
+        if let JobKind::Lines { lines, .. } = &parts.kind
             && let Some(offsets) = start.earlier_offsets(parts).await
         {
             let features = super::replayed::held_at(&parts.context, &start.state, &offsets).await?;
             lines.assume_held(features);
         }
-        if let Some(checkpoints) = &parts.checkpoints
+        if let Some(checkpoints) = parts.kind.checkpoints()
             && job.starts_from_state
-            && start.kind == StateKind::Complete
+            && start.state_kind == StateKind::Complete
         {
             let past = parts.group_past().await;
             start.state_offsets = checkpoints
@@ -152,7 +150,7 @@ impl RunStart {
             },
             origin: copy.origin.clone(),
             compared: context.compared_with(state).await?,
-            has_state: self.kind.is_kept(),
+            has_state: self.state_kind.is_kept(),
             ..CopyStamp::default()
         };
 
@@ -167,13 +165,13 @@ impl RunStart {
 
         // Without its snapshots, a topic looks plain to all but the copies that have seen them.
         parts.loads.lock().had_state |= stamp.has_state;
-        self.kind = parts.kind_of(state).await;
-        if parts.job.accepts_expired && self.kind == StateKind::Plain {
+        self.state_kind = parts.kind_of(state).await;
+        if parts.job.accepts_expired && self.state_kind == StateKind::Plain {
             copy.accept_gap().await?;
             status = copy.status("").await?;
         }
         if let Some(record) = stamp.last_record
-            && self.kind != StateKind::Plain
+            && self.state_kind != StateKind::Plain
             && !context.has_record(state, record).await?
         {
             copy.lower(CopyPhase::Doubtful).await?;
@@ -192,8 +190,8 @@ impl RunStart {
     /// Returns the offsets that earlier runs have reached, also if Kafka has deleted them. Returns `None` for a
     /// new group, and for a sink without a checkpoint of its group.
     pub(super) async fn earlier_offsets(&self, parts: &JobParts) -> Option<BTreeMap<i32, i64>> {
-        let tracker = parts.tracker.as_ref()?;
-        if !self.kind.is_kept() {
+        let tracker = parts.kind.sink_tracker()?;
+        if !self.state_kind.is_kept() {
             None
         } else if self.has_offsets() {
             Some(
@@ -217,7 +215,7 @@ impl RunStart {
 
     /// Returns whether the copy records its runs and its failures, for a comparison with the state.
     pub(super) fn is_stamped(&self, parts: &JobParts) -> bool {
-        self.kind.is_kept() || parts.loads.lock().had_state
+        self.state_kind.is_kept() || parts.loads.lock().had_state
     }
 
     /// Returns whether the topic has deleted records ahead of this run.
@@ -225,22 +223,13 @@ impl RunStart {
         self.gaps.as_ref().is_some_and(|gaps| gaps.has_gap())
     }
 
-    /// Returns the output topic, if it is resynced after another selection or another state.
-    #[cfg(feature = "kafka")]
-    pub(super) fn output<'a>(&self, parts: &'a JobParts) -> Option<&'a crate::copy::Output> {
-        if self.kind.is_kept() && parts.job.replay.is_none() {
-            parts.output.as_ref()
-        } else {
-            None
-        }
-    }
-
-    #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
+    /// Returns whether the sink is a topic that is resynced after another selection or another state.
     pub(super) fn watches_output(&self, parts: &JobParts) -> bool {
-        #[cfg(feature = "kafka")]
-        return self.output(parts).is_some();
-        #[cfg(not(feature = "kafka"))]
-        false
+        match parts.kind {
+            #[cfg(feature = "kafka")]
+            JobKind::Output { .. } => self.state_kind.is_kept() && parts.job.replay.is_none(),
+            _ => false,
+        }
     }
 
     /// Returns the offsets that the run needs, and that the topic has deleted.
@@ -259,8 +248,8 @@ impl RunStart {
     /// Ends a run that has reached the end of the topic. Records what a replay has filled.
     pub(super) async fn end(&self, parts: &JobParts) -> Result<(), Fault> {
         // After a trim, only a load gives a position.
-        let has_all =
-            !self.kind.is_kept() || self.positions.values().all(|position| position.start == 0);
+        let has_all = !self.state_kind.is_kept()
+            || self.positions.values().all(|position| position.start == 0);
         if let Some(bookmarks) = &self.bookmarks
             && matches!(parts.reading(), Reading::WholeReplay { .. })
             && has_all

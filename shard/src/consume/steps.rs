@@ -6,6 +6,7 @@ use geoclaim_common::{Clock as _, Fault, FaultKind, clock::SystemClock, telemetr
 use geoclaim_consumer::sink::CopyPhase;
 
 use super::{
+    kind::JobKind,
     parts::JobParts,
     plan::{self, Facts, Standing, StateKind, Step},
     start::RunStart,
@@ -35,7 +36,9 @@ impl JobParts {
     /// Returns the step that follows from the facts. Stores and shows what they say about the sink.
     pub(super) async fn decide(&self, facts: &Facts) -> Result<Step, Fault> {
         let plan = plan::next(facts);
-        if let Some((copy, phase)) = self.copy.as_ref().zip(plan.new_phase) {
+        if let JobKind::Copy(copy) = &self.kind
+            && let Some(phase) = plan.new_phase
+        {
             copy.lower(phase).await?;
         }
         match plan.standing {
@@ -55,8 +58,10 @@ impl JobParts {
         stop: impl Future<Output = ()>,
     ) -> Result<(), Fault> {
         let work = async {
-            match (step, &self.copy, &start.bookmarks) {
-                (Step::Wait, Some(copy), _) => copy.wait_for_load(&self.status.notices).await,
+            match (step, &self.kind, &start.bookmarks) {
+                (Step::Wait, JobKind::Copy(copy), _) => {
+                    copy.wait_for_load(&self.status.notices).await
+                }
                 (Step::Rewind, _, Some(bookmarks)) => {
                     let starts = start
                         .positions
@@ -66,14 +71,16 @@ impl JobParts {
                 }
                 (Step::PassMissed, ..) => self.pass_missed(start).await,
                 #[cfg(feature = "kafka")]
-                (Step::Resync, ..) => self.resync_output(start).await,
+                (Step::Resync, JobKind::Output { output, .. }, _) => {
+                    self.resync_output(output, start).await
+                }
                 _ => Ok(()),
             }
         };
 
-        match (step, &self.copy) {
+        match (step, &self.kind) {
             // A load is not dropped at a stop, because it must release the copy for other consumers.
-            (Step::Load(kind), Some(copy)) => self.load(copy, kind, stop).await,
+            (Step::Load(kind), JobKind::Copy(copy)) => self.load(copy, kind, stop).await,
             _ => tokio::select! {
                 biased;
                 () = stop => Ok(()),
@@ -98,7 +105,7 @@ impl JobParts {
     }
 
     pub(super) fn is_fenced(&self, fault: &Fault) -> bool {
-        fault.kind == FaultKind::Fenced && self.copy.is_some()
+        fault.kind == FaultKind::Fenced && self.kind.is_copy()
     }
 
     /// Loads the state into the copy, and records and shows the result.
@@ -135,20 +142,22 @@ impl JobParts {
 
     /// Resyncs the output topic, which includes the records that the group has missed.
     #[cfg(feature = "kafka")]
-    async fn resync_output(&self, start: &RunStart) -> Result<(), Fault> {
-        if let Some(output) = &self.output {
-            let mut next = output.resync(&self.context, start.next()).await?;
-            next.retain(|id, next| {
-                start
-                    .positions
-                    .get(id)
-                    .is_none_or(|position| position.next - position.missed != *next)
-            });
-            self.commit(next).await;
-            // Only an output of envelopes loses the features whose deletions have expired.
-            if self.job.emits_envelopes() && self.status.has_side_gap(CopyGap::ExpiredRecords) {
-                self.set_expired(start, Some(false)).await?;
-            }
+    async fn resync_output(
+        &self,
+        output: &crate::copy::Output,
+        start: &RunStart,
+    ) -> Result<(), Fault> {
+        let mut next = output.resync(&self.context, start.next()).await?;
+        next.retain(|id, next| {
+            start
+                .positions
+                .get(id)
+                .is_none_or(|position| position.next - position.missed != *next)
+        });
+        self.commit(next).await;
+        // Only an output of envelopes loses the features whose deletions have expired.
+        if self.job.emits_envelopes() && self.status.has_side_gap(CopyGap::ExpiredRecords) {
+            self.set_expired(start, Some(false)).await?;
         }
         Ok(())
     }
@@ -159,31 +168,31 @@ impl JobParts {
         let ends: BTreeMap<i32, i64> = missed.iter().map(|(id, range)| (*id, range.end)).collect();
         for (partition, range) in &missed {
             // A state gives the other sinks what they have missed, or their job says that it cannot.
-            if range.start > 0 && (start.bookmarks.is_some() || start.kind == StateKind::Plain) {
+            if range.start > 0
+                && (start.bookmarks.is_some() || start.state_kind == StateKind::Plain)
+            {
                 telemetry::records_expired(&format!("offsets {range:?} of partition {partition}"));
             }
         }
 
-        let is_complete = start.kind == StateKind::Complete;
+        let is_complete = start.state_kind == StateKind::Complete;
         let has_past = start.earlier_offsets(self).await.is_some() && start.bookmarks.is_none();
-        #[cfg(feature = "kafka")]
-        let written = match start.output(self) {
-            Some(output) if is_complete && start.state.has_forgotten(&missed) => {
-                Some(output.written(&self.context).await?)
+        let written = match &self.kind {
+            #[cfg(feature = "kafka")]
+            JobKind::Output { output, .. } if self.job.replay.is_none() => {
+                if !is_complete {
+                    output.mark_incomplete(&self.context).await;
+                    None
+                } else if start.state.has_forgotten(&missed) {
+                    Some(output.written(&self.context).await?)
+                } else {
+                    None
+                }
             }
             _ => None,
         };
-        #[cfg(feature = "kafka")]
-        if let Some(output) = &self.output
-            && !is_complete
-            && self.job.replay.is_none()
-        {
-            output.mark_incomplete(&self.context).await;
-        }
-        #[cfg(not(feature = "kafka"))]
-        let written = None;
 
-        if let Some(checkpoints) = &self.checkpoints {
+        if let Some(checkpoints) = self.kind.checkpoints() {
             // The member that takes a partition over passes them on. The offsets of the group tell it what is missing.
             if start.gaps.is_some() {
                 return Ok(());
@@ -191,7 +200,7 @@ impl JobParts {
             checkpoints
                 .save_missed(&self.context.selection, &missed, &self.group_past().await)
                 .await?;
-        } else if start.kind.is_kept() {
+        } else if start.state_kind.is_kept() {
             let state = match written {
                 Some(_) => start.state.again().await?,
                 None => start.state.clone(),
@@ -238,7 +247,7 @@ impl JobParts {
 
     /// Records in the copy that this job writes, unless the stamp of another job is still there.
     pub(super) async fn open_run(&self) -> Result<(), Fault> {
-        let Some(copy) = &self.copy else {
+        let JobKind::Copy(copy) = &self.kind else {
             return Ok(());
         };
         copy.restamp(|stamp| {
@@ -250,7 +259,7 @@ impl JobParts {
     /// Keeps in the checkpoint of the group what later runs must know of this one, and shows what earlier runs have
     /// missed. Returns the step to take.
     pub(super) async fn save_start(&self, step: Step) -> Step {
-        let Some(tracker) = &self.tracker else {
+        let Some(tracker) = self.kind.sink_tracker() else {
             return step;
         };
         let mut tracker = tracker.lock().await;
@@ -269,7 +278,7 @@ impl JobParts {
     /// Records the offsets of the group in the store, unless the sink is a copy.
     pub(super) async fn save_offsets(&self) {
         let save = async {
-            if let Some(tracker) = self.any_tracker() {
+            if let Some(tracker) = self.kind.tracker() {
                 tracker.lock().await.save_offsets().await;
             }
         };
@@ -279,7 +288,7 @@ impl JobParts {
 
     /// Records in the copy that this job has ended cleanly, and after which record.
     pub(super) async fn close_run(&self, start: &RunStart) {
-        let Some(copy) = &self.copy else {
+        let JobKind::Copy(copy) = &self.kind else {
             return;
         };
         if !start.is_stamped(self) {
@@ -318,7 +327,7 @@ impl JobParts {
         let retention = self.job.settings.ledger_retention;
         if !(state.is_kept()
             && state.span.is_trimmed()
-            && (self.copy.is_some() || retention.is_some()))
+            && (self.kind.is_copy() || retention.is_some()))
         {
             return;
         }

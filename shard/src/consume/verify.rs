@@ -68,7 +68,7 @@ impl VerifyJob {
         self.job.check()?;
         self.job.read_selection();
 
-        match &self.job.url {
+        match self.job.url() {
             Some(url) if !url.keeps_state() => return Err(no_replica()),
             Some(SinkUrl::GeoPackage(file))
                 if !self.repairs && !std::path::Path::new(file).exists() =>
