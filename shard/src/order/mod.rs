@@ -24,7 +24,7 @@
 //!   group, for these partitions and this topic.
 //! - `deliveries.rs`, `repeats.rs`: the changes on their way to the sink, and those that it has had.
 //!   `suffix.rs` has the ids under which it gets one again, and `calling.rs` the partitions with calls.
-//! - `state.rs`, `partition.rs`, `lookups.rs`, `standing.rs`: all that changes during a run, and the events
+//! - `state`, `partition.rs`, `lookups.rs`, `standing.rs`: all that changes during a run, and the events
 //!   that change it.
 //! - `run.rs`: what the threads of a run share. The source reports its events through `assignment.rs`,
 //!   and the engine through `filter.rs` and `sink.rs`.
