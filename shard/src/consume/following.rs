@@ -134,6 +134,9 @@ impl<'a> EngineRun<'a> {
     }
 
     /// Returns the engine for the records of the topic.
+    ///
+    /// Bookmarks, checkpoints and the status of an output each hold for one selection. So a run with any
+    /// of them keeps its areas, and restarts for new ones. Only the other runs take new areas at once.
     fn engine(&self, order: Option<&Arc<OrderedRun>>) -> ConsumerBuilder {
         let Self { parts, start, .. } = *self;
         let context = &parts.context;
@@ -145,6 +148,7 @@ impl<'a> EngineRun<'a> {
             stamp.inform(&context.counters);
         }
 
+        // The ledger may lack events up to this time, so the engine counts those as unsure.
         let known_since = stamp.and_then(|stamp| stamp.known_since_ms);
         let mut engine = order
             .map_or_else(
@@ -153,7 +157,8 @@ impl<'a> EngineRun<'a> {
             )
             .budgets(self.budgets.clone())
             .knowing_since(known_since.map(Timestamp::from_millis));
-        // Also in a topic that looks plain, which it does with a wrong store.
+        // A dead letter makes a copy doubtful, so that a load repairs its feature. That holds
+        // also in a topic that looks plain, which it does with a wrong store.
         if let JobKind::Copy(copy) = &parts.kind {
             let letters = DeadLetters::new(DoubtingWriter(
                 copy.clone(),
@@ -168,7 +173,6 @@ impl<'a> EngineRun<'a> {
 
         match &start.bookmarks {
             Some(bookmarks) => engine.bookmarks(Arc::clone(bookmarks)),
-            // Such a run restarts for new areas, so its engine keeps those that it has.
             None if order.is_some() || start.watches_output(parts) => engine,
             None => engine.live_areas(Arc::clone(&self.control.selection.areas)),
         }

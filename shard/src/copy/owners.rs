@@ -34,6 +34,9 @@ impl CopyContext {
     /// If the job `writes`, it takes the rows of earlier names and numbers of the copy. Gives a notice
     /// about the other owners.
     ///
+    /// An owner of the same topic is *retired*, and counts as this copy, if it has the same name. Where a feature
+    /// has one row for all names, so is one with the same areas: two such copies could not both have their rows.
+    ///
     /// The sink is then bound to the dataset, and fenced until it is bound to a status.
     pub(crate) async fn open_copy(
         &self,

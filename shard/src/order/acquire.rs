@@ -114,7 +114,7 @@ impl OrderedRun {
         }
 
         let checkpoint = &mut partition.checkpoint;
-        // Once the checkpoint is stored, this new random name fences all earlier owners.
+        // Once the checkpoint is stored, this new random name fences all earlier owners (invariant 3).
         let owner = new_run();
         let unread = partition.done..log.end;
         let repeated = checkpoint.delivered.acquire(unread.clone(), &owner);
@@ -249,7 +249,8 @@ impl PlannedPartition {
     /// Asks for the plan, and enters it in the checkpoint, so that it outlasts a kill.
     fn plan_takeover(&mut self, unread: Range<i64>, facts: AssignmentFacts, now: &CurrentState) {
         let checkpoint = &mut self.checkpoint;
-        // The last owner was killed before it had stored all failures, so any change can be one.
+        // The last owner was killed before it had stored all failures, so any change can be one,
+        // and is an exception to invariant 2.
         if let Some(offset) = checkpoint.gaps.failed_from.take() {
             checkpoint.gaps.miss_from(offset);
         }

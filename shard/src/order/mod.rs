@@ -1,7 +1,7 @@
 //! Applies the [ordering rule](geoclaim_common::order) for a sink that keeps no histories, so that it gets
 //! only winning changes and real removals.
 //!
-//! Invariants:
+//! Invariants, which the code cites by their numbers:
 //!
 //! 1. A record is judged against the state of the topic just before it. So each member of a group comes to
 //!    the same result, also for a record that it reads again.

@@ -221,8 +221,12 @@ impl OwnedPartition {
         self.skips_from = next;
     }
 
-    /// Sets where the histories cannot tell which features the sink has. That is before a snapshot that is ahead,
-    /// unless the group has begun with it. Returns the records of `read` that tell it then.
+    /// Sets the offset before which the histories cannot tell which features the sink has.
+    ///
+    /// A record needs the state just before it (invariant 1). A snapshot that is ahead of the group has only a
+    /// later state, so the sink may have any feature until the `tail` of the log begins. The exception is a
+    /// group that has begun with this snapshot: its sink has only what its own records have brought. If the
+    /// log, whose offsets are `read`, still has these, returns those that the histories must add.
     pub(super) fn baseline_read(
         &mut self,
         id: i32,

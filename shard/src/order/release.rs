@@ -107,7 +107,7 @@ impl OrderedRun {
             match self.checkpoints.write(id, &checkpoint).await {
                 Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
                 // Another member has the partition by now, and must repair the features with late
-                // calls.
+                // calls (invariant 4).
                 Err(fault) if fault.kind == FaultKind::Fenced => {
                     self.hand_over(id, &checkpoint).await?;
                 }

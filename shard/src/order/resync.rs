@@ -121,7 +121,7 @@ impl HandlerResync {
             })
         });
         let far_bytes = regions[0].far_bytes;
-        // An incomplete state can lack features, so the next takeover tries again.
+        // An incomplete state can lack features, so the next takeover tries again (invariant 2).
         let is_final = regions[0].reader.is_complete() || !run.has_state;
 
         let (outcome, _) = apply_rows(run.engine(), purpose, progress, move |rows, worker| {
@@ -307,7 +307,8 @@ impl HandlerResync {
         from.max(partition.checkpoint.delivered.began)..partition.done
     }
 
-    /// Takes the failed features for which an unread record wins off the list.
+    /// Spares a failed feature its retry if an unread record of its partition wins. The engine passes that
+    /// record on, and the checkpoint lists the feature until the sink has it (invariant 5).
     fn drop_replaced(&mut self, reader: &StateReader, worker: &Worker) -> Result<(), Fault> {
         let ends = self.now.span.ends();
         let mut unread = BTreeMap::new();
@@ -325,6 +326,7 @@ impl HandlerResync {
 
         self.now.entries_in(&unread, worker, |record| {
             let before = last.get(&record.feature_id);
+            // A snapshot that is ahead has this record already, so the record cannot win against it.
             let is_last = before.is_some_and(|entry| entry.position == record.position);
             let id = record.feature_id.clone();
             if is_last || record.after(before).is_some() {
@@ -377,7 +379,8 @@ impl HandlerResync {
                 .precedes_repartitioning(position.partition, position.offset);
         let partition = match self.retried.get(&entry.feature_id) {
             Some(failed_in) => *failed_in,
-            // Otherwise this resync could overwrite the next change, which another member gets.
+            // Otherwise this resync could overwrite the next change, which another member gets
+            // (invariant 3).
             None if follows_key => key_partition,
             None => position.partition.max(0),
         };

@@ -228,7 +228,7 @@ impl OrderedRun {
             .lock()
             .baseline_read(affected, &baseline, &now, &ends);
 
-        // This write fences the last owners, before the sink gets any change from this takeover.
+        // This write fences the last owners before the sink gets any change (invariant 3).
         self.save(&new_partitions).await?;
         self.check_moves()?;
         let baseline = Worker::run(&context.progress, move |worker| {
@@ -255,7 +255,7 @@ impl OrderedRun {
         Ok(())
     }
 
-    /// Refuses a move that the store does not record, because no later run could undo it.
+    /// Refuses a move that the store does not record, because no later run could undo it (invariant 2).
     fn check_moves(&self) -> Result<(), Fault> {
         for (_, owned) in self.state.lock().all_owned() {
             if let Some(refusal) = owned.refused_move() {

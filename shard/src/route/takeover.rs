@@ -38,6 +38,10 @@ type OutdatedTopics = BTreeMap<i32, BTreeSet<RegionNumber>>;
 
 impl RouterRun {
     /// Makes the partitions of this member ready. Some can need a further takeover afterwards.
+    ///
+    /// The steps keep the [invariants](super) in this order. The areas are checked first (6), and then the
+    /// offsets (4). A checkpoint drops its outdated topics before their resync, and lists them only after
+    /// it (2). No partition is ready before that (3). After a failure, the caller repeats all steps.
     pub(super) async fn take_over(self: &Arc<Self>) -> Result<(), Fault> {
         if !self.share.is_busy() {
             // The last attempt has failed only at this step.

@@ -42,7 +42,7 @@ impl OrderState {
         }
         let is_unexpected = self.is_unexpected(id, position);
 
-        // The record waits for the end of a takeover.
+        // The record waits for the histories (invariant 1), and for the takeover (invariant 3).
         let partition = self.partitions.get_mut(&position.partition);
         let (Some(MemberPartition::Ready(owned)), Some(histories)) =
             (partition, self.lookups.histories())
@@ -67,7 +67,7 @@ impl OrderState {
         let gaps = &owned.checkpoint().gaps;
         match ruling {
             Ruling::Wins => {}
-            // The sink can lack the last change, if that became a dead letter.
+            // The sink can lack the last change, if that became a dead letter (invariant 5).
             Ruling::IsLast if gaps.failed.contains(id) => {}
             // So can a redriven one from the time when the group did not list its failures.
             Ruling::IsLast if original.is_some_and(|first| first.offset < gaps.tracked_from) => {}
@@ -115,7 +115,7 @@ impl OrderState {
                     }
                     effect
                 }
-                // Another member has taken the partition of the feature's latest record.
+                // Another member has taken the partition of the feature's latest record (invariant 4).
                 None => (!self.owns(change)).then_some(Effect::Stale),
             };
 

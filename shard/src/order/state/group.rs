@@ -60,7 +60,7 @@ impl OrderState {
             return false;
         }
         // A skipped record still enters the journal, because it counts if its feature comes near
-        // later.
+        // later (invariant 1).
         self.lookups.histories().is_some_and(|histories| {
             let entry = JournalEntry::of_record(record, histories.snapshot.latest());
             histories.journal.add_distant(id, &entry).unwrap_or(false)
@@ -76,6 +76,7 @@ impl OrderState {
             return false;
         };
         owned.advanced(next);
+        // A commit must not pass an exception that the stored checkpoint lacks (invariant 2).
         let may_commit = !owned.holds_offset();
         self.repeats.advance(id, next);
         self.lookups.reach(id, next);
@@ -102,6 +103,7 @@ impl OrderState {
     pub(crate) fn revoked(&mut self, id: i32) {
         let revoked = match self.partitions.remove(&id) {
             None | Some(MemberPartition::Assigned(_) | MemberPartition::Acquiring(_)) => return,
+            // Its resync can be unfinished, so its offset must stay (invariant 2).
             Some(MemberPartition::Acquired(owned)) => MemberPartition::Interrupted(owned),
             Some(MemberPartition::Ready(owned)) => MemberPartition::Revoked(owned),
             Some(revoked) => revoked,

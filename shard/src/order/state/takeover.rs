@@ -116,7 +116,7 @@ impl OrderState {
             return false;
         };
 
-        // After partitions were added, another member can get the next change of the feature.
+        // After partitions were added, another member can get the next change (invariant 3).
         let key_partition = partition_of_key(id.as_bytes(), self.topic.partitions);
         let is_own = self.ready(partition).is_some() && self.ready(key_partition).is_some();
         let position = last.position;
