@@ -9,7 +9,7 @@ use geoclaim_common::{Fault, store::Store};
 #[cfg(feature = "kafka")]
 use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
 use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::IntoSink};
-use geoclaim_datasets::{DatasetAddress, plumbing as datasets};
+use geoclaim_datasets::plumbing as datasets;
 #[cfg(feature = "kafka")]
 use geoclaim_producer::sweep::SweepSettings;
 use geoclaim_producer::{EventMetadata, Source};
@@ -40,7 +40,7 @@ use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
 /// | `delete(ids)`, `publish_topic(…)` | `publish --delete`, `publish --from` |
 /// | `hand_over(name)`, `confirm_deletions()` | `writer --hand-over`, `writer --confirm-deletions` |
 /// | `consume(URL).verify()`, `pull(URL).verify()`, `verify_dataset()` | `verify` |
-/// | `filter`, `read_areas_where`, `everything` | `--where`, `--aoi-where`, `pull --all` |
+/// | `filter`, `read_area_set`, `everything` | `--where`, `--aoi-where`, `pull --all` |
 /// | `PullJob::of_copy(URL)` | `pull`, `diff` and `status` of a copy |
 /// | `read().diff(from, to)`, `read().log(id)`, `read().export(FILE)` | `diff`, `log`, `export` |
 /// | `push(…).preview()` | `push --dry-run` |
@@ -96,23 +96,6 @@ impl Connection {
     /// `store` is a directory or a bucket. A reader can also name the folder on a web server.
     pub fn dataset(store: impl Into<String>, name: impl Into<String>) -> Self {
         Self::new(TopicPlace::Nowhere, name, store)
-    }
-
-    /// Connects to the [dataset](Self::dataset) at an address: `STORE/releases/NAME/`.
-    ///
-    /// The last slash can be missing, and `index.html` can follow it. The query of a web address goes with each request.
-    ///
-    /// ```
-    /// let trees = geoclaim::Connection::of_address("https://maps.example.org/site/releases/trees/")?;
-    /// assert_eq!(trees.topic_name(), "trees");
-    /// # Ok::<(), geoclaim::Fault>(())
-    /// ```
-    ///
-    /// # Errors
-    /// Returns an error if the text is no such address.
-    pub fn of_address(address: &str) -> Result<Self, Fault> {
-        let DatasetAddress { store, name } = address.parse()?;
-        Ok(Self::dataset(store, name))
     }
 
     /// Connects to a topic at a place that the caller chooses at run time.

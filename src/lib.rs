@@ -153,7 +153,7 @@ mod status;
 
 pub use {
     base::{
-        areas_file::{read_area_set, read_areas, read_areas_where, reload_areas},
+        areas_file::{read_area_set, read_areas, reload_areas},
         new_feature::NewFeature,
     },
     connection::Connection,

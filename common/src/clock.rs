@@ -3,13 +3,7 @@
 //! Code that needs the time takes a [`Clock`], so that a test can control it. Time is used only for
 //! ages (is an envelope fresh?), never to order two versions of a feature.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicI64, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use jiff::{SignedDuration, civil::DateTime, fmt::temporal::Pieces};
 use tokio::time::Instant;
@@ -139,30 +133,6 @@ pub struct SystemClock;
 impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         Timestamp(jiff::Timestamp::now().as_millisecond())
-    }
-}
-
-/// Clock that changes only by [`ManualClock::advance`]. For tests, also those of applications that
-/// embed geoclaim.
-#[derive(Clone, Debug, Default)]
-pub struct ManualClock(Arc<AtomicI64>);
-
-impl ManualClock {
-    /// Creates a clock that shows `start`.
-    pub fn at(start: Timestamp) -> Self {
-        Self(Arc::new(AtomicI64::new(start.0)))
-    }
-
-    /// Moves the clock forward.
-    pub fn advance(&self, by: Duration) {
-        let millis = i64::try_from(by.as_millis()).unwrap_or(i64::MAX);
-        self.0.fetch_add(millis, Ordering::SeqCst);
-    }
-}
-
-impl Clock for ManualClock {
-    fn now(&self) -> Timestamp {
-        Timestamp(self.0.load(Ordering::SeqCst))
     }
 }
 

@@ -21,14 +21,6 @@ impl FileLock {
         Ok(file_lock)
     }
 
-    /// Waits until no other process has the lock, and takes it.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be locked.
-    pub fn wait(file: File) -> io::Result<Self> {
-        Self::take(file, File::lock)
-    }
-
     /// Waits until no other process has an exclusive lock, and takes a shared one.
     ///
     /// # Errors

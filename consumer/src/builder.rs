@@ -59,12 +59,6 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Gives the sink no offsets to commit, for a source whose records are not in their order.
-    pub fn without_progress(mut self) -> Self {
-        self.consumer.reports_progress = false;
-        self
-    }
-
     /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
     pub fn waits_for_room(mut self, waits: bool) -> Self {
         self.consumer.waits_for_room = waits;

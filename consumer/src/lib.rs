@@ -55,7 +55,6 @@ mod bookmarks;
 mod builder;
 #[cfg(feature = "clip")]
 mod clip;
-pub mod compare;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 pub mod database;
 pub mod dead_letter;
@@ -71,6 +70,7 @@ pub mod report;
 pub mod resolve;
 mod settings;
 pub mod sink;
+pub mod stored_features;
 mod waits;
 
 #[cfg(feature = "postgis")]
@@ -79,8 +79,6 @@ use geoclaim_common::postgres;
 pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
-#[allow(deprecated)]
-pub use engine::call_once;
 pub use engine::{
     Admission, OrderingFilter, OrderingFilter as Referee, RemovalGuard, RowFaults, RowPurpose,
     StateRow, SubmittedRecord,

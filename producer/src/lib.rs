@@ -54,11 +54,3 @@ pub use publish::{
 };
 #[cfg(feature = "kafka")]
 pub use sweep::{Sweep, SweepReport, SweepSettings};
-
-/// Converts a geometry in WKB to GeoJSON.
-///
-/// # Errors
-/// Returns a description of the problem, such as a curve, which GeoJSON does not have.
-pub fn geojson_of_wkb(bytes: &[u8]) -> Result<String, String> {
-    Ok(geoclaim_geometry::wkb::to_geojson(bytes)?.geojson)
-}

@@ -78,7 +78,7 @@ impl Drop for PythonChanges {
 }
 
 fn content(batch: &ChangeBatch, spool: &Spool) -> Result<BatchContent, Fault> {
-    let mut table = TableBuilder::in_spool(RowOrder::Id, spool).with_changes();
+    let mut table = TableBuilder::new(RowOrder::Id, spool).with_changes();
     let features = batch.features();
     for feature in features {
         table.push(feature)?;

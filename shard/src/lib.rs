@@ -130,7 +130,7 @@ mod tests;
 pub use base::prometheus::PrometheusMetrics;
 pub use {
     base::{
-        areas_file::{read_area_set, read_areas, read_areas_where, reload_areas},
+        areas_file::{read_area_set, read_areas, reload_areas},
         owner::SinkOwner,
         selection::SelectionHandle,
         verified::Verified,

@@ -34,18 +34,7 @@ pub(crate) const ALL_FORMATS: AreaReader = AreaReader {
 /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the file cannot be read or has
 /// no valid areas.
 pub fn read_areas(path: impl AsRef<Path>) -> Result<Vec<Area>, Fault> {
-    ALL_FORMATS.areas(path.as_ref(), None)
-}
-
-/// Reads those areas of a file whose properties match a filter, such as `name = 'ZH'`.
-///
-/// # Errors
-/// Returns the errors of [`read_areas`], and one if no area matches.
-pub fn read_areas_where(
-    path: impl AsRef<Path>,
-    filter: &FeatureFilter,
-) -> Result<Vec<Area>, Fault> {
-    ALL_FORMATS.areas(path.as_ref(), Some(filter))
+    ALL_FORMATS.areas(path.as_ref())
 }
 
 /// Reads the areas of a file that match a filter, and keeps the coordinates that the file has.
@@ -54,7 +43,7 @@ pub fn read_areas_where(
 /// work for a dataset in a CRS that geoclaim cannot transform.
 ///
 /// # Errors
-/// Returns the errors of [`read_areas_where`], apart from that for such a CRS.
+/// Returns the errors of [`read_areas`], apart from that for such a CRS, and one if no area matches.
 pub fn read_area_set(
     path: impl AsRef<Path>,
     filter: Option<&FeatureFilter>,
@@ -66,7 +55,7 @@ pub fn read_area_set(
 /// Reads both forms of the areas of a file. With `needs_wgs84`, they must have that one.
 ///
 /// # Errors
-/// Returns the errors of [`read_areas_where`].
+/// Returns the errors of [`read_areas`], and one if no area matches.
 pub fn read_area_forms(
     path: &Path,
     filter: Option<&FeatureFilter>,

@@ -21,7 +21,6 @@ pub(super) async fn remove_late(
         // Consumers apply the same rule, so sending all deletions does no harm.
         Err(fault) => {
             tracing::warn!(
-                target: "geoclaim::stream::publish::late_deletions",
                 "cannot check whether the deletions take effect: {}",
                 fault.one_line()
             );

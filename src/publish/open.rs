@@ -122,7 +122,6 @@ impl PublishJob {
             };
             if mode.is_whole && mode.keeps_ids && !uses_state {
                 tracing::warn!(
-                    target: "geoclaim::stream::publish::open",
                     "the topic keeps no state, so copies ignore a deleted row that returns with its old event id; publish without event ids, or give the topic a state"
                 );
             }

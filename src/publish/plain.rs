@@ -28,7 +28,6 @@ pub(super) async fn history(
         return Ok(history);
     };
     tracing::info!(
-        target: "geoclaim::stream::publish::plain",
         run,
         "another publisher of the run has not ended; reading its events from the topic"
     );

@@ -135,7 +135,6 @@ impl PublishState {
 
         let report = report?;
         tracing::info!(
-            target: "geoclaim::stream::publish::run",
             features = report.read,
             bytes = report.bytes_read,
             unchanged = counts.map(|counts| counts.unchanged),
@@ -143,7 +142,6 @@ impl PublishState {
             "read the input"
         );
         tracing::info!(
-            target: "geoclaim::stream::publish::run",
             events = report.published,
             bodies_stored = report.bodies_written,
             bytes_stored = report.bytes_stored,
@@ -232,7 +230,7 @@ impl OpenPublish {
                 Some(on_problem) => on_problem(problem),
                 None => {
                     // A feed may never end, so its problems cannot wait for the result.
-                    tracing::warn!(target: "geoclaim::stream::publish::run", "{}", Fault::malformed(problem.to_string()).one_line());
+                    tracing::warn!("{}", Fault::malformed(problem.to_string()).one_line());
                     if !is_independent {
                         first.get_or_init(|| problem.clone());
                     }
@@ -317,7 +315,6 @@ impl OpenPublish {
             () = shutdown.clone() => return Ok(self.status.interrupted()),
         };
         tracing::info!(
-            target: "geoclaim::stream::publish::run",
             topic = parts.deletions.connection.topic_name(),
             run = status.run,
             "reading the input"
@@ -398,7 +395,7 @@ impl OpenPublish {
         };
         let deletions = status.deleted.count.load(Ordering::Relaxed);
         if deletions > 0 {
-            tracing::info!(target: "geoclaim::stream::publish::run", events = deletions, "published the deletions");
+            tracing::info!(events = deletions, "published the deletions");
         }
 
         let upkeep = if deletion_result.is_ok() && !report.interrupted {

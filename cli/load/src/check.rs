@@ -7,8 +7,8 @@ use std::{
 
 use geoclaim_common::Fault;
 use geoclaim_consumer::{
-    compare::FeatureReader,
     ledger::{LedgerReader, WriteLog},
+    stored_features::FeatureReader,
 };
 
 use crate::sent::EventTables;

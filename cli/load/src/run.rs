@@ -19,8 +19,8 @@ use geoclaim_common::{
 };
 use geoclaim_consumer::{
     areas::AreaSet,
-    compare::FeatureReader,
     ledger::{LedgerReader, WriteLog},
+    stored_features::FeatureReader,
 };
 use geoclaim_producer::{EventOrder, PublishSettings, Publisher, Source};
 use parking_lot::Mutex;
@@ -80,15 +80,6 @@ pub struct LoadTest {
 }
 
 impl LoadTest {
-    /// Creates a test.
-    ///
-    /// # Errors
-    /// [`geoclaim_common::FaultKind::Configuration`] if the mix or the rate is impossible.
-    pub fn new(settings: LoadSettings, target: LoadTarget) -> Result<Self, Fault> {
-        let publisher = LoadPublisher::new(settings, EventOrder::default(), None)?;
-        Ok(publisher.into_test(target))
-    }
-
     fn of(publisher: LoadPublisher, mut target: LoadTarget) -> Self {
         let checked = target.check.take().map(|(features, writes)| {
             let consumer = target.consumer.clone();

@@ -86,7 +86,11 @@ mod tests {
             .map(|x| [x, 40.0 + x.sin()])
             .collect();
         let line = format!(r#"{{"type":"LineString","coordinates":{positions:?}}}"#);
-        let area = Area::around_geojson("river", line.as_bytes(), 20_000.0).unwrap();
+        let river =
+            format!(r#"{{"type":"Feature","properties":{{"radius_m":20000}},"geometry":{line}}}"#);
+        let area = geoclaim_consumer::areas::parse_areas(river.as_bytes())
+            .unwrap()
+            .remove(0);
         assert!(area.polygons.len() > 1_000);
         let outline = AreaOutline::from(&area);
         assert_eq!(outline.rings.len(), 1);

@@ -73,7 +73,7 @@ fn sources_of(file: &Path, options: &FileOptions, open: OpenPath) -> Result<Vec<
     if options.sql.is_some() {
         return refuse("a query reads only from a database; hint: name one (--sql)");
     }
-    Ok(vec![Source::stdin_with(options)])
+    Ok(vec![Source::stdin(options)])
 }
 
 /// Says why a file in a bucket cannot be read, and how to use the `command` that downloads it.

@@ -23,7 +23,6 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(mut_arg("spool", |spool| spool.alias("spill")))]
 pub(crate) struct SweepArgs {
     // First, because each later field takes its value out of the matches.
     #[command(flatten)]
@@ -52,7 +51,7 @@ pub(crate) struct SweepArgs {
     rate: u32,
     /// Ignore a record that cannot be decoded, after you have checked it. Digests in it still count
     /// as references. This sweep and all later ones also ignore each record with the same value, such as its dead letters
-    #[arg(long, alias = "looked-at", value_name = "TOPIC/PARTITION/OFFSET")]
+    #[arg(long, value_name = "TOPIC/PARTITION/OFFSET")]
     ignore_record: Vec<String>,
     /// Forget a deleted topic, so that the sweep no longer requires it, and delete its snapshots.
     /// TOPIC@CLUSTER is a topic of another Kafka cluster

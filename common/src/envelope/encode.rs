@@ -7,13 +7,6 @@ use crate::{ClaimCheck, body::StoredForm, chunk_table::ChunkTableCheck};
 
 impl Envelope {
     /// Returns the value of the record.
-    #[doc(hidden)]
-    #[deprecated(note = "use `encode`")]
-    pub fn encode_for_part(&self) -> Vec<u8> {
-        self.encode()
-    }
-
-    /// Returns the value of the record.
     ///
     /// `cover` and `bbox` come first and are null for a body without a location. Other missing
     /// members are omitted. An inline body is copied byte for byte. `body_bytes` comes last, where

@@ -1,6 +1,6 @@
 //! Binds a filter to the columns of a dataset: each name gets its column, and each value the type of that.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     BoundColumn, Condition, FeatureFilter, GEOMETRY_NAMES, Operand, OperandComparison,
@@ -46,7 +46,7 @@ impl FeatureFilter {
         binary: BinaryText,
     ) -> Result<Self, Fault> {
         // The text is parsed again, because this filter can be bound to another table.
-        let mut condition = self.text.parse::<Self>()?.condition.0.clone();
+        let mut condition = Arc::unwrap_or_clone(self.text.parse::<Self>()?.condition);
         let binder = Binder {
             text: &self.text,
             columns,
@@ -56,7 +56,7 @@ impl FeatureFilter {
         binder.bind(&mut condition)?;
         Ok(Self {
             text: Arc::clone(&self.text),
-            condition: Arc::new(AssertUnwindSafe(condition)),
+            condition: Arc::new(condition),
         })
     }
 }

@@ -13,7 +13,7 @@ mod tokens;
 
 pub use row::FilteredRows;
 
-use std::{cmp::Ordering, fmt, panic::AssertUnwindSafe, str::FromStr, sync::Arc};
+use std::{cmp::Ordering, fmt, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -48,8 +48,7 @@ use crate::{
 #[serde(try_from = "String", into = "String")]
 pub struct FeatureFilter {
     text: Arc<str>,
-    /// It never changes.
-    condition: Arc<AssertUnwindSafe<Condition>>,
+    condition: Arc<Condition>,
 }
 
 #[derive(Clone, Debug)]
@@ -320,7 +319,7 @@ impl FromStr for FeatureFilter {
         let condition = parse::condition(text, Backslashes::Escape)
             .or_else(|fault| parse::condition(text, Backslashes::Plain).map_err(|_| fault))?;
         Ok(Self {
-            condition: Arc::new(AssertUnwindSafe(condition)),
+            condition: Arc::new(condition),
             text: text.into(),
         })
     }

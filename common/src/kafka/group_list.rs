@@ -53,16 +53,6 @@ pub fn list_groups(settings: &KafkaSettings) -> Result<Vec<ListedGroup>, Fault> 
     }
 }
 
-/// Returns the names of the groups of all brokers. Blocks.
-///
-/// # Errors
-/// As [`list_groups`].
-#[deprecated(note = "use `list_groups`")]
-pub fn group_names(settings: &KafkaSettings) -> Result<Vec<String>, Fault> {
-    let groups = list_groups(settings)?;
-    Ok(groups.into_iter().map(|group| group.name).collect())
-}
-
 /// Makes one attempt to list all groups, each with the topics that its members are assigned.
 fn request_groups(client: &MetadataClient) -> Result<Vec<ListedGroup>, Code> {
     // If the only replica of a partition is down, no broker reports the groups of that partition.

@@ -16,7 +16,6 @@
 mod bounds;
 mod client;
 mod contact;
-mod embedded;
 mod enqueue;
 mod extent;
 mod fault;
@@ -57,13 +56,11 @@ mod writer;
 
 pub use crate::limits::DEFAULT_MESSAGE_BYTES;
 pub use bounds::{PartitionBounds, bounds};
-pub use embedded::EmbeddedBroker;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
 pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;
 pub use group::{CommitReader, CommittedOffset, GroupState, group_state};
-#[allow(deprecated)]
-pub use group_list::{ListedGroup, group_names, list_groups};
+pub use group_list::{ListedGroup, list_groups};
 pub use offsets::OpenTransactions;
 pub use partitioner::{PARTITION_NOTICE_TIME, partition_of_key};
 pub use progress::{GroupReader, group_progress};
@@ -77,8 +74,8 @@ pub use source::Membership;
 pub use tail::{read_record, tail_topic};
 pub use topic::KafkaTopic;
 pub use topics::{
-    Cleanup, NewTopic, TimestampType, TopicFacts, ensure_replicated_topic, ensure_topic,
-    facts_of_existing, own_settings_of_topic, settings_of_topic, topic_facts,
+    Cleanup, NewTopic, TimestampType, TopicFacts, ensure_topic, facts_of_existing,
+    own_settings_of_topic, settings_of_topic, topic_facts,
 };
 pub use transactions::{DeliveredPosition, InputTopic, TransactionRecord, TransactionalWriter};
 pub use trim::{delete_records, offsets_before};

@@ -7,9 +7,7 @@
 use std::{
     any::Any,
     collections::HashMap,
-    fmt,
-    panic::AssertUnwindSafe,
-    process,
+    fmt, process,
     sync::{
         Arc, Weak,
         mpsc::{self, RecvTimeoutError},
@@ -41,20 +39,19 @@ type KeptClients = HashMap<Digest, (Arc<dyn PooledClient>, Stopwatch)>;
 
 /// Clients of one job. Dropping the pool closes them.
 pub(super) struct ClientPool {
-    /// The public settings that have a pool are unwind safe, and a panic leaves the map intact.
-    clients: AssertUnwindSafe<Mutex<KeptClients>>,
+    clients: Mutex<KeptClients>,
     /// Dropping this sender stops the thread that tends the clients.
-    tending: AssertUnwindSafe<Mutex<Option<mpsc::Sender<()>>>>,
-    pub(super) logins: AssertUnwindSafe<Arc<Logins>>,
+    tending: Mutex<Option<mpsc::Sender<()>>>,
+    pub(super) logins: Arc<Logins>,
     process: u32,
 }
 
 impl ClientPool {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
-            clients: AssertUnwindSafe::default(),
-            tending: AssertUnwindSafe::default(),
-            logins: AssertUnwindSafe::default(),
+            clients: Mutex::default(),
+            tending: Mutex::default(),
+            logins: Arc::default(),
             process: process::id(),
         })
     }

@@ -257,22 +257,12 @@ fn facts_from_settings(settings: &BTreeMap<String, String>) -> TopicFacts {
 /// if the topic must not be created. Waits until each broker that answers knows a new topic.
 /// Blocks for up to about a minute.
 ///
+/// If `replicas` is above 1, a new topic gets this number of replicas instead of the broker's
+/// default, which is 1 in Redpanda.
+///
 /// # Errors
 /// Returns an error of `new`, or an error if the broker refuses or does not answer.
 pub fn ensure_topic(
-    settings: &KafkaSettings,
-    name: &str,
-    new: impl FnOnce() -> Result<NewTopic, Fault>,
-) -> Result<TopicFacts, Fault> {
-    ensure_replicated_topic(settings, name, 1, new)
-}
-
-/// Does the same as [`ensure_topic`]. If `replicas` is above 1, a new topic gets this number of
-/// replicas instead of the broker's default, which is 1 in Redpanda.
-///
-/// # Errors
-/// Returns the errors of [`ensure_topic`].
-pub fn ensure_replicated_topic(
     settings: &KafkaSettings,
     name: &str,
     replicas: usize,

@@ -14,7 +14,6 @@
 use std::{
     collections::BTreeMap,
     fmt::Display,
-    panic::AssertUnwindSafe,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -70,8 +69,7 @@ const FLUSH_TIME: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub struct KafkaWriter {
     commands: mpsc::Sender<WriterCommand>,
-    /// The wrapper keeps the auto traits of the released type.
-    room: AssertUnwindSafe<Arc<Semaphore>>,
+    room: Arc<Semaphore>,
     rebuilt: Arc<AtomicU64>,
     topic: TopicProperties,
 }
@@ -163,7 +161,7 @@ impl KafkaWriter {
         };
         Ok(Self {
             commands,
-            room: AssertUnwindSafe(Arc::new(Semaphore::new(QUEUED_RECORDS))),
+            room: Arc::new(Semaphore::new(QUEUED_RECORDS)),
             rebuilt,
             topic,
         })
@@ -199,7 +197,7 @@ impl EnvelopeWriter for KafkaWriter {
     async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
         let (senders, pending) = records.iter().map(|_| PendingWrite::new()).unzip();
         let permits = records.len().min(QUEUED_RECORDS) as u32;
-        if let Ok(room) = Arc::clone(&self.room.0).acquire_many_owned(permits).await {
+        if let Ok(room) = Arc::clone(&self.room).acquire_many_owned(permits).await {
             // If the task has ended, the pending writes return an error.
             let _ = self
                 .commands

@@ -34,25 +34,6 @@ pub fn escape_marks(words: &str) -> String {
         .replace(FURTHER_CAUSE, ", also: ")
 }
 
-/// Returns the words of a server in one line, so that they add no cause and no hint to a message.
-#[deprecated(note = "use `escape_marks`")]
-pub fn as_one_clause(words: &str) -> String {
-    escape_marks(words).replace('\n', " ")
-}
-
-/// Returns a message with `_` for each byte of some values, so that all offsets stay valid.
-#[deprecated(note = "quote the values, and use `blank_quoted`")]
-pub fn blank_values(message: &str, values: &[String]) -> String {
-    let mut blanked = message.to_owned();
-    for (at, value) in values
-        .iter()
-        .flat_map(|value| message.match_indices(&**value))
-    {
-        blanked.replace_range(at..at + value.len(), &"_".repeat(value.len()));
-    }
-    blanked
-}
-
 /// Splits a text at each mark that is not in quotes. There is at least one piece.
 fn split<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
     let mut pieces = Vec::new();

@@ -5,7 +5,6 @@ mod fault;
 mod host_name;
 mod parameters;
 mod password_file;
-mod query;
 mod refusal;
 mod servers;
 mod service_file;
@@ -20,8 +19,6 @@ use crate::{Fault, platform, telemetry};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode};
 
 pub use fault::{cannot, fault_of, has_code};
-#[allow(deprecated)]
-pub use query::QueryClient;
 
 use servers::{DatabaseServer, ServerList, ServerRole};
 use tls::{DatabaseTls, TlsFailure};

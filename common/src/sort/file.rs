@@ -3,11 +3,7 @@
 use std::{
     fs::File,
     io,
-    path::PathBuf,
-    sync::{
-        OnceLock,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
 use crate::Spool;
@@ -44,15 +40,6 @@ impl Drop for MemoryShare {
     }
 }
 
-static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
-
-/// Sets the directory of the [`ScratchFile`]s of this process whose [`Spool`] has the default
-/// directory. Only the first call counts.
-#[deprecated(note = "give each job its `Spool`")]
-pub fn use_directory(directory: PathBuf) {
-    let _ = DIRECTORY.set(directory);
-}
-
 /// Bytes in the directory of a [`Spool`]. The file has no name, and ends with its process.
 #[derive(Debug, Default)]
 pub struct ScratchFile {
@@ -87,7 +74,7 @@ impl ScratchFile {
         // The bytes stay in memory as long as the memory budget allows it.
         if self.file.is_none() && !self.share.grow(bytes.len()) {
             self.share = MemoryShare::default();
-            let file = tempfile::tempfile_in(self.directory())
+            let file = tempfile::tempfile_in(&self.spool.directory)
                 .map_err(|error| self.with_advice(&error))?;
             self.file = Some(file);
         }
@@ -145,20 +132,13 @@ impl ScratchFile {
         Ok(())
     }
 
-    fn directory(&self) -> &PathBuf {
-        match DIRECTORY.get() {
-            Some(directory) if self.spool.directory == Spool::default().directory => directory,
-            _ => &self.spool.directory,
-        }
-    }
-
     fn with_advice(&self, error: &io::Error) -> io::Error {
-        let advice = if *self.directory() == Spool::default().directory {
+        let advice = if self.spool.directory == Spool::default().directory {
             "set TMPDIR to a writable directory with enough space"
         } else {
             "free some space, or name another directory"
         };
-        let directory = self.directory().display();
+        let directory = self.spool.directory.display();
         let detail = format!("cannot use a temporary file in {directory}: {error}; hint: {advice}");
         io::Error::new(error.kind(), detail)
     }

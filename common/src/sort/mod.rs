@@ -9,8 +9,7 @@ mod merge;
 use std::{io, sync::Arc};
 
 use crate::Spool;
-#[allow(deprecated)]
-pub use file::{ScratchFile, use_directory};
+pub use file::ScratchFile;
 pub use merge::{RecordCursor, SortedRecords};
 use merge::{Run, Runs};
 

@@ -158,12 +158,7 @@ pub fn body_not_spooled(error: &std::io::Error) {
 }
 
 /// Logs that a record becomes a dead letter, before the dead letter is written.
-pub fn dead_lettered(fault: &Fault, topic: &str, partition: i32, offset: i64) {
-    dead_lettered_for(None, fault, topic, partition, offset);
-}
-
-/// Does the same as [`dead_lettered`] for a record whose feature can be known.
-pub fn dead_lettered_for(
+pub fn dead_lettered(
     feature_id: Option<&str>,
     fault: &Fault,
     topic: &str,

@@ -95,21 +95,6 @@ impl Area {
             && collector.lines.is_empty()
     }
 
-    /// Creates an area from a GeoJSON geometry and everything within `metres` of it.
-    ///
-    /// The area contains everything within this distance, and extends 0.5% to 1% farther.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Area::from_geojson`], except for points and lines. Also returns an
-    /// error if `metres` is not above 0 and at most 1,000,000.
-    pub fn around_geojson(
-        id: impl Into<Arc<str>>,
-        geometry: &[u8],
-        metres: f64,
-    ) -> Result<Self, ScanError> {
-        Self::in_system(id.into(), geometry, BodyCrs::Wgs84, Some(metres))
-    }
-
     /// Returns the area extended by everything within `metres` of it.
     ///
     /// # Errors

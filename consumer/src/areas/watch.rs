@@ -5,7 +5,7 @@ use std::{convert::Infallible, path::Path, sync::Arc, time::Duration};
 use geoclaim_common::task::spawn_blocking;
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use super::{Area, AreaSet, LiveAreas, parse_areas};
+use super::{AreaSet, LiveAreas};
 
 /// Interval between two checks of the file.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,32 +32,12 @@ pub enum Reload {
     Kept(String),
 }
 
-/// Reloads the areas whenever the file changes, and passes each result to `report`.
+/// Calls `load`, which may block, whenever the file changes, and passes each result to `report`.
 ///
 /// The file is read once it has stopped changing for about 100 ms, because a program may still be
 /// writing it. The areas are replaced only if all of them are valid. A file that has other areas
 /// than `areas` at the start counts as changed, so an edit before this call is not lost.
-pub async fn watch(path: &Path, areas: Arc<LiveAreas>, report: impl Fn(Reload)) -> Infallible {
-    let file = path.to_owned();
-    let load = move || {
-        let text = std::fs::read(&file).map_err(|error| error.to_string())?;
-        parse_areas(&text).map_err(|error| error.to_string())
-    };
-    watch_with(path, load, areas, report).await
-}
-
-/// Reloads the areas like [`watch`], but gets them from `load`, which may block.
-pub async fn watch_with(
-    path: &Path,
-    load: impl Fn() -> Result<Vec<Area>, String> + Clone + Send + 'static,
-    areas: Arc<LiveAreas>,
-    report: impl Fn(Reload),
-) -> Infallible {
-    watch_set(path, move || load().map(AreaSet::new), areas, report).await
-}
-
-/// Does the same with a function that returns a whole set.
-pub async fn watch_set(
+pub async fn watch(
     path: &Path,
     load: impl Fn() -> Result<AreaSet, String> + Clone + Send + 'static,
     areas: Arc<LiveAreas>,

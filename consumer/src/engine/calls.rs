@@ -73,18 +73,6 @@ impl CallWindow {
     }
 }
 
-/// Awaits the call for a change.
-///
-/// # Errors
-/// Returns the error of the call.
-#[deprecated(note = "await the call itself; the engine passes each change to a handler alone")]
-pub async fn call_once(
-    _change: &crate::sink::Change,
-    call: impl Future<Output = Result<(), Fault>>,
-) -> Result<(), Fault> {
-    call.await
-}
-
 /// Makes the calls until the channel closes.
 ///
 /// # Errors

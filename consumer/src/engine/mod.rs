@@ -66,8 +66,6 @@ use crate::{
     resolve::{BodyBudgets, BodyCache},
     sink::{HandlerCalls, Sink},
 };
-#[allow(deprecated)]
-pub use calls::call_once;
 pub use ordering::{Admission, OrderingFilter, SubmittedRecord};
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;

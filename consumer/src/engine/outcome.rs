@@ -129,7 +129,7 @@ impl EngineContext {
             }
         }
 
-        telemetry::dead_lettered_for(
+        telemetry::dead_lettered(
             feature_of(&record).as_deref(),
             &failure.fault,
             &origin.topic,

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rusqlite::{Connection, OpenFlags, Params, Row};
 
 use super::{LedgerEntry, LedgerKey, LedgerReader, WriteLog};
-use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
+use crate::sink::tables::LayerTables;
 
 /// Maximum wait for a consumer that writes to the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,19 +26,12 @@ pub struct GeoPackageLedger {
 }
 
 impl GeoPackageLedger {
-    /// Opens an existing file.
+    /// Opens a layer of an existing file.
     ///
     /// # Errors
-    /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened.
-    pub fn open(path: impl AsRef<Path>) -> Result<Self, Fault> {
-        Self::open_layer(path, DEFAULT_LAYER)
-    }
-
-    /// Opens a layer like [`Self::open`].
-    ///
-    /// # Errors
-    /// Also if no layer can have this name.
-    pub fn open_layer(path: impl AsRef<Path>, layer: &str) -> Result<Self, Fault> {
+    /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened, or no
+    /// layer can have this name.
+    pub fn open(path: impl AsRef<Path>, layer: &str) -> Result<Self, Fault> {
         let tables = LayerTables::of_gpkg(layer, &[])?;
         let path = path.as_ref();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;

@@ -5,7 +5,7 @@ use geoclaim_common::{Fault, Timestamp, plumbing::ReconnectingClient};
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{LedgerEntry, LedgerKey, LedgerReader, WriteLog};
-use crate::sink::{DEFAULT_LAYER, tables::LayerTables};
+use crate::sink::tables::LayerTables;
 
 /// Read-only access to the ledger of a PostGIS database.
 #[derive(Debug)]
@@ -15,20 +15,13 @@ pub struct PostgisLedger {
 }
 
 impl PostgisLedger {
-    /// Connects to the database.
+    /// Connects to the database, for the layer `[SCHEMA.]TABLE`.
     ///
     /// # Errors
-    /// - [`geoclaim_common::FaultKind::Configuration`] if the URL is invalid or access is denied.
+    /// - [`geoclaim_common::FaultKind::Configuration`] if the URL or the name of the layer is
+    ///   invalid, or access is denied.
     /// - [`geoclaim_common::FaultKind::Unavailable`] if the server does not respond.
-    pub async fn open(url: &str) -> Result<Self, Fault> {
-        Self::open_layer(url, DEFAULT_LAYER).await
-    }
-
-    /// Opens the table `[SCHEMA.]TABLE` like [`Self::open`].
-    ///
-    /// # Errors
-    /// Also if no table can have this name.
-    pub async fn open_layer(url: &str, layer: &str) -> Result<Self, Fault> {
+    pub async fn open(url: &str, layer: &str) -> Result<Self, Fault> {
         let tables = LayerTables::of_postgis(layer)?;
         let client = ReconnectingClient::open(url).await?;
         Ok(Self { client, tables })

@@ -25,9 +25,6 @@ use crate::{
 pub use report::{FeatureDiff, FeatureDiffKind, TableDiff};
 pub(crate) use sides::{TableSide, compare};
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::diff";
-
 /// Job that compares two kept releases of a dataset. Made by [`ReadJob::diff`].
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
@@ -92,16 +89,12 @@ impl ReadJob {
         }
     }
 
-    /// Compares the release that the caller has with the latest one. Begin with 0, which gives all features as added.
+    /// Compares the release that the caller has with the latest one. Begin with `0.into()`, which gives all
+    /// features as added.
     ///
-    /// Give [`TableDiff::to`] to the next call, and no change comes twice. Without a new release, the diff is empty.
-    /// The job fails with [`FaultKind::Missing`] if the source does not keep that release.
-    pub fn diff_since(self, number: u64) -> DiffJob {
-        self.diff_after(number.into())
-    }
-
-    /// Does the same for the [cursor](TableDiff::cursor) of an earlier diff. The job also fails with
-    /// [`FaultKind::Missing`] if the source has another release with that number, as after a restore.
+    /// Give the [cursor](TableDiff::cursor) of the result to the next call, and no change comes twice. Without a new
+    /// release, the diff is empty. The job fails with [`FaultKind::Missing`] if the source does not keep that
+    /// release, or has another one with that number, as after a restore.
     pub fn diff_after(self, cursor: ReleaseCursor) -> DiffJob {
         DiffJob {
             read: self,
@@ -124,13 +117,6 @@ impl DiffJob {
         self
     }
 
-    /// Leaves [`TableDiff::table`] empty, so that no large geometry is fetched unless it has changed.
-    #[doc(hidden)]
-    #[deprecated(note = "use `detail`")]
-    pub fn counts_only(self) -> Self {
-        self.detail(DiffDetail::Counts)
-    }
-
     /// Finds the two releases, compares each selected table, and hides what the latest release
     /// withholds. Fails early if the store has an outage.
     async fn run(self) -> Result<TableDiff, Fault> {
@@ -139,7 +125,6 @@ impl DiffJob {
         let new = files.chosen(latest.clone(), self.to).await?;
         let old = self.from.find(&files, latest.clone(), &new).await?;
         tracing::info!(
-            target: LOG_TARGET,
             from = old.as_ref().map_or(0, |release| release.number),
             to = new.number,
             "found the releases"
@@ -307,7 +292,6 @@ pub(crate) async fn compare_table(
 
     let mut diff = Box::pin(compare(detail, old_side, new_side, reading)).await?;
     tracing::info!(
-        target: LOG_TARGET,
         table = new_table.or(old_table).and_then(ReleasedTable::logged_name),
         added = diff.added,
         changed = diff.changed,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Spool};
 use serde::Serialize;
 
 use crate::{
@@ -163,7 +163,7 @@ impl TableDiff {
         let rows = match &tables[..] {
             [only] if only.name.is_none() => return Ok(tables.remove(0)),
             [only] => only.table.clone(),
-            _ => TableBuilder::new(RowOrder::Id).finish()?,
+            _ => TableBuilder::new(RowOrder::Id, &Spool::default()).finish()?,
         };
 
         let mut diff = Self::of_rows(from, to, rows);

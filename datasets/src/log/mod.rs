@@ -20,9 +20,6 @@ use crate::{
     release::{Release, ReleaseFiles, VersionReader, awaiting_mirror},
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::log";
-
 /// Job that lists the versions of one feature of a dataset. Made by [`ReadJob::log`].
 #[derive(Debug)]
 #[must_use = "a job does nothing until it is awaited"]
@@ -184,7 +181,7 @@ impl KeptHistory {
     ) -> Result<FeatureLog, Fault> {
         let oldest = self.releases[0].number;
         let latest = &self.releases[self.releases.len() - 1];
-        tracing::info!(target: LOG_TARGET, oldest, latest = latest.number, "found the kept releases");
+        tracing::info!(oldest, latest = latest.number, "found the kept releases");
         worker.begin("releases read");
         worker.count_to((choices.len() * self.releases.len()) as u64);
 
@@ -214,7 +211,6 @@ impl KeptHistory {
             versions.append(&mut list.versions);
         }
         tracing::info!(
-            target: LOG_TARGET,
             versions = versions.len(),
             bytes = worker.progress.bytes_read(),
             "searched the releases"

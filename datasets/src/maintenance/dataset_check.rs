@@ -23,9 +23,6 @@ use crate::{
     site::DatasetSite,
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::maintenance::dataset_check";
-
 /// Number of checks while a push or a sweep changes the dataset.
 const ATTEMPTS: usize = 3;
 
@@ -171,7 +168,6 @@ impl DatasetCheck {
         let reads_twins = true;
         let lineage = files.lineage(&latest, sizes.as_ref(), reads_twins).await?;
         tracing::info!(
-            target: LOG_TARGET,
             latest = latest.number,
             releases = lineage.releases.len(),
             "found the kept releases"
@@ -212,7 +208,6 @@ impl DatasetCheck {
 
         report.is_sound = report.damaged.is_empty();
         tracing::info!(
-            target: LOG_TARGET,
             files = report.files,
             damaged = report.damaged.len(),
             "checked the files"

@@ -30,9 +30,6 @@ use crate::{
     site::DatasetSite,
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::maintenance::release_sweep";
-
 /// Job that deletes the old releases of a dataset. It waits for running pushes, and they for it.
 ///
 /// Made by [`Connection::sweep_releases`](struct.Connection.html#method.sweep_releases).
@@ -152,7 +149,6 @@ impl ReleaseSweep {
     async fn sweep(&self, store: &Store, names: &BTreeSet<String>) -> Result<SweptReleases, Fault> {
         let bodies = Arc::new(stored_files(store).await?);
         tracing::info!(
-            target: LOG_TARGET,
             datasets = names.len(),
             body_files = bodies.len(),
             "listed the store"
@@ -182,7 +178,6 @@ impl ReleaseSweep {
                     if is_chosen && !kept.kept.is_empty() {
                         let summary = kept.summary(name.clone());
                         tracing::info!(
-                            target: LOG_TARGET,
                             dataset = summary.topic,
                             kept = summary.releases_kept,
                             old = summary.releases_deleted,
@@ -234,7 +229,7 @@ impl ReleaseSweep {
         } else {
             "found the unused files"
         };
-        tracing::info!(target: LOG_TARGET, files = deleted.files, bytes = deleted.bytes, "{step}");
+        tracing::info!(files = deleted.files, bytes = deleted.bytes, "{step}");
         swept.files_deleted = deleted.files;
         swept.bytes_deleted = deleted.bytes;
         Ok(swept)

@@ -28,9 +28,6 @@ use crate::{
     release::{BatchReceiver, straight_rows},
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::pull::apply";
-
 /// The rows that a layer needs, in temporary files.
 struct StagedChange {
     plan: Arc<PullPlan>,
@@ -96,7 +93,6 @@ impl PullJob {
             }
             if scope != RowScope::Check {
                 tracing::info!(
-                    target: LOG_TARGET,
                     release = group.metadata.number,
                     layers = staged.len(),
                     "committed the copy"
@@ -126,7 +122,6 @@ impl PullJob {
     ) -> Result<StagedChange, Fault> {
         let (strategy, scope) = plan.strategy(job_scope);
         tracing::info!(
-            target: LOG_TARGET,
             layer = plan.layer,
             release = plan.metadata.number,
             plan = strategy.describe(),
@@ -161,7 +156,6 @@ impl PullJob {
             }
         }
         tracing::info!(
-            target: LOG_TARGET,
             layer = plan.layer,
             rows = staged.rows.rows,
             body_bytes = staged.body_bytes,
@@ -333,7 +327,6 @@ impl StagedChange {
         let layer = &self.plan.layer;
         if self.scope == RowScope::Check {
             tracing::info!(
-                target: LOG_TARGET,
                 layer,
                 equal = differences.equal,
                 missing = differences.missing,
@@ -343,7 +336,6 @@ impl StagedChange {
             );
         } else {
             tracing::info!(
-                target: LOG_TARGET,
                 layer,
                 added = differences.missing,
                 changed = differences.different,

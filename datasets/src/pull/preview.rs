@@ -45,13 +45,6 @@ impl PullJob {
         self.boxed_diff(detail).await.map_err(awaiting_mirror)
     }
 
-    /// Does the same, but leaves [`TableDiff::table`] empty.
-    #[doc(hidden)]
-    #[deprecated(note = "use `diff_with`")]
-    pub async fn diff_counts(self) -> Result<TableDiff, Fault> {
-        self.diff_with(DiffDetail::Counts).await
-    }
-
     #[inline(never)]
     fn boxed_diff(mut self, detail: DiffDetail) -> JobFuture<TableDiff> {
         Box::pin(async move {

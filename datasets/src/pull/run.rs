@@ -17,9 +17,6 @@ use crate::{
     release::{Release, ReleaseFiles, ReleasePointer, awaiting_mirror, no_dataset},
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::pull::run";
-
 /// Most attempts of a pull, which starts again if its release or its copy is replaced meanwhile.
 const ATTEMPTS: usize = 10;
 
@@ -170,7 +167,6 @@ impl PullJob {
                 all_traffic.iter().map(|traffic| traffic.bytes()).sum();
             outcome.pulled.requests = all_traffic.iter().map(|traffic| traffic.requests()).sum();
             tracing::info!(
-                target: LOG_TARGET,
                 bytes = outcome.pulled.bytes_downloaded,
                 requests = outcome.pulled.requests,
                 "downloaded in all"
@@ -220,7 +216,6 @@ impl PullJob {
         } = self.open_source(&metadata).await?;
         all_traffic.push(Arc::clone(&traffic));
         tracing::info!(
-            target: LOG_TARGET,
             dataset = topic,
             release = latest_pointer.number,
             release_of_copy = newest_metadata(&existing).map(|metadata| metadata.number),
@@ -312,7 +307,7 @@ impl PullJob {
         }
 
         if scope == RowScope::Changes && self.is_current(&metadata, existing) {
-            tracing::info!(target: LOG_TARGET, release = metadata.number, "the copy is current");
+            tracing::info!(release = metadata.number, "the copy is current");
             let layers = existing
                 .iter()
                 .map(|layer| match (&layer.metadata.layers, &self.layer) {

@@ -32,9 +32,6 @@ use crate::{
     },
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::read::run";
-
 /// Rows of the state, ready to be read.
 pub(super) enum StateRows {
     Region(Box<Region>),
@@ -155,7 +152,6 @@ impl OpenedRead {
             }
         };
         tracing::info!(
-            target: LOG_TARGET,
             features = report.features,
             part_bytes = progress.bytes_read().saturating_sub(read_before),
             body_bytes = report.bytes_fetched,
@@ -240,9 +236,8 @@ impl ReadJob {
                 .await
                 .map_err(awaiting_mirror)?;
             match state_report.release {
-                Some(release) => tracing::info!(target: LOG_TARGET, release, "found the release"),
+                Some(release) => tracing::info!(release, "found the release"),
                 None => tracing::info!(
-                    target: LOG_TARGET,
                     snapshot = state_report.snapshot_time,
                     "found the state of the topic"
                 ),

@@ -155,7 +155,6 @@ impl DatasetSite {
             self.notices.give(Notice::SiteBehind { cause });
         }
         tracing::info!(
-            target: "geoclaim::site",
             has_page,
             downloads = summary.downloads.len(),
             "updated the pages and downloads"

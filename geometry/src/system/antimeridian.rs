@@ -3,22 +3,7 @@
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
 use super::seam::{self, CutRing, SAME_DEGREES, VertexLine};
-use crate::{
-    extent::{LongEdges, MeasureOptions, measure_wkb},
-    wkb::{GeometryTree, Vertex, WkbType},
-};
-
-/// Cuts a geometry in degrees at ±180. Each edge goes the short way, and no ring may go round a pole.
-#[deprecated(note = "use `cut_at_antimeridian`")]
-pub fn cut_long_edges(geometry: &mut GeometryTree) {
-    let options = MeasureOptions {
-        long_edges: LongEdges::Cross,
-        ..MeasureOptions::default()
-    };
-    let extent = measure_wkb(&geometry.wkb(), &options).ok().flatten();
-    let middle = extent.map(|extent| extent.bbox.west().midpoint(extent.bbox.unrolled_east()));
-    cut_at_antimeridian(geometry, middle);
-}
+use crate::wkb::{GeometryTree, Vertex, WkbType};
 
 /// Moves a geometry without curves within ±180, and cuts the lines and polygons that cross there.
 ///

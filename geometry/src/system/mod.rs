@@ -20,8 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-#[allow(deprecated)]
-pub use antimeridian::{cut_at_antimeridian, cut_long_edges};
+pub use antimeridian::cut_at_antimeridian;
 pub use conversion::Conversion;
 pub use registry::epsg_of_esri;
 pub use reprojection::Reprojected;

@@ -5,7 +5,7 @@ use std::{convert::Infallible, fmt, path::Path, sync::Arc};
 use geoclaim_common::{Fault, FeatureFilter};
 use geoclaim_consumer::areas::{
     Area, AreaForms, LiveAreas,
-    watch::{Reload, watch_set},
+    watch::{Reload, watch},
 };
 
 /// How areas are read from files. The crate `geoclaim` has a reader for more formats than a shard.
@@ -19,8 +19,8 @@ pub struct AreaReader {
 
 impl AreaReader {
     /// Returns the areas in WGS 84.
-    pub fn areas(self, path: &Path, filter: Option<&FeatureFilter>) -> Result<Vec<Area>, Fault> {
-        Ok((self.read)(path, filter, true)?.in_wgs84?)
+    pub fn areas(self, path: &Path) -> Result<Vec<Area>, Fault> {
+        Ok((self.read)(path, None, true)?.in_wgs84?)
     }
 
     /// Replaces `areas` whenever the file changes, and passes each result to `report`.
@@ -37,7 +37,7 @@ impl AreaReader {
                 .map(AreaForms::into_set)
                 .map_err(without_file)
         };
-        watch_set((self.file_of)(path), load, areas, report).await
+        watch((self.file_of)(path), load, areas, report).await
     }
 }
 

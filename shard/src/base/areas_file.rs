@@ -23,25 +23,14 @@ const START_BYTES: usize = 4_096;
 /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if the file cannot be read, has no valid
 /// areas, or has another format. The crate `geoclaim` reads those.
 pub fn read_areas(path: impl AsRef<Path>) -> Result<Vec<Area>, Fault> {
-    GEOJSON_AND_WKT.areas(path.as_ref(), None)
-}
-
-/// Reads those areas of a file whose properties match a filter, such as `name = 'ZH'`.
-///
-/// # Errors
-/// Returns the errors of [`read_areas`], and one if no area matches.
-pub fn read_areas_where(
-    path: impl AsRef<Path>,
-    filter: &FeatureFilter,
-) -> Result<Vec<Area>, Fault> {
-    GEOJSON_AND_WKT.areas(path.as_ref(), Some(filter))
+    GEOJSON_AND_WKT.areas(path.as_ref())
 }
 
 /// Reads the areas of a file that match a filter, and keeps the coordinates that the file has. Features in
 /// the same CRS are compared with those, so that a point on a border is inside.
 ///
 /// # Errors
-/// Returns the errors of [`read_areas_where`].
+/// Returns the errors of [`read_areas`], and one if no area matches.
 pub fn read_area_set(
     path: impl AsRef<Path>,
     filter: Option<&FeatureFilter>,

@@ -21,9 +21,12 @@ pub(super) struct GroupCheckpoint {
     /// Digest of the edges of the areas.
     areas: String,
     clip: bool,
-    /// First offsets of the log when the group began. Only earlier releases read this member and the next.
+    /// First offsets of the log when the group began. Nothing uses this member and the next, but
+    /// 0.1.5 cannot read a checkpoint without them.
+    #[serde(default)]
     log: GroupOffsets,
     /// Offsets of the snapshot at that time.
+    #[serde(default)]
     snapshot: GroupOffsets,
     /// Offsets of the group when a run last looked at them. Only on Kafka, which deletes those of an idle group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

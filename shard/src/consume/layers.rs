@@ -44,7 +44,7 @@ impl ConsumedLayer {
             match Self::of_layer(&url, &name).await {
                 // A database can have layers of other roles, and of later versions.
                 Err(fault) if layer.is_none() && fault.kind != crate::FaultKind::Unavailable => {
-                    tracing::warn!(target: "geoclaim::stream::consume::layers", "cannot describe the layer {name:?}: {}", fault.one_line());
+                    tracing::warn!("cannot describe the layer {name:?}: {}", fault.one_line());
                 }
                 description => all.extend(description?),
             }

@@ -90,7 +90,7 @@ impl ConsumeJob {
         let mut input = ConsumerInput::open(&self, source.clone(), &notices).await?;
         let store = self.connection.readable_store().await?;
         let default_name = self.default_name(input.topic_id.as_deref()).await;
-        let name = self.name.clone().unwrap_or_else(|| default_name.clone());
+        let name = self.name.clone().unwrap_or(default_name);
 
         let state = CurrentState::find(&self.connection, &store).await?;
         #[cfg(feature = "kafka")]
@@ -168,7 +168,6 @@ impl ConsumeJob {
             group,
             uncommitted: self.uncommitted.clone(),
             name,
-            default_name,
             counters: Arc::clone(&context.counters),
             progress: context.progress.clone(),
             copy: Arc::default(),

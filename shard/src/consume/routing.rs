@@ -109,7 +109,7 @@ impl ConsumeJob {
         self.check_routes(&pattern, &self.areas)?;
 
         let default_name = format!("router.{}", pattern.replace(PLACEHOLDER, "AREA"));
-        let group = self.group.get_or_insert(default_name.clone()).clone();
+        let group = self.group.get_or_insert(default_name).clone();
         let name = self.name.clone().unwrap_or_else(|| group.clone());
         let notices = NoticeList::new(self.connection.notice_handler());
 
@@ -168,7 +168,6 @@ impl ConsumeJob {
             connection: self.connection.clone(),
             group: group.clone(),
             name: name.clone(),
-            default_name,
             counters: Arc::default(),
             progress: StateProgress::default().in_spool(&self.settings.spool),
             copy: Arc::default(),

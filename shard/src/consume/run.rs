@@ -142,7 +142,6 @@ impl SinkJob {
         }
         let report = status.now().report;
         tracing::info!(
-            target: "geoclaim::stream::consume::run",
             events = report.consumed,
             applied = report.applied,
             outside = report.discarded,
@@ -216,7 +215,7 @@ impl SinkJob {
         let mut is_restarted = false;
 
         while step != Step::Done {
-            tracing::info!(target: "geoclaim::stream::consume::run", "{}", step.in_words());
+            tracing::info!("{}", step.in_words());
             *self.parts.status.copy.step.lock() = Some(step);
             step = match step {
                 Step::Follow => {

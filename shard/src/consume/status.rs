@@ -100,7 +100,6 @@ pub struct ConsumeStatus {
     /// The offsets of a job without a group.
     pub(super) uncommitted: Option<Arc<UncommittedOffsets>>,
     pub(super) name: String,
-    pub(super) default_name: String,
     pub(super) counters: Arc<ConsumeCounters>,
     pub(super) progress: StateProgress,
     pub(super) copy: Arc<CopyHealth>,
@@ -260,11 +259,6 @@ impl ConsumeStatus {
     /// Returns the name of the consumer in the ledger.
     pub fn name(&self) -> &str {
         &self.name
-    }
-
-    /// Returns the name that the consumer would have without [`name`](super::ConsumeJob::name).
-    pub fn default_name(&self) -> &str {
-        &self.default_name
     }
 
     /// Returns the number of events that the group has not committed yet.

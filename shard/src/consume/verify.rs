@@ -128,7 +128,6 @@ impl VerifyJob {
         }
 
         tracing::info!(
-            target: "geoclaim::stream::consume::verify",
             equal = verified.equal,
             missing = verified.missing,
             different = verified.different,

@@ -87,7 +87,6 @@ impl Output {
         let earlier = std::mem::replace(&mut *self.topic_id.lock(), id);
         if earlier.is_some() && earlier != id {
             tracing::warn!(
-                target: "geoclaim::stream::copy::output",
                 topic = self.connection.topic_name(),
                 "the output topic was recreated; it gets the state again, if the input keeps one"
             );

@@ -64,7 +64,7 @@ impl GroupStatus {
 pub(super) fn or_unknown<T>(result: Result<T, Fault>) -> Option<T> {
     result
         .inspect_err(|fault| {
-            tracing::warn!(target: "geoclaim::status::groups", "the table of groups is incomplete: {}", fault.one_line())
+            tracing::warn!("the table of groups is incomplete: {}", fault.one_line())
         })
         .ok()
 }

@@ -53,13 +53,6 @@ pub enum CopyGap {
     /// overwritten a later change. [`Notice::LateCalls`](crate::Notice::LateCalls) names the features.
     /// The gap ends when this member has listed them for its successor, and has joined the group again.
     LateCalls,
-    /// The job was stopped before the timeout of a request that its service may still work on.
-    /// [`Notice::RequestsInDoubt`](crate::Notice::RequestsInDoubt) names the features.
-    #[deprecated(
-        since = "0.1.5",
-        note = "a stop waits until no request is in doubt, so no job reports this"
-    )]
-    RequestsInDoubt,
 }
 
 /// How an incomplete state becomes complete.
@@ -87,8 +80,6 @@ impl fmt::Display for CopyGap {
             Self::ForgottenDeletions => format!("the group has missed deletions that are more than 35 days old, and the topic has forgotten them; hint: {BEGINNING_ANEW}"),
             Self::LostRecords => format!("the topic was recreated or truncated after the group had read it, or has lost events that no snapshot had, or the group's offset was set beyond its end, so removals can be missing; hint: {BEGINNING_ANEW}; hint: if the source has not been published whole since then, first {COMPLETING}"),
             Self::LateCalls => format!("this member has written features after it had lost their partition, so the table can have outdated ones; hint: keep the group running, or start it again: it sends these features again once this member has listed them in the store; hint: if this member has ended without a store that it may write to, {RESYNCING}"),
-            #[allow(deprecated, reason = "a released variant keeps its text")]
-            Self::RequestsInDoubt => format!("a request that still runs can overwrite a change from the next job; hint: start that only after the timeout of the sink; hint: if it has begun earlier, and these features have changed meanwhile, {RESYNCING}"),
             Self::OtherTopic => format!("the group has read another topic of the same router or its source, so removals can be missing; hint: {BEGINNING_ANEW}"),
             Self::UnroutedArea => "the regional topic may not get all features of the areas; hint: run its router with an area that contains them and wait until it has filled the topic, or give the consumer smaller areas".to_owned(),
             Self::SharedGroup => Setting::Group.after("another member of the group has other areas, another filter or other clipping, or writes a part of the events to another sink; hint: give all members of one copy the same areas, and give each copy its own group"),

@@ -325,16 +325,6 @@ pub enum Notice {
         /// Ids of the features whose later changes they can have overwritten.
         features: Vec<String>,
     },
-    /// The job was stopped while its service could still work on some requests.
-    #[deprecated(
-        since = "0.1.5",
-        note = "a stop waits until no request is in doubt, so no job reports this"
-    )]
-    #[non_exhaustive]
-    RequestsInDoubt {
-        /// Ids of the features whose later changes these can overwrite.
-        features: Vec<String>,
-    },
     /// A push has made the first release of a dataset.
     NewDataset {
         /// Name of the dataset.

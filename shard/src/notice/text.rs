@@ -130,8 +130,6 @@ impl fmt::Display for Notice {
             Self::UnwatchedOutput { cause } => format!("cannot save the areas of the output topic in the store: {cause}; allow this consumer to write to the folder topics/, or replay the topic after each change of the areas"),
             Self::StoppedInRetry { feature_id, cause } => format!("stopped while retrying the feature {feature_id:?}: {cause}; later changes wait until the sink applies or rejects it"),
             Self::LateCalls { features } => format!("another member of the group has begun while this one still wrote, so this one can have overwritten newer changes of these features: {}", named_features(features)),
-            #[allow(deprecated, reason = "a released variant keeps its text")]
-            Self::RequestsInDoubt { features } => format!("stopped while the service may still work on requests for these features: {}", named_features(features)),
             Self::SelectionMoved => "the group has had other areas, another filter or other clipping; passing on the features that enter and leave".to_owned(),
             Self::WeakOrdering { cause } => format!("the sink can end with outdated or removed features: {cause}"),
             Self::UnnotedGroup { cause } => format!("cannot save the checkpoint of the group in the store: {cause}; allow this client to write to the folder topics/, or use a new group after other areas, a recreated topic, an unfinished first run or a pause of a week"),

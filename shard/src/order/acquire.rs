@@ -224,7 +224,6 @@ impl PlannedPartition {
         }
 
         tracing::warn!(
-            target: "geoclaim::stream::order::acquire",
             "a reset, an expiry or another consumer has changed the offset of the group {group} in partition {id}; resyncing from the state, so that the sink misses no change"
         );
         // After a forward reset, the earlier offset stays, so that the skipped records count as

@@ -160,7 +160,7 @@ impl OrderedRun {
         if let Err(fault) = &outcome
             && fault.kind == FaultKind::Fenced
         {
-            tracing::warn!(target: "geoclaim::stream::order::run", "{}; joining the group again", fault.one_line());
+            tracing::warn!("{}; joining the group again", fault.one_line());
             self.end_with(Halt::Fenced);
         }
         outcome.map(drop)

@@ -37,7 +37,6 @@ impl OrderedRun {
         while topic.partitions < now.span.offsets.len() {
             topic.partitions = now.span.offsets.len();
             tracing::warn!(
-                target: "geoclaim::stream::order::topic_check",
                 "the topic now has {} partitions, so the group waits until all writers use them, and then gets its features again",
                 topic.partitions
             );

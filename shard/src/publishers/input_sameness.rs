@@ -50,7 +50,7 @@ impl InputSameness {
         for note in notes {
             if self.repeats(note.kind) {
                 let text = note.to_string();
-                tracing::info!(target: "geoclaim::notice::repeated", note = geoclaim_common::Setting::split(&text).0, "as before");
+                tracing::info!(note = geoclaim_common::Setting::split(&text).0, "as before");
             } else {
                 notices.give(Notice::Input(note));
             }

@@ -90,7 +90,6 @@ impl Turn {
         match Self::try_to_lease(store, &format!("geoclaim publish {topic}")).await {
             Err(fault) if fault.kind == FaultKind::Configuration => {
                 tracing::warn!(
-                    target: "geoclaim::base::turn",
                     "cannot exclude other publishers of the whole source: {}; allow this publisher to use the folders leases/ and clock/ of the store",
                     fault.one_line()
                 );

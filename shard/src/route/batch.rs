@@ -236,7 +236,7 @@ impl RouterRun {
             first_offset: defect.map_or(offset, |defect| defect.first_offset),
             timestamp_ms: record.timestamp.map(Timestamp::as_millis),
         };
-        telemetry::dead_lettered(fault, &origin.topic, origin.partition, offset);
+        telemetry::dead_lettered(None, fault, &origin.topic, origin.partition, offset);
 
         let letter = OutgoingRecord {
             key: record.key.clone(),

@@ -114,7 +114,7 @@ impl SinkUrl {
                 let sink = if options.is_read_only {
                     GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?
                 } else {
-                    GeoPackageSink::open_in_spool(
+                    GeoPackageSink::open_layer(
                         file.as_ref(),
                         layer,
                         context.consumer.into(),

@@ -1,20 +1,19 @@
 //! Destination of a consumer, parsed from a text.
 
 use geoclaim_common::{Fault, Setting};
-use geoclaim_consumer::{
-    compare::FeatureReader,
-    ledger::{LedgerReader, WriteLog},
-    sink::DEFAULT_LAYER,
-};
 #[cfg(feature = "gpkg")]
 use geoclaim_consumer::{
-    compare::GeoPackageFeatures,
     ledger::{GeoPackageLedger, GeoPackageWrites},
+    stored_features::GeoPackageFeatures,
+};
+use geoclaim_consumer::{
+    ledger::{LedgerReader, WriteLog},
+    stored_features::FeatureReader,
 };
 #[cfg(feature = "postgis")]
 use geoclaim_consumer::{
-    compare::PostgisFeatures,
     ledger::{PostgisLedger, PostgisWrites},
+    stored_features::PostgisFeatures,
 };
 
 const EXPECTED: &str = "unknown kind of sink; hint: give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
@@ -162,52 +161,36 @@ impl SinkUrl {
         matches!(self, Self::GeoPackage(_) | Self::Postgis(_))
     }
 
-    /// Opens the features of a consumer in the sink for reading.
-    ///
-    /// # Errors
-    /// Returns an error if the sink stores no features or cannot be opened.
-    pub async fn features(&self, consumer: &str) -> Result<Box<dyn FeatureReader>, Fault> {
-        self.features_in(DEFAULT_LAYER, consumer).await
-    }
-
     /// Opens the features of a consumer in a layer for reading.
     ///
     /// # Errors
-    /// Returns the errors of [`SinkUrl::features`], and one for a name that no layer can have.
-    pub async fn features_in(
+    /// Returns an error if the sink stores no features or cannot be opened, or no layer can have this name.
+    pub async fn features(
         &self,
         layer: &str,
         consumer: &str,
     ) -> Result<Box<dyn FeatureReader>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => Ok(Box::new(GeoPackageFeatures::open_layer(file, layer)?)),
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageFeatures::open(file, layer)?)),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open_layer(url, layer, consumer).await?)),
+            Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open(url, layer, consumer).await?)),
             _ => Err(self.refusal(
                 "cannot read features from this sink: it stores none; hint: use gpkg:FILE or postgres://…",
             )),
         }
     }
 
-    /// Opens the ledger of the sink for reading.
-    ///
-    /// # Errors
-    /// Returns an error if the sink has no ledger or cannot be opened.
-    pub async fn ledger(&self) -> Result<Box<dyn LedgerReader>, Fault> {
-        self.ledger_of(DEFAULT_LAYER).await
-    }
-
     /// Opens the ledger of a layer for reading.
     ///
     /// # Errors
-    /// Returns the errors of [`SinkUrl::ledger`], and one for a name that no layer can have.
-    pub async fn ledger_of(&self, layer: &str) -> Result<Box<dyn LedgerReader>, Fault> {
+    /// Returns an error if the sink has no ledger or cannot be opened, or no layer can have this name.
+    pub async fn ledger(&self, layer: &str) -> Result<Box<dyn LedgerReader>, Fault> {
         match self {
             #[cfg(feature = "gpkg")]
-            Self::GeoPackage(file) => Ok(Box::new(GeoPackageLedger::open_layer(file, layer)?)),
+            Self::GeoPackage(file) => Ok(Box::new(GeoPackageLedger::open(file, layer)?)),
             #[cfg(feature = "postgis")]
-            Self::Postgis(url) => Ok(Box::new(PostgisLedger::open_layer(url, layer).await?)),
+            Self::Postgis(url) => Ok(Box::new(PostgisLedger::open(url, layer).await?)),
             _ => Err(self.refusal(
                 "cannot read a ledger from this sink: it has none; hint: use gpkg:FILE or postgres://…",
             )),

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use geoclaim_common::{
     Fault,
     kafka::{
-        KafkaSettings, NewTopic, TopicFacts, ensure_replicated_topic, own_settings_of_topic,
-        settings_of_topic,
+        KafkaSettings, NewTopic, TopicFacts, ensure_topic, own_settings_of_topic, settings_of_topic,
     },
 };
 
@@ -48,7 +47,7 @@ impl WantedTopic<'_> {
         partitions: impl FnOnce() -> Result<usize, Fault>,
     ) -> Result<TopicFacts, Fault> {
         let replicas = self.source.map_or(1, |(_, facts)| facts.replicas);
-        ensure_replicated_topic(kafka, self.name, replicas, || {
+        ensure_topic(kafka, self.name, replicas, || {
             Ok(NewTopic {
                 partitions: partitions()?,
                 settings: self.settings(kafka)?.into_iter().collect(),

@@ -43,7 +43,7 @@ pub use geoclaim_common::{InputNote, NoteKind};
 pub use notes::InputNotes;
 #[cfg(feature = "http")]
 pub(crate) use object_ids::RowExclusion;
-pub use other_formats::{file_start, is_compressed, other_format};
+pub use other_formats::{file_start, is_compressed};
 pub(crate) use other_formats::{has_json_below_title, without_bom};
 pub use reader::Reader;
 pub(crate) use {

@@ -219,19 +219,6 @@ fn words_of(markup: &[u8]) -> String {
     words.join(" ").chars().take(MESSAGE_CHARS).collect()
 }
 
-/// Returns the name of the format of a file that is not GeoJSON. `start` is the first 16 bytes or
-/// more. Returns `None` for GeoJSON and for unknown formats.
-///
-/// ```
-/// use geoclaim_sources::read::other_format;
-///
-/// assert_eq!(other_format(b"SQLite format 3\0"), Some("GeoPackage"));
-/// assert_eq!(other_format(b"{\"type\":\"FeatureCollection\""), None);
-/// ```
-pub fn other_format(start: &[u8]) -> Option<&'static str> {
-    OtherFormat::by_magic(start).map(|format| format.name)
-}
-
 /// Returns the first 4 KiB of a regular file, or all of a shorter one. Returns `None` if the file
 /// cannot be read, and for a pipe, which would lose these bytes.
 pub fn file_start(file: &Path) -> Option<Vec<u8>> {

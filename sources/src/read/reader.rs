@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    panic::AssertUnwindSafe,
     sync::LazyLock,
 };
 
@@ -47,8 +46,7 @@ pub struct Reader<R> {
     index: u64,
     ready: VecDeque<Result<RawBody, ReadProblem>>,
     nested: Option<Box<Nested<Reader<io::Cursor<Bytes>>>>>,
-    /// Its shared parts only count notes and open the source again, which a panic leaves valid.
-    context: AssertUnwindSafe<ReadContext>,
+    context: ReadContext,
     /// Reference system of the present collection.
     crs: BodyCrs,
     /// The `crs` of each collection by its offset, if the reader only looks for them.
@@ -86,7 +84,7 @@ impl<R: io::Read> Reader<R> {
             index: 0,
             ready: VecDeque::new(),
             nested: None,
-            context: AssertUnwindSafe(context),
+            context,
             found_crs: None,
         }
     }

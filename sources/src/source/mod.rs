@@ -351,13 +351,8 @@ impl Source {
         }
     }
 
-    /// Creates a source from standard input.
-    pub fn stdin() -> Self {
-        Self::stdin_with(&FileOptions::default())
-    }
-
     /// Creates a source from standard input, with the options that concern text.
-    pub fn stdin_with(options: &FileOptions) -> Self {
+    pub fn stdin(options: &FileOptions) -> Self {
         Self::of_pipe("-".to_owned(), options, || Ok(io::stdin()))
     }
 

@@ -69,20 +69,6 @@ impl Opening {
 }
 
 impl Source {
-    /// Returns a source for each GeoParquet file whose URL matches a pattern, such as
-    /// `s3://bucket/release/*.parquet`. With a box, they have only the features in that box.
-    ///
-    /// # Errors
-    /// Returns the errors of the store, and an error if no file matches.
-    #[deprecated(note = "use `remote_files` with `FileOptions::within`")]
-    pub async fn remote_parquet(pattern: &str, within: Option<Bbox>) -> Result<Vec<Self>, Fault> {
-        let options = FileOptions {
-            within,
-            ..FileOptions::default()
-        };
-        Self::remote_files(pattern, &options).await
-    }
-
     /// Returns a source for each GeoParquet file in a bucket that matches a pattern, or is in a
     /// folder whose URL ends with a slash. A public bucket needs no credentials.
     ///

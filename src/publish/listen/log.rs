@@ -9,8 +9,6 @@ use geoclaim_common::{
 
 use super::{refusal::RequestRefusal, request::RequestedEvent};
 
-const TARGET: &str = "geoclaim::stream::publish::listen";
-
 /// Time between two summaries.
 const PERIOD: Duration = Duration::from_secs(4);
 
@@ -41,9 +39,9 @@ impl RefusalLog {
         let event_id = event.and_then(|event| event.metadata.id.as_ref());
         // Only a summary ends the period.
         if limit.allows(Duration::MAX) {
-            tracing::warn!(target: TARGET, status, feature_id, event_id, "{detail}");
+            tracing::warn!(status, feature_id, event_id, "{detail}");
         } else {
-            tracing::info!(target: TARGET, status, feature_id, event_id, "{detail}");
+            tracing::info!(status, feature_id, event_id, "{detail}");
         }
     }
 
@@ -60,7 +58,11 @@ impl RefusalLog {
         for (outcome, limit) in [self.limit_of(true), self.limit_of(false)] {
             let requests = limit.end_period();
             if requests > 0 {
-                tracing::warn!(target: TARGET, outcome, requests, "further requests were refused; -v logs each");
+                tracing::warn!(
+                    outcome,
+                    requests,
+                    "further requests were refused; -v logs each"
+                );
             }
         }
     }

@@ -314,13 +314,9 @@ impl TableDescription {
     /// Removes all credentials, and all that concerns the left-out `columns`. A document of the
     /// whole file is removed if it names one of the columns `of_file`. Returns a sentence for each
     /// style or document that is removed.
-    pub fn leave_out(&mut self, columns: &[String], of_file: &[String]) -> Vec<String> {
-        self.leave_out_beside(columns, of_file, &[])
-    }
-
-    /// Like [`Self::leave_out`], for a table with the `kept` columns, whose names can contain those
-    /// of the others.
-    pub fn leave_out_beside(
+    ///
+    /// `kept` are the other columns of the table, whose names can contain those of the left-out ones.
+    pub fn leave_out(
         &mut self,
         columns: &[String],
         of_file: &[String],

@@ -8,10 +8,11 @@ use std::{fs::File, io::Write as _, path::Path, process::Command};
 use geo::BoundingRect as _;
 use geoclaim_common::{
     Body, Digest, encoding,
-    kafka::{EmbeddedBroker, KafkaWriter},
+    kafka::KafkaWriter,
     store::{self},
 };
 use geoclaim_producer::{PublishReport, PublishSettings, Publisher, Source, identity::IdRule};
+use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{
     components::{cache, datasets, workspace},
     timing::{median, timed},

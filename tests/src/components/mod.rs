@@ -28,6 +28,8 @@ pub mod cache;
 mod certificate_files;
 pub mod datasets;
 #[cfg(feature = "servers")]
+mod embedded_broker;
+#[cfg(feature = "servers")]
 pub mod fake_gcs;
 mod folder;
 mod http;
@@ -61,6 +63,8 @@ pub use broker::Listener;
 #[cfg(feature = "servers")]
 pub use cache::{axe, playwright};
 pub use certificate_files::CertificateFiles;
+#[cfg(feature = "servers")]
+pub use embedded_broker::EmbeddedBroker;
 #[cfg(feature = "servers")]
 pub use fake_gcs::FakeGcs;
 pub use kafka::Kafka;

@@ -23,22 +23,6 @@ fn every_command_accepts_the_options_that_name_a_settings_file() {
 }
 
 #[test]
-fn the_earlier_options_of_sweep_are_hidden_aliases() {
-    let folder = Folder::new();
-    let help = folder.run("sweep --help").stdout;
-    for (alias, option) in [("--looked-at", "--ignore-record"), ("--spill", "--spool")] {
-        let error = folder.run(&format!("sweep {alias}")).stderr;
-        let expected = format!("a value is required for '{option} ");
-        assert!(error.contains(&expected), "{error}");
-        assert!(help.contains(option) && !help.contains(alias), "{help}");
-    }
-    for command in ["publish", "consume", "plan", "extent"] {
-        let error = folder.run(&format!("{command} --spill=x --help")).stderr;
-        assert!(error.contains("unexpected argument '--spill'"), "{error}");
-    }
-}
-
-#[test]
 fn every_variable_still_sets_an_option() {
     let folder = Folder::new();
     let mut helps = BTreeMap::new();

@@ -12,13 +12,14 @@ use std::{
 };
 
 use geoclaim_common::{
-    kafka::{EmbeddedBroker, KafkaTopic, KafkaWriter},
+    kafka::{KafkaTopic, KafkaWriter},
     stream::{EnvelopeWriter, OutgoingRecord},
 };
 use geoclaim_consumer::{
     areas::watch::{Reload, watch},
     areas::{AreaSet, LiveAreas, parse_areas},
 };
+use geoclaim_tests::components::EmbeddedBroker;
 
 use crate::support::{ConsumerFixture, assert_adds_up, memory};
 
@@ -172,11 +173,17 @@ async fn areas_are_exchanged_as_a_whole_under_load_and_no_event_is_lost() {
         is_done.store(true, Ordering::Relaxed);
         std::future::pending::<()>().await;
     };
+    let path = file.clone();
+    let load = move || {
+        let text = std::fs::read(&path).map_err(|error| error.to_string())?;
+        let areas = parse_areas(&text).map_err(|error| error.to_string())?;
+        Ok(AreaSet::new(areas))
+    };
     let consuming = consumer.run_until(source, async { drop(end.await) });
     let finishing = async {
         let count = tokio::select! {
             count = loading => count,
-            never = watch(&file, live, tell) => match never {},
+            never = watch(&file, load, live, tell) => match never {},
             () = replacing => unreachable!(),
         };
         drop(ended);

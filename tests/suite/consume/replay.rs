@@ -51,6 +51,15 @@ fn counts(run: &FinishedRun, names: &[&str]) -> Vec<u64> {
         .collect()
 }
 
+/// Returns some columns of each feature of a GeoPackage as one text, in the order of the ids.
+fn rows_of(file: &Path, columns: &str) -> Vec<String> {
+    let connection = rusqlite::Connection::open(file).unwrap();
+    let select = format!("SELECT concat_ws('|', {columns}) FROM features ORDER BY feature_id");
+    let mut statement = connection.prepare(&select).unwrap();
+    let rows = statement.query_map([], |row| row.get(0)).unwrap();
+    rows.map(Result::unwrap).collect()
+}
+
 fn points(from: usize, to: usize) -> Vec<String> {
     (from..to)
         .map(|n| point(&format!("f{n}"), 1.0, 1.0))
@@ -85,8 +94,6 @@ async fn a_replay_changes_nothing_in_the_same_ledger_and_rebuilds_a_fresh_one() 
         "again",
         "--sink",
         "gpkg:new.gpkg",
-        "--compare",
-        "gpkg:geoclaim.gpkg",
     ];
     let run = consume(&place, folder, &rebuilt);
     assert_eq!(
@@ -95,108 +102,29 @@ async fn a_replay_changes_nothing_in_the_same_ledger_and_rebuilds_a_fresh_one() 
         "{}",
         run.stderr
     );
-    let compared = run.report()["compared"].clone();
-    assert_eq!(
-        (&compared["same"], &compared["different"]),
-        (&21.into(), &0.into()),
-        "{compared}"
-    );
-
-    let old = rusqlite::Connection::open(folder.join("geoclaim.gpkg")).unwrap();
-    old.execute("DELETE FROM features WHERE feature_id = 'f3'", [])
-        .unwrap();
-    old.execute(
-        "UPDATE features SET properties = '{}' WHERE feature_id = 'f4'",
-        [],
-    )
-    .unwrap();
-    old.execute(
-        "UPDATE features SET feature_id = 'elsewhere' WHERE feature_id = 'l'",
-        [],
-    )
-    .unwrap();
-    drop(old);
-    let run = consume(&place, folder, &rebuilt);
-    let compared = run.report()["compared"].clone();
-    let of = |name: &str| compared[name].as_u64().unwrap();
-    assert_eq!(
-        (
-            of("same"),
-            of("different"),
-            of("only_new"),
-            of("only_old"),
-            run.code()
-        ),
-        (18, 1, 2, 1, 1),
-        "{compared}"
-    );
-    let examples = compared["examples"].to_string();
-    assert!(
-        examples.contains("f4: content differ") && examples.contains("f3: only in the new sink"),
-        "{examples}"
-    );
+    let whole_rows = |file: &str| {
+        let columns = "feature_id, event_id, version, body_sha256, areas, left_at IS NULL, hex(geom), properties";
+        rows_of(&folder.join(file), columns)
+    };
+    assert_eq!(whole_rows("geoclaim.gpkg").len(), 21);
+    assert_eq!(whole_rows("new.gpkg"), whole_rows("geoclaim.gpkg"));
 
     let database = postgres.create_database().unwrap();
     let url = postgres.url(&database);
-    let run = consume(
-        &place,
-        folder,
-        &["--from-start", "--sink", &url, "--compare", "gpkg:new.gpkg"],
-    );
-    assert_eq!(
-        (&run.report()["compared"]["same"], run.code()),
-        (&21.into(), 0),
-        "{}",
-        run.stderr
-    );
-    let again = [
-        "--from-start",
-        "--consumer",
-        "other",
-        "--sink",
-        &url,
-        "--compare",
-        &url,
-    ];
-    let itself = consume(&place, folder, &again);
-    assert!(
-        itself.code() == 2
-            && itself
-                .stderr
-                .contains("cannot compare the sink with itself"),
-        "{}",
-        itself.stderr
-    );
-    let run = consume(
-        &place,
-        folder,
-        &[&again[..], &["--compare-consumer", &place.name]].concat(),
-    );
-    assert_eq!(
-        (&run.report()["compared"]["same"], run.code()),
-        (&21.into(), 0),
-        "{}",
-        run.stderr
-    );
-    let lines = consume(
-        &place,
-        folder,
-        &[
-            "--from-start",
-            "--sink",
-            "stdout:",
-            "--compare",
-            "gpkg:new.gpkg",
-        ],
-    );
-    assert!(
-        lines.code() == 2
-            && lines
-                .stderr
-                .contains("--compare needs two sinks that store features"),
-        "{}",
-        lines.stderr
-    );
+    let states = "feature_id, event_id, version, body_sha256, left_at";
+    let expected = rows_of(&folder.join("new.gpkg"), &format!("{states}, json(areas)"));
+    for (consumer, naming) in [(&*place.name, &[][..]), ("other", &["--consumer", "other"])] {
+        let options = [&["--from-start", "--sink", &url], naming].concat();
+        let run = consume(&place, folder, &options);
+        assert_eq!(run.code(), 0, "{}", run.stderr);
+
+        let select = format!(
+            r#"SELECT concat_ws('|', {states}, to_json(areas)) FROM features
+               WHERE consumer = '{consumer}' ORDER BY feature_id COLLATE "C""#
+        );
+        let rows = postgres.query(&database, &select).unwrap();
+        assert_eq!(rows.lines().collect::<Vec<_>>(), expected, "{consumer}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,8 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Body, Digest, Envelope, Timestamp, clock::ManualClock, key, store::Store,
-    stream::OutgoingRecord,
+    Body, Digest, Envelope, Timestamp, key, store::Store, stream::OutgoingRecord,
 };
 use geoclaim_geometry::extent::{MeasureOptions, measure};
 use geoclaim_tests::{
@@ -161,7 +160,7 @@ async fn a_clock_that_is_ahead_does_not_make_an_envelope_fresh_for_ever() {
         }
     });
     let mut bench = ConsumerFixture::new();
-    bench.clock = ManualClock::at(Timestamp::from_millis(THEN.as_millis() - 3_600_000));
+    bench.clock = crate::support::FixedClock(Timestamp::from_millis(THEN.as_millis() - 3_600_000));
     bench.settings.retry.fresh_window = Duration::from_secs(1);
     let (report, next) = bench.consume(records, AREA, Arc::new(faulty)).await;
     assert_eq!(

@@ -7,7 +7,7 @@ use std::{
 };
 
 #[cfg(feature = "servers")]
-use geoclaim_common::kafka::{self, EmbeddedBroker, KafkaSettings, KafkaTopic};
+use geoclaim_common::kafka::{self, KafkaSettings, KafkaTopic};
 use geoclaim_common::{
     Fault, FaultKind,
     stream::{
@@ -15,6 +15,8 @@ use geoclaim_common::{
         PositionKeeper, Prefilter, RecordView, ReplayFrom, SourceItem,
     },
 };
+#[cfg(feature = "servers")]
+use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::components::{Kafka, require};
 #[cfg(feature = "servers")]
 use rdkafka::{

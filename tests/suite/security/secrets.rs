@@ -5,7 +5,7 @@
 //! read the secret.
 
 #[cfg(feature = "servers")]
-use geoclaim_common::kafka::EmbeddedBroker;
+use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{binary, sample::point};
 
 const SECRET: &str = "hunter2-do-not-tell";

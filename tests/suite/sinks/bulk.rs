@@ -168,7 +168,10 @@ async fn a_large_batch_leaves_what_small_ones_leave(database: SinkDatabase) {
 async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase) {
     let sink = database.sink("c").await;
     enter(&*sink, CopyPhase::Current).await;
-    let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
+    let ledger = SinkUrl::from(&database.url())
+        .ledger("features")
+        .await
+        .unwrap();
     let recorded = async || {
         let entries = ledger.find(&LedgerKey::Feature("f".into())).await.unwrap();
         let mut events = Vec::from_iter(entries.into_iter().map(|it| it.event_id + &it.outcome));
@@ -221,7 +224,10 @@ async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has
     enter(&*sink, CopyPhase::Loading).await;
     overrule(&*sink, &[change("f", "1", None, 1)]).await;
     assert_eq!(database.query("SELECT event_id FROM geoclaim_ledger"), "1");
-    let ledger = SinkUrl::from(&database.url()).ledger().await.unwrap();
+    let ledger = SinkUrl::from(&database.url())
+        .ledger("features")
+        .await
+        .unwrap();
     let found = ledger.find(&LedgerKey::Event("1".into())).await.unwrap();
     assert_eq!(found.len(), 1);
 }

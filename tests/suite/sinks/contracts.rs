@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 #[cfg(feature = "servers")]
-use geoclaim_common::kafka::{EmbeddedBroker, KafkaSettings, KafkaTopic, KafkaWriter};
+use geoclaim_common::kafka::{KafkaSettings, KafkaTopic, KafkaWriter};
 use geoclaim_common::{
     Fault, store,
     stream::{
@@ -11,6 +11,8 @@ use geoclaim_common::{
         PassThroughPrefilter, PolledSource, ReplayFrom, SourceEnd, SourceItem, SourceSettings,
     },
 };
+#[cfg(feature = "servers")]
+use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{
     components::{Kafka, SeaweedFs, require},
     contract,

@@ -96,7 +96,12 @@ impl SinkDatabase {
     pub async fn layer(&self, layer: &str) -> Result<Arc<dyn Sink>, Fault> {
         let url = self.url();
         Ok(match self {
-            Self::GeoPackage(_) => Arc::new(GeoPackageSink::open_layer(url, layer, "c")?),
+            Self::GeoPackage(_) => Arc::new(GeoPackageSink::open_layer(
+                url.as_ref(),
+                layer,
+                "c".into(),
+                &Default::default(),
+            )?),
             Self::Postgis(..) => Arc::new(PostgisSink::open_layer(&url, layer, "c").await?),
         })
     }

@@ -111,9 +111,9 @@ async fn layers_of_any_name_share_nothing(database: SinkDatabase) {
             quoted(layer)
         );
         assert_eq!(database.query(&values), format!("{number}|1\ntext|"));
-        let features = url.features_in(layer, "c").await.unwrap();
+        let features = url.features(layer, "c").await.unwrap();
         assert_eq!(features.after(None, 9).await.unwrap().len(), 2);
-        let ledger = url.ledger_of(layer).await.unwrap();
+        let ledger = url.ledger(layer).await.unwrap();
         assert_eq!(
             ledger
                 .find(&LedgerKey::Event("e".into()))
@@ -254,9 +254,9 @@ async fn the_program_keeps_two_datasets_apart(database: SinkDatabase) {
     assert!(printed.contains(": applied at"), "{printed}");
     let roads = format!("{consume} --topic roads --layer roads");
     let printed = succeed(&format!(
-        "{roads} --sink new.gpkg --from-start --compare {sink}"
+        "verify --local data --aoi=0,0,5,5 --topic roads --layer roads --sink {sink}"
     ));
-    assert!(printed.contains("features: 1 equal"), "{printed}");
+    assert!(printed.contains("is equal: 1 feature"), "{printed}");
     let refused = run(&folder, &format!("{roads} --sink stdout:"));
     assert!(
         refused.code() == 2 && refused.stderr.contains("(--layer)"),

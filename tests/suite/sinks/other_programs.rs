@@ -1,18 +1,12 @@
 //! What GIS programs, tile servers and connection poolers need of a sink.
 
-// The comparison of two sinks must also survive the edits of other programs.
-#![allow(deprecated)]
-
 use std::{fs, process::Command, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use geoclaim_common::{Fault, FaultKind};
-use geoclaim_consumer::{
-    compare::{GeoPackageFeatures, compare},
-    sink::{
-        Change, Effect, Sink as _,
-        postgis::{PostgisHook, PostgisSink, tokio_postgres::Transaction},
-    },
+use geoclaim_consumer::sink::{
+    Change, Effect, Sink as _,
+    postgis::{PostgisHook, PostgisSink, tokio_postgres::Transaction},
 };
 use geoclaim_tests::contract::{change, with_body};
 
@@ -59,12 +53,13 @@ async fn polygons_and_multipolygons_make_a_layer_of_one_type() {
     let mixed = SinkDatabase::gpkg();
     let point = vec![change("point", "e", None, 1)];
     let batch = Arc::new([point.clone(), changes()].concat());
-    mixed.sink("c").await.apply(batch).await.unwrap();
+    let mixed_sink = mixed.sink("c").await;
+    mixed_sink.apply(Arc::clone(&batch)).await.unwrap();
     sink.apply(Arc::new(point)).await.unwrap();
-    let differences = sink.replica().unwrap().differences(Arc::new(changes()));
-    assert_eq!(differences.await.unwrap(), [None, None, None]);
-    let [a, b] = [&applied, &mixed].map(|it| GeoPackageFeatures::open(it.url()).unwrap());
-    assert_eq!(compare(&a, &b).await.unwrap().same, 4);
+    for sink in [sink, mixed_sink] {
+        let differences = sink.replica().unwrap().differences(Arc::clone(&batch));
+        assert_eq!(differences.await.unwrap(), [None, None, None, None]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

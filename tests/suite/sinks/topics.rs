@@ -11,13 +11,14 @@ use std::{
 use geoclaim_common::{
     Envelope, FaultKind,
     envelope::Content,
-    kafka::{EmbeddedBroker, KafkaSettings, KafkaTopic, read_topic},
+    kafka::{KafkaSettings, KafkaTopic, read_topic},
     stream::StoredRecord,
 };
 use geoclaim_consumer::sink::{
     Change, ChangeKind, Effect, Sink,
     kafka::{Emit, OutputTopic, TopicSink},
 };
+use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{
     binary,
     contract::{self, change},

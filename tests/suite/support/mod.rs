@@ -21,8 +21,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Body, Timestamp,
-    clock::ManualClock,
+    Body, Clock, Timestamp,
     fault::RetrySettings,
     store::{self, Store},
     stream::{MemorySource, MemoryTopic, OutgoingRecord},
@@ -48,6 +47,16 @@ pub(crate) use geoclaim_tests::setting;
 
 /// Broker timestamp of every record in memory.
 pub const THEN: Timestamp = Timestamp::from_millis(1_700_000_000_000);
+
+/// Clock that always shows the same time.
+#[derive(Clone, Debug)]
+pub struct FixedClock(pub Timestamp);
+
+impl Clock for FixedClock {
+    fn now(&self) -> Timestamp {
+        self.0
+    }
+}
 
 /// Returns a page of the manual. `tests/compatibility/check-manual.py` names a copy that has the
 /// code of the latest release.
@@ -92,7 +101,7 @@ pub async fn publish_to(
 ) -> PublishReport {
     Publisher::builder(store, sink)
         .settings(settings)
-        .clock(ManualClock::at(THEN))
+        .clock(FixedClock(THEN))
         .on_problem(|problem| println!("{problem}"))
         .build()
         .unwrap()
@@ -116,14 +125,14 @@ pub async fn published(store: &Store, text: String) -> Vec<OutgoingRecord> {
 pub struct ConsumerFixture {
     pub folder: tempfile::TempDir,
     pub letters: MemoryTopic,
-    pub clock: ManualClock,
+    pub clock: FixedClock,
     pub settings: ConsumeSettings,
 }
 
 impl ConsumerFixture {
     /// Creates the setup. Its clock is one hour after the timestamp of the records.
     pub fn new() -> Self {
-        let clock = ManualClock::at(Timestamp::from_millis(THEN.as_millis() + 3_600_000));
+        let clock = FixedClock(Timestamp::from_millis(THEN.as_millis() + 3_600_000));
         let retry = RetrySettings {
             first_pause: Duration::from_millis(1),
             max_pause: Duration::from_millis(20),

@@ -173,7 +173,7 @@ impl ConsumeArgs {
                 "cannot use these options: --concurrent-calls, --sink-timeout, --sink-header and --sink-header-file need a service; hint: give --sink http://HOST/PATH",
             ));
         }
-        self.replay.check(&self.sink)
+        Ok(())
     }
 
     pub(super) fn settings(&self) -> Result<ConsumeSettings, Fault> {

@@ -71,13 +71,6 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         };
     }
 
-    let compared = if failure.is_none() {
-        args.replay
-            .compared(&args.sink, args.layer.as_deref(), &job_status)
-            .await?
-    } else {
-        None
-    };
     if consumed.interrupted {
         let message = if args.replay.is_given() {
             "cannot finish the replay: interrupted; the sink can lack features until you repeat it"
@@ -86,15 +79,11 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
         };
         output::refusal::print(&Failure::interrupted(message));
     }
-    let is_different = compared
-        .as_ref()
-        .is_some_and(|comparison| !comparison.is_same());
-    let is_bad =
-        is_different || !consumed.is_complete() || (consumed.needs_log && args.require_whole_file);
+    let is_bad = !consumed.is_complete() || (consumed.needs_log && args.require_whole_file);
 
     consumed.report.seconds = output::seconds_waited();
     if args.report.is_json() {
-        let report = ConsumeOutput::new(consumed, compared);
+        let report = ConsumeOutput::new(consumed);
         output::failures::json_with(&report, failure.as_ref())?;
     } else {
         report::print(
@@ -103,9 +92,6 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
             &job_status,
             &connection.dead_letter_topic_name(),
         );
-        if let Some(comparison) = &compared {
-            replay::print(comparison);
-        }
     }
     failure.map_or(Ok(status(is_bad)), Err)
 }

@@ -4,7 +4,6 @@ use geoclaim::{
     ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, PatchCounts, SinkOwner,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
-use geoclaim_consumer::compare::Comparison;
 use serde::Serialize;
 
 use super::ConsumeArgs;
@@ -30,13 +29,10 @@ pub(super) struct ConsumeOutput {
     /// Feature that the job was retrying when it stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     retried_feature: Option<String>,
-    /// Result of `--compare`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    compared: Option<Comparison>,
 }
 
 impl ConsumeOutput {
-    pub(super) fn new(consumed: Consumed, compared: Option<Comparison>) -> Self {
+    pub(super) fn new(consumed: Consumed) -> Self {
         let notices = &consumed.notices;
         Self {
             report: consumed.report,
@@ -55,7 +51,6 @@ impl ConsumeOutput {
                 Notice::StoppedInRetry { feature_id, .. } => Some(feature_id.clone()),
                 _ => None,
             }),
-            compared,
         }
     }
 }

@@ -150,7 +150,10 @@ pub(super) async fn ledger(copies: &[TestedCopy]) -> Result<Box<dyn LedgerReader
     let mut ledgers = Vec::new();
     for copy in copies {
         sink::open(copy.url(), &copy.group).await?.close().await?;
-        ledgers.push((copy.group.clone(), copy.url().ledger().await?));
+        ledgers.push((
+            copy.group.clone(),
+            copy.url().ledger(sink::DEFAULT_LAYER).await?,
+        ));
     }
 
     if ledgers.len() == 1 {
@@ -182,7 +185,7 @@ pub(super) async fn checked(copies: &[TestedCopy], run: &str) -> Result<Vec<Chec
         for copy in of_sink {
             checked.push(CheckedCopy {
                 consumer: copy.group.clone(),
-                features: url.features(&copy.group).await?,
+                features: url.features(sink::DEFAULT_LAYER, &copy.group).await?,
             });
         }
         let writes = url.log_writes(run).await?;

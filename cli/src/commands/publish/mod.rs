@@ -135,7 +135,6 @@ struct EventArgs {
     /// Maximum size of all bodies in flight. With --listen, the default is 128 MiB
     #[arg(
         long,
-        alias = "memory",
         value_name = "BYTES",
         default_value_t = ByteSize(limits::PUBLISH_IN_FLIGHT_BYTES),
         default_value_if("listen", ArgPredicate::IsPresent, "128 MiB")

@@ -42,7 +42,6 @@ struct MembershipState {
     assignments: AtomicU64,
     last_poll: Mutex<Option<Stopwatch>>,
     is_transactional: AtomicBool,
-    must_start_over: AtomicBool,
     offset_label: OnceLock<String>,
 }
 
@@ -56,21 +55,6 @@ impl Membership {
     /// that does not poll for minutes is stuck, and its group removes it.
     pub fn since_last_poll(&self) -> Option<Duration> {
         self.0.last_poll.lock().as_ref().map(Stopwatch::elapsed)
-    }
-
-    /// Lets the source fence its records in flight, and read its partitions from their start. Call
-    /// it when the topic was recreated.
-    #[deprecated(
-        since = "0.1.3",
-        note = "a recreated topic needs a new client: end the source, and open another"
-    )]
-    pub fn start_over(&self) {
-        self.0.must_start_over.store(true, Ordering::Release);
-    }
-
-    /// Returns whether the source has yet to follow [`Self::start_over`].
-    pub fn is_starting_over(&self) -> bool {
-        self.0.must_start_over.load(Ordering::Acquire)
     }
 
     /// Sets the metadata of the offsets that a transactional member commits. Only the first call counts.
@@ -91,10 +75,6 @@ impl Membership {
             element.set_metadata(label);
         }
         element.set_offset(Offset::Offset(next))
-    }
-
-    pub(super) fn started_over(&self) {
-        self.0.must_start_over.store(false, Ordering::Release);
     }
 
     pub(super) fn polled(&self) {

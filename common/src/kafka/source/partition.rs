@@ -96,16 +96,6 @@ impl Partition {
         };
     }
 
-    /// Discards all state and fences the work in flight. The client must then seek to the start.
-    pub(super) fn start_over(&mut self) {
-        self.assignment.revoke();
-        *self = Self {
-            rewind_to: Some(0),
-            is_paused: self.is_paused,
-            ..Self::default()
-        };
-    }
-
     /// Returns whether the client has signalled an end that is not before that of the leader.
     pub(super) fn is_at_end(&self) -> bool {
         match (&self.signal, self.end) {

@@ -438,11 +438,6 @@ impl PartitionTable {
         self.partitions.iter_mut()
     }
 
-    /// Lets all partitions begin again at their start.
-    pub(super) fn start_over(&mut self) {
-        self.partitions.values_mut().for_each(Partition::start_over);
-    }
-
     /// Returns whether all assigned partitions are read to their end.
     ///
     /// A new member first gets no partitions, while the others finish their work and give some up.

@@ -57,10 +57,6 @@ pub(super) fn poll_until_ended(
         group.membership.polled();
         group.reach.keep_brokers(consumer.client());
         group.store_offsets(consumer);
-        if group.membership.is_starting_over() {
-            group.state().start_over();
-            group.membership.started_over();
-        }
         group.rewind(consumer);
         group.wait_for_room(consumer, stop);
         group.balance(consumer);

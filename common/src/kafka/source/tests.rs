@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rdkafka::{
     Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer as _},
+    mocking::MockCluster,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 use tokio::sync::mpsc;
@@ -12,7 +13,7 @@ use tokio::sync::mpsc;
 use super::{GroupContext, Membership, PartitionTable, poll_loop::poll_until_ended};
 use crate::{
     clock::Stopwatch,
-    kafka::EmbeddedBroker,
+    kafka::KafkaSettings,
     stream::{IncomingRecord, PassThroughPrefilter, SourceEnd, SourceItem, SourceSettings},
 };
 
@@ -36,10 +37,11 @@ fn a_recreated_topic_is_read_from_its_start() {
 /// Reads the keys `a` to `d`, finishes `a`, moves the client to `offset`, and appends `e`. Returns
 /// the keys of all finished records, and the number of fenced records.
 fn finished_after_going_back_to(offset: i64) -> (String, usize) {
-    let broker = EmbeddedBroker::start().unwrap();
-    broker.create_topic("t", 1).unwrap();
-    append(&broker, &["a", "b", "c", "d"]);
-    let (consumer, mut received) = client(&broker);
+    let cluster = MockCluster::new(1).unwrap();
+    cluster.create_topic("t", 1, 1).unwrap();
+    let kafka = KafkaSettings::new(cluster.bootstrap_servers());
+    append(&kafka, &["a", "b", "c", "d"]);
+    let (consumer, mut received) = client(&kafka);
     let polling = std::thread::spawn({
         let consumer = Arc::clone(&consumer);
         move || poll_until_ended(&consumer, &false.into())
@@ -59,7 +61,7 @@ fn finished_after_going_back_to(offset: i64) -> (String, usize) {
     consumer
         .seek("t", 0, Offset::Offset(offset), TIMEOUT)
         .unwrap();
-    append(&broker, &["e"]);
+    append(&kafka, &["e"]);
     while records.last().unwrap().key.as_deref() != Some(b"e") {
         records.push(next());
     }
@@ -84,8 +86,8 @@ fn wait_for<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-fn append(broker: &EmbeddedBroker, keys: &[&str]) {
-    let producer: BaseProducer = broker.settings().client().create().unwrap();
+fn append(kafka: &KafkaSettings, keys: &[&str]) {
+    let producer: BaseProducer = kafka.client().create().unwrap();
     for &key in keys {
         let record = BaseRecord::to("t").key(key).payload(key);
         producer.send(record).unwrap();
@@ -95,7 +97,7 @@ fn append(broker: &EmbeddedBroker, keys: &[&str]) {
 
 /// Returns the client of a source that ends with the topic, and the channel of its records.
 fn client(
-    broker: &EmbeddedBroker,
+    kafka: &KafkaSettings,
 ) -> (
     Arc<BaseConsumer<GroupContext>>,
     mpsc::UnboundedReceiver<SourceItem>,
@@ -108,14 +110,9 @@ fn client(
     let (events, received) = mpsc::unbounded_channel();
     let mut table = PartitionTable::new("t", 1, &settings, Arc::new(PassThroughPrefilter), events);
     table.assign(&[0]);
-    let group = GroupContext::new(
-        table,
-        Membership::default(),
-        broker.settings(),
-        Arc::default(),
-    );
+    let group = GroupContext::new(table, Membership::default(), kafka.clone(), Arc::default());
 
-    let mut config = broker.settings().member("g");
+    let mut config = kafka.member("g");
     config.set("enable.partition.eof", "true");
     let consumer: BaseConsumer<_> = config.create_with_context(group).unwrap();
     let mut assignment = TopicPartitionList::new();

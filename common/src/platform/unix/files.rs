@@ -135,8 +135,6 @@ pub struct PathLock {
     file: File,
     /// The path of the locked file, if that exists only for this lock.
     lock_path: Option<PathBuf>,
-    /// For a directory on a share, also the lock that earlier versions take.
-    _directory_lock: Option<Box<Self>>,
 }
 
 impl PathLock {
@@ -145,25 +143,16 @@ impl PathLock {
     /// # Errors
     /// Returns an error if nothing can be locked.
     pub fn wait(path: &Path) -> io::Result<Option<Self>> {
-        // Earlier versions lock the path itself. NFS and SMB would let that lock stop SQLite, and keep that of a directory
-        // on this machine.
+        // On NFS and SMB, a lock on the path itself would stop SQLite, and that of a directory would
+        // hold only on this machine.
         if !matches!(network_of(path), Some("NFS" | "SMB" | ANY_SHARE)) {
             return Self::of(File::open(path), path);
-        }
-
-        let mut directory_lock = None;
-        if path.is_dir() {
-            directory_lock = Self::of(File::open(path), path)
-                .ok()
-                .flatten()
-                .map(Box::new);
         }
 
         let lock_path = lock_beside(path);
         while path.exists() {
             if let Some(mut lock) = Self::of(open_lock(&lock_path), &lock_path)? {
                 lock.lock_path = Some(lock_path);
-                lock._directory_lock = directory_lock;
                 return Ok(path.exists().then_some(lock));
             }
             std::thread::sleep(PAUSE);
@@ -192,7 +181,6 @@ impl PathLock {
         let lock = Self {
             file,
             lock_path: None,
-            _directory_lock: None,
         };
         lock.file.lock()?;
 

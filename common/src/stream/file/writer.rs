@@ -1,6 +1,6 @@
 //! Writer that appends records to a topic in a file.
 
-use std::{panic::AssertUnwindSafe, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
 use rusqlite::Connection;
@@ -40,8 +40,7 @@ pub struct FileWriter {
     jobs: mpsc::Sender<Job>,
     budget: Budget,
     /// Is dropped after `jobs`, because the thread ends only when that channel closes.
-    /// Nothing else uses it, so a panic cannot show it in a broken state.
-    _thread: AssertUnwindSafe<WriterThread>,
+    _thread: WriterThread,
 }
 
 /// Waits for the thread of a writer when it is dropped. A program that ended before that thread has
@@ -73,7 +72,7 @@ impl FileWriter {
             topic: topic.name.clone(),
             jobs,
             budget: Budget::new(WAITING_BYTES),
-            _thread: AssertUnwindSafe(WriterThread(Some(thread))),
+            _thread: WriterThread(Some(thread)),
         })
     }
 

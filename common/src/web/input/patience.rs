@@ -14,9 +14,6 @@ use crate::{
     message::without_advice,
 };
 
-/// Released target of the warnings. `--quiet` and the filters of users name it.
-const LOG_TARGET: &str = "geoclaim_common::store::patience";
-
 /// Maximum time from the first failure of a request to its last attempt.
 const LONGEST_WAIT: Duration = Duration::from_secs(900);
 
@@ -127,7 +124,6 @@ impl Patience<'_> {
             self.last_warning = Some(waited);
             let seconds = pause.as_secs().max(1);
             tracing::warn!(
-                target: LOG_TARGET,
                 "{}; asking again in {seconds} s",
                 without_advice(fault.message())
             );
@@ -183,7 +179,6 @@ impl WebInput {
 
         let minutes = FIRST_BYTE.as_secs() / 60;
         tracing::warn!(
-            target: LOG_TARGET,
             "{} has not answered for {} s; waiting up to {minutes} minutes",
             self.shown(),
             LONG_SILENCE.as_secs()

@@ -3,10 +3,7 @@
 use std::io;
 
 use geoclaim_common::Spool;
-use geoclaim_geometry::{
-    geojson::BodyCrs,
-    wkb::{GpkgEnvelope, GpkgHeader},
-};
+use geoclaim_geometry::wkb::{GpkgEnvelope, GpkgHeader};
 
 use crate::sink::{
     FeatureState,
@@ -32,40 +29,6 @@ pub(super) fn encode(state: &FeatureState, spool: &Spool) -> io::Result<Option<W
     }))
 }
 
-/// Encodes the geometry of a GeoJSON body as a GeoPackage blob. The features of a collection become
-/// one geometry collection. Returns `None` for a feature without a geometry.
-///
-/// # Errors
-/// Returns an error if [`geoclaim_geometry::geojson::scan`] rejects the body.
-pub fn gpkg_geometry(
-    body: &[u8],
-) -> Result<Option<Vec<u8>>, geoclaim_geometry::geojson::ScanError> {
-    let (mut extent, members) = geoclaim_geometry::extent::measure(body, &Default::default())?;
-    // Without a box, the geometry is not cut at the antimeridian.
-    extent.bbox = None;
-    let state = FeatureState {
-        areas: Vec::new(),
-        areas_digest: Default::default(),
-        area_set: Default::default(),
-        clipped_to: None,
-        is_cut: false,
-        crs: BodyCrs::IgnoredMember,
-        body: crate::resolve::BodyBytes::Inline(bytes::Bytes::copy_from_slice(body)),
-        extent,
-        members,
-    };
-
-    // Without a file, no error is possible.
-    let spool = Spool {
-        from_bytes: u64::MAX,
-        ..Spool::default()
-    };
-    Ok(encode(&state, &spool)
-        .ok()
-        .flatten()
-        .map(|wkb| wkb.bytes.to_vec()))
-}
-
 /// Returns the header for EPSG:4326. Without a box, it is in the last eight bytes.
 fn header(bounds: Option<[f64; 4]>) -> [u8; HEADER_BYTES] {
     let header = GpkgHeader::new(
@@ -79,10 +42,34 @@ fn header(bounds: Option<[f64; 4]>) -> [u8; HEADER_BYTES] {
 
 #[cfg(test)]
 mod tests {
+    use geoclaim_geometry::{extent::measure, geojson::BodyCrs};
+
     use super::*;
+    use crate::resolve::BodyBytes;
+
+    /// Returns the blob of a GeoJSON body, or `None` for a feature without a geometry.
+    fn gpkg_geometry(body: &[u8]) -> Option<Vec<u8>> {
+        let (mut extent, members) = measure(body, &Default::default()).unwrap();
+        // Without a box, the geometry is not cut at the antimeridian.
+        extent.bbox = None;
+        let state = FeatureState {
+            areas: Vec::new(),
+            areas_digest: Default::default(),
+            area_set: Default::default(),
+            clipped_to: None,
+            is_cut: false,
+            crs: BodyCrs::IgnoredMember,
+            body: BodyBytes::Inline(body.to_vec().into()),
+            extent,
+            members,
+        };
+
+        let encoded = encode(&state, &Spool::default()).unwrap();
+        encoded.map(|wkb| wkb.bytes.to_vec())
+    }
 
     fn wkb(geometry: &str) -> Vec<u8> {
-        let blob = gpkg_geometry(geometry.as_bytes()).unwrap().unwrap();
+        let blob = gpkg_geometry(geometry.as_bytes()).unwrap();
         assert_eq!(&blob[..3], b"GP\0");
         let start = if blob[3] & 0b1110 == 0 {
             8
@@ -155,9 +142,7 @@ mod tests {
 
     #[test]
     fn empty_geometries_are_marked_empty_and_a_null_one_is_none() {
-        let blob = gpkg_geometry(br#"{"type":"MultiPolygon","coordinates":[]}"#)
-            .unwrap()
-            .unwrap();
+        let blob = gpkg_geometry(br#"{"type":"MultiPolygon","coordinates":[]}"#).unwrap();
         assert_eq!(
             blob,
             bytes(&[
@@ -170,7 +155,7 @@ mod tests {
             ])
         );
         assert_eq!(
-            gpkg_geometry(br#"{"type":"Feature","geometry":null}"#).unwrap(),
+            gpkg_geometry(br#"{"type":"Feature","geometry":null}"#),
             None
         );
     }

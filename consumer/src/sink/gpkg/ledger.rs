@@ -261,20 +261,6 @@ pub(super) fn features(connection: LayerConnection<'_>, cursor: u64) -> Result<F
     Ok(features)
 }
 
-/// Returns the name of another consumer that has written to the layer.
-pub(super) fn other_consumer(
-    connection: LayerConnection<'_>,
-    consumer: &str,
-) -> Result<Option<String>> {
-    // The index finds the first and the last name without reading the ledger.
-    const NAMES: &str = "SELECT name FROM (SELECT min(consumer) AS name FROM {geoclaim_ledger}
-         UNION SELECT max(consumer) FROM {geoclaim_ledger}
-         UNION SELECT consumer FROM {geoclaim_copies} WHERE EXISTS (SELECT 1 FROM {geoclaim_features})) WHERE name <> ?1 LIMIT 1";
-    connection
-        .query_row(NAMES, [consumer], |row| Ok(or_default(row, 0)))
-        .optional()
-}
-
 /// Stores a note. Now and then, deletes the consumer's oldest notes beyond `max_bytes`.
 pub(super) fn store_discarded(
     connection: LayerConnection<'_>,

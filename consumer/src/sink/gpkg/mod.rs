@@ -68,8 +68,6 @@ use connection::LayerConnection;
 use settings::WriteSettings;
 
 pub(crate) use connection::layer_names;
-pub use geometry::gpkg_geometry;
-pub(crate) use multi::as_multi;
 
 /// Name of the layer that contains the features, unless the caller names another.
 pub const LAYER: &str = super::DEFAULT_LAYER;
@@ -113,26 +111,16 @@ impl GeoPackageSink {
     /// [`geoclaim_common::FaultKind::Configuration`] if the file cannot be opened, or is not a
     /// GeoPackage of geoclaim.
     pub fn open(path: impl AsRef<Path>, consumer: impl Into<Arc<str>>) -> Result<Self, Fault> {
-        Self::open_layer(path, LAYER, consumer)
+        Self::open_layer(path.as_ref(), LAYER, consumer.into(), &Spool::default())
     }
 
     /// Opens a layer of a GeoPackage like [`Self::open`]. Each layer has its own features, columns,
-    /// ledger and bookmarks. Names that differ only in case are one layer.
+    /// ledger and bookmarks. Names that differ only in case are one layer. The sink uses the
+    /// [spool](Self::spool) also to sort a missing spatial index.
     ///
     /// # Errors
     /// Also if the name is empty, reserved or longer than 63 bytes, or if another table has it.
     pub fn open_layer(
-        path: impl AsRef<Path>,
-        layer: &str,
-        consumer: impl Into<Arc<str>>,
-    ) -> Result<Self, Fault> {
-        Self::open_in_spool(path.as_ref(), layer, consumer.into(), &Spool::default())
-    }
-
-    /// Opens a layer like [`Self::open_layer`], with a [spool](Self::spool) in which it also sorts a
-    /// missing spatial index.
-    #[doc(hidden)]
-    pub fn open_in_spool(
         path: &Path,
         layer: &str,
         consumer: Arc<str>,
@@ -229,18 +217,6 @@ impl GeoPackageSink {
     pub fn spool(mut self, spool: Spool) -> Self {
         self.settings.spool = wkb::spool(spool);
         self
-    }
-
-    /// Returns the name of another consumer that has written to the layer. The layer has one row for
-    /// each feature id, so sinks that are not [bound](Replica::bind) can replace the rows of each other.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read.
-    #[deprecated(note = "use `LayerOwners` of the crate geoclaim")]
-    pub async fn other_consumer(&self) -> Result<Option<String>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::other_consumer(connection, &consumer))
-            .await
     }
 
     /// Runs `work` on the tables of the layer, on a blocking thread.

@@ -15,7 +15,7 @@ pub(super) const ADDED_BYTES: usize = 9;
 ///
 /// # Errors
 /// Returns an error if the temporary file of a large geometry cannot be written.
-pub(crate) fn as_multi(blob: &[u8], spool: &Spool) -> io::Result<Option<Bytes>> {
+pub(super) fn as_multi(blob: &[u8], spool: &Spool) -> io::Result<Option<Bytes>> {
     let Some(single) = GpkgBlob::read(blob) else {
         return Ok(None);
     };

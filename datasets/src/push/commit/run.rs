@@ -26,9 +26,6 @@ use crate::{
     site::DatasetSite,
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::push::commit::run";
-
 /// Maximum length of a message, in bytes.
 const MESSAGE_BYTES: usize = 4_096;
 
@@ -292,7 +289,6 @@ impl PushJob {
         self.check_date(before.as_ref())?;
         if let Some(pushed) = self.report_of_known_files(before.as_ref()) {
             tracing::info!(
-                target: LOG_TARGET,
                 release = pushed.release,
                 "the server reports no change of the input"
             );
@@ -331,7 +327,7 @@ impl PushJob {
         }
         let mut pushed = self.report(&draft, before.as_ref());
         if !pushed.is_new {
-            tracing::info!(target: LOG_TARGET, release = pushed.release, "found no changes");
+            tracing::info!(release = pushed.release, "found no changes");
             return Ok(pushed);
         }
 
@@ -368,11 +364,10 @@ impl PushJob {
         // marker in the store stops them, and each upload of a body waits for it.
         let ((), written) =
             tokio::try_join!(storage.bar_old_sweeps(), Worker::run(&self.progress, write))?;
-        tracing::info!(target: LOG_TARGET, bytes = written.bytes, "wrote the parts and bodies");
+        tracing::info!(bytes = written.bytes, "wrote the parts and bodies");
 
         let release = files.commit(written.release).await?;
         tracing::info!(
-            target: LOG_TARGET,
             release = release.number,
             features = pushed.features,
             "published the release"
@@ -401,7 +396,6 @@ impl PushJob {
             );
             pushed.sent = announced.map_err(|fault| fault.adding(&advice))?;
             tracing::info!(
-                target: LOG_TARGET,
                 envelopes = pushed.sent,
                 "announced the release in the topic"
             );

@@ -32,9 +32,6 @@ use crate::{
     release::{DatasetRules, PrefetchPlan, Prefetcher, Release, ReleaseFiles, ReleasedTable},
 };
 
-/// The released target of these log events.
-const LOG_TARGET: &str = "geoclaim::dataset::push::draft::from_sources";
-
 /// Number of rows from which a table probably needs its index while it is read, to leave out the unchanged ones.
 const FILTERED_ROWS: u64 = 10_000;
 
@@ -105,9 +102,9 @@ impl PushJob {
         let dataset = self.connection.topic_name();
         match before {
             Some(latest) => {
-                tracing::info!(target: LOG_TARGET, dataset, release = latest.number, "found the latest release")
+                tracing::info!(dataset, release = latest.number, "found the latest release")
             }
-            None => tracing::info!(target: LOG_TARGET, dataset, "found no release"),
+            None => tracing::info!(dataset, "found no release"),
         }
         self.download_urls().await?;
         self.keep_sources();
@@ -171,7 +168,7 @@ impl PushJob {
     ) -> Result<ReleaseDraft, Fault> {
         let mut draft = match (self.restored, &before.release) {
             (Some(number), _) => {
-                tracing::info!(target: LOG_TARGET, release = number, "reading the release to restore");
+                tracing::info!(release = number, "reading the release to restore");
                 self.restore_all(number, before, notices, worker)?
             }
             (None, Some(latest)) if self.changes.is_some() => self
@@ -181,7 +178,6 @@ impl PushJob {
         };
         for ExaminedTable { table, .. } in &draft.tables {
             tracing::info!(
-                target: LOG_TARGET,
                 table = table.logged_name(),
                 added = table.counts.added,
                 changed = table.counts.changed,

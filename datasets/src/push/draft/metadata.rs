@@ -101,7 +101,7 @@ pub(super) fn of_table(
             .iter()
             .all(|column| column.name != *name)
     });
-    let losses = description.leave_out_beside(&absent_from_table, &left_out, &table.column_names());
+    let losses = description.leave_out(&absent_from_table, &left_out, &table.column_names());
 
     // With several tables, the title and the description are those of the whole file. Only the
     // licence and the attribution apply to each table.

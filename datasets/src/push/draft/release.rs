@@ -95,7 +95,7 @@ impl ReleaseDraft {
             for cause in losses {
                 let table = examined.table.name.clone();
                 if is_unchanged {
-                    tracing::info!(target: "geoclaim::dataset::push::draft::release", table, cause, "as before, not released");
+                    tracing::info!(table, cause, "as before, not released");
                 } else {
                     notices.give(Notice::DescriptionLeftOut { table, cause });
                 }

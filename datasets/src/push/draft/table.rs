@@ -358,7 +358,7 @@ impl PushJob {
             .and_then(|rows| rows.conformed(&facts.sources, &table, &self.settings, worker))
             .map_err(|problem| self.report_problem(problem))?;
         let features = rows.tally.features;
-        tracing::info!(target: "geoclaim::dataset::push::draft::table", table = table.logged_name(), features, "read the input");
+        tracing::info!(table = table.logged_name(), features, "read the input");
 
         let mut staged = StagedInput {
             table,

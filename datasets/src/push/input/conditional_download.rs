@@ -232,7 +232,6 @@ impl PushJob {
 
         if let Err(fault) = write_source_record(files, number, &options_text, validators).await {
             tracing::warn!(
-                target: "geoclaim::dataset::push::input::conditional_download",
                 "the next push downloads its input again: {}",
                 fault.one_line()
             );

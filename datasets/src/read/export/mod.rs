@@ -341,7 +341,7 @@ fn sync_and_replace(file: tempfile::NamedTempFile, path: &Path) -> io::Result<()
         .metadata()
         .ok()
         .map(|metadata| metadata.len());
-    tracing::info!(target: "geoclaim::read::export", ?path, bytes, "wrote the file");
+    tracing::info!(?path, bytes, "wrote the file");
 
     let (_, draft) = file.keep()?;
     platform::replace(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))

@@ -1,7 +1,7 @@
 //! Rows in temporary files, sorted, with the columns that their values need.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::sync::Arc;
 
 use geoclaim_common::{
     Fault, Spool,
@@ -102,8 +102,7 @@ impl TableSorter {
 /// Collects the features of an [`ExportTable`].
 #[derive(Debug)]
 pub struct TableBuilder {
-    /// Only methods with `&mut self` or `self` use it.
-    sorter: AssertUnwindSafe<TableSorter>,
+    sorter: TableSorter,
     has_changes: bool,
     /// The next batch, and its size.
     batch: Vec<RegionFeature>,
@@ -111,20 +110,10 @@ pub struct TableBuilder {
 }
 
 impl TableBuilder {
-    /// Creates a table without features.
-    pub fn new(order: RowOrder) -> Self {
-        Self::in_spool(order, &Spool::default())
-    }
-
-    /// Does the same, with the temporary files in a spool.
-    pub fn in_spool(order: RowOrder, spool: &Spool) -> Self {
+    /// Creates a table without features, whose temporary files are in `spool`.
+    pub fn new(order: RowOrder, spool: &Spool) -> Self {
         Self {
-            sorter: AssertUnwindSafe(TableSorter::new(
-                order,
-                PropertyForm::Text,
-                Arc::default(),
-                spool,
-            )),
+            sorter: TableSorter::new(order, PropertyForm::Text, Arc::default(), spool),
             has_changes: false,
             batch: Vec::new(),
             batch_bytes: 0,
@@ -177,10 +166,6 @@ pub struct ExportTable {
     pub(super) schema: TableSchema,
     spool: Spool,
 }
-
-// Rows that stay in memory are arrays of Arrow, which lack these traits. They never change.
-impl std::panic::UnwindSafe for ExportTable {}
-impl std::panic::RefUnwindSafe for ExportTable {}
 
 impl ExportTable {
     /// Returns the number of features.

@@ -108,17 +108,3 @@ fn any_rings_end_closed_and_on_the_map() {
         },
     );
 }
-
-#[test]
-#[allow(deprecated)]
-fn the_released_function_for_long_edges_cuts_them_the_short_way() {
-    let ring = rectangle(170.0, 0.0, -175.0, 5.0);
-    let mut geometry = with_lines(WkbType::Polygon, &[ring]);
-
-    cut_long_edges(&mut geometry);
-
-    assert_eq!(
-        outline(&geometry),
-        [([-180.0, -175.0], 1), ([170.0, 180.0], 1)]
-    );
-}

@@ -52,16 +52,6 @@ pub struct FeatureTopic {
     pub allowed_urls: Vec<String>,
 }
 
-impl FeatureTopic {
-    /// Reads a topic whose records contain their features.
-    pub fn new(topic: KafkaTopic) -> Self {
-        Self {
-            topic,
-            allowed_urls: Vec::new(),
-        }
-    }
-}
-
 /// How the records of a topic are read.
 #[derive(Clone, Debug, Default)]
 pub struct RecordOptions {

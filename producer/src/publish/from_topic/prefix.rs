@@ -9,14 +9,6 @@ use crate::{
 const TABLE: &str = "{table}";
 
 impl Publisher {
-    /// Sets a text that [`run_topic`](Self::run_topic) puts before the id of each feature. `{table}`
-    /// in it stands for the table of a Debezium change event. Default: none.
-    #[must_use]
-    pub fn with_id_prefix(mut self, prefix: &str) -> Self {
-        self.record_options.id_prefix = prefix.into();
-        self
-    }
-
     /// Returns the prefix for the features of a record, or the problem of the record.
     pub(super) fn prefix_for(&self, record: &ForeignRecord<'_>) -> Result<String, String> {
         let prefix = &self.record_options.id_prefix;

@@ -140,7 +140,7 @@ impl SinkUrl {
         layer: &str,
         ledger_key: &LedgerKey,
     ) -> Result<Vec<LedgerEntry>, Fault> {
-        let entries = async { self.ledger_of(layer).await?.find(ledger_key).await }.await;
+        let entries = async { self.ledger(layer).await?.find(ledger_key).await }.await;
         if let Err(fault) = &entries
             && self.keeps_state()
             && let Err(layer_fault) = read(self, layer, "").await

@@ -1,11 +1,9 @@
 //! In-process broker: librdkafka's test cluster, which uses the real Kafka protocol.
 
-use rdkafka::{mocking::MockCluster, producer::DefaultProducerContext};
+use geoclaim_common::kafka::KafkaSettings;
+use rdkafka::{error::KafkaResult, mocking::MockCluster, producer::DefaultProducerContext};
 
-use super::KafkaSettings;
-use crate::Fault;
-
-/// In-process cluster of one broker, for demonstrations and tests. Stops when dropped. Keeps all
+/// In-process cluster of one broker. Stops when dropped. Keeps all
 /// data in memory, about 5 MB for each partition.
 pub struct EmbeddedBroker {
     cluster: MockCluster<'static, DefaultProducerContext>,
@@ -16,20 +14,16 @@ impl EmbeddedBroker {
     ///
     /// # Errors
     /// Returns an error if the cluster cannot start.
-    pub fn start() -> Result<Self, Fault> {
-        MockCluster::new(1)
-            .map(|cluster| Self { cluster })
-            .map_err(Fault::from)
+    pub fn start() -> KafkaResult<Self> {
+        MockCluster::new(1).map(|cluster| Self { cluster })
     }
 
     /// Creates a topic.
     ///
     /// # Errors
     /// Returns an error if the topic exists or the name is invalid.
-    pub fn create_topic(&self, name: &str, partitions: i32) -> Result<(), Fault> {
-        self.cluster
-            .create_topic(name, partitions, 1)
-            .map_err(Fault::from)
+    pub fn create_topic(&self, name: &str, partitions: i32) -> KafkaResult<()> {
+        self.cluster.create_topic(name, partitions, 1)
     }
 
     /// Returns settings that connect to this broker.
