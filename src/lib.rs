@@ -227,7 +227,10 @@ pub mod input {
         extent::{LongEdges, MeasureOptions},
         geojson::{ScanOptions, Validity},
     };
-    pub use geoclaim_producer::read::{EventUnit, SourceLocation};
+    pub use geoclaim_producer::{
+        EventProperties,
+        read::{CrsRule, EventUnit, SourceLocation},
+    };
 }
 
 /// How long bodies stay: the settings and results of `Connection::sweep` and `Connection::audit`.

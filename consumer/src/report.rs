@@ -206,16 +206,6 @@ impl ConsumeCounters {
         self.exported().saved_bytes.increment(bytes);
     }
 
-    /// Returns how many features the sink lacks, or has in another form than they were published.
-    pub fn omissions(&self) -> Omissions {
-        self.omissions.now()
-    }
-
-    /// Returns how many patches were applied, and how many could not be used.
-    pub fn patches(&self) -> PatchCounts {
-        self.patches.now()
-    }
-
     /// Returns the number of events that the state of the topic may judge otherwise than the sink did,
     /// because it remembers more or less of their features.
     pub fn unsure(&self) -> u64 {
@@ -262,6 +252,8 @@ impl ConsumeCounters {
             bytes_not_fetched: get(&self.bytes_not_fetched),
             partly_fetched: get(&self.partly_fetched),
             chunk_failures: get(&self.chunk_failures),
+            omissions: self.omissions.now(),
+            patches: self.patches.now(),
             seconds,
         }
     }
@@ -300,6 +292,12 @@ pub struct ConsumeReport {
     pub partly_fetched: u64,
     /// Bodies whose chunks were missing or damaged, so that the whole body was fetched.
     pub chunk_failures: u64,
+    /// Features that the sink lacks, or has in another form than they were published. Not serialized.
+    #[serde(skip)]
+    pub omissions: Omissions,
+    /// Patches that were applied, and those that could not be used. Not serialized.
+    #[serde(skip)]
+    pub patches: PatchCounts,
     /// Running time in seconds.
     pub seconds: f64,
 }

@@ -107,10 +107,8 @@ impl TopicArguments {
             properties.set(name, value);
         }
 
-        let settings = KafkaSettings {
-            brokers,
-            properties,
-        };
+        let mut settings = KafkaSettings::new(brokers);
+        settings.properties = properties;
         settings.validate()?;
         Ok(Connection::kafka(settings, topic, store))
     }
@@ -523,7 +521,7 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
     let consumed = job.run_until(control.stopped()).await.map_err(exception)?;
 
     let mut report = serde_json::json!(consumed.report);
-    report["patches"] = serde_json::json!(consumed.patches);
+    report["patches"] = serde_json::json!(consumed.report.patches);
     let others: Vec<_> = consumed
         .notices
         .iter()

@@ -103,7 +103,7 @@ impl EventMetadata {
 }
 
 /// Names of the properties that have the id and the time of each event.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventProperties {
     /// Property with the event id.
     pub id: Option<String>,

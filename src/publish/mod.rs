@@ -326,7 +326,8 @@ impl PublishJob {
     }
 
     /// Sets limits, timing and how features are read. The other methods take precedence over the
-    /// fields `run`, `id_rule`, `version_property` and `zstd_level`. Default: [`PublishSettings::default`].
+    /// fields `run`, `id_rule`, `version_property`, `event_properties`, `crs_rule` and `zstd_level`.
+    /// Default: [`PublishSettings::default`].
     pub fn settings(mut self, settings: PublishSettings) -> Self {
         self.settings = settings;
         self

@@ -12,7 +12,7 @@ use geoclaim_common::{
     stream::{EnvelopeWriter, MemoryTopic},
 };
 use geoclaim_producer::{
-    EventOrder, PublishSettings, Publisher, RunHistory,
+    EventOrder, EventProperties, PublishSettings, Publisher, RunHistory,
     identity::{is_named, new_run},
 };
 use geoclaim_shard::plumbing::{CurrentState, NoticeList, WriterEntry, is_dataset, span};
@@ -116,7 +116,7 @@ impl PublishJob {
                 is_judged: self.deletes_missing,
                 is_plain: self.deletes_missing && !uses_state,
                 owner,
-                keeps_ids: self.event_properties.id.is_some(),
+                keeps_ids: settings.event_properties.id.is_some(),
                 resends: self.resends,
                 is_dry_run: self.is_dry_run,
             };
@@ -210,8 +210,6 @@ impl PublishJob {
             let mut publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
                 .settings(settings)
                 .order(order)
-                .event_properties(self.event_properties)
-                .crs_rule(self.crs_rule)
                 .history(history)
                 .columns(columns.ledger.clone())
                 .without_registration();
@@ -448,6 +446,19 @@ impl PublishJob {
         settings.run = self.named_run().unwrap_or_else(new_run);
         settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
         settings.version_property = self.version_property.clone().or(settings.version_property);
+        settings.crs_rule = self.crs_rule.or(settings.crs_rule);
+        settings.event_properties = EventProperties {
+            id: self
+                .event_properties
+                .id
+                .clone()
+                .or(settings.event_properties.id),
+            time: self
+                .event_properties
+                .time
+                .clone()
+                .or(settings.event_properties.time),
+        };
 
         let configured_compression = settings.zstd_level.map(Compression::Zstd);
         settings.zstd_level = match self

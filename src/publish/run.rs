@@ -11,11 +11,8 @@ use std::{
 use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
-    PatchReport, Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
-    publish::{
-        PatchCounters,
-        feed::{FeedEvent, FeedInput},
-    },
+    Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
+    publish::feed::{FeedEvent, FeedInput},
     read::{InputNote, InputNotes},
 };
 use geoclaim_shard::plumbing::{
@@ -76,9 +73,6 @@ pub struct Published {
     /// How the input differs from the state; `None` for a feed, and for a plain topic.
     #[serde(flatten)]
     pub changes: Option<ChangeCounts>,
-    /// Numbers of the [patches](super::PublishJob::patches); `None` if the job makes none.
-    #[serde(flatten)]
-    pub patches: Option<PatchReport>,
     /// Number of deletions that were published, or that a dry run would publish.
     pub deleted: u64,
     /// Ids of the first ten of them that [`delete_missing`](super::PublishJob::delete_missing) has caused.
@@ -107,7 +101,6 @@ struct PublishState {
     run: String,
     started: Stopwatch,
     counters: Arc<PublishCounters>,
-    patches: Option<PatchCounters>,
     input_notes: InputNotes,
     /// Report of the publisher, once it has read its input.
     report: OnceLock<PublishReport>,
@@ -178,7 +171,6 @@ impl PublishStatus {
         Published {
             report: PublishReport { seconds, ..report },
             changes: state.gate.as_ref().and_then(|gate| gate.counts()),
-            patches: state.patches.as_ref().map(PatchCounters::report),
             deleted: state.deleted.count.load(Ordering::Relaxed),
             deleted_ids: deleted_ids.cloned().unwrap_or_default(),
             input_notes: state.input_notes.all(),
@@ -242,7 +234,6 @@ impl OpenPublish {
             run: publisher.settings().run.clone(),
             started: Stopwatch::start(),
             counters: publisher.counters(),
-            patches: publisher.patch_counters(),
             input_notes: publisher.notes(),
             report: OnceLock::new(),
             deleted: DeletionTally::default(),

@@ -5,8 +5,7 @@ use geoclaim_common::{
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
 };
 use geoclaim_producer::{
-    EventOrder, IdRule, PublishReport, Publisher,
-    publish::from_topic::{FeatureTopic, RecordOptions},
+    EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,
 };
 use geoclaim_shard::{
     Connection,
@@ -29,14 +28,15 @@ pub struct SourceTopic {
     transactional_id: Option<String>,
     until_end: bool,
     allowed_urls: Vec<String>,
-    options: RecordOptions,
+    id_prefix: String,
+    geometry_columns: Vec<String>,
+    ignores_crs: bool,
 }
 
 /// Source topic, and the writer that commits its offsets.
 pub(super) struct OpenSourceTopic {
     input: FeatureTopic,
     output: TransactionalWriter,
-    options: RecordOptions,
     /// Whether the topic is read until its end.
     until_end: bool,
 }
@@ -56,7 +56,6 @@ impl OpenSourceTopic {
             () = shutdown.clone(), if self.until_end => None,
             else => None,
         };
-        let publisher = publisher.with_record_options(self.options);
         let report = publisher
             .run_topic(self.input, self.output, shutdown)
             .await?;
@@ -79,7 +78,9 @@ impl SourceTopic {
             transactional_id: None,
             until_end: false,
             allowed_urls: Vec::new(),
-            options: RecordOptions::default(),
+            id_prefix: String::new(),
+            geometry_columns: Vec::new(),
+            ignores_crs: false,
         }
     }
 
@@ -112,7 +113,7 @@ impl SourceTopic {
     /// Sets a text that is put before the id of each feature, so that several tables can share a
     /// topic. `{table}` in it stands for the table of a Debezium change event. Default: none.
     pub fn id_prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.options.id_prefix = prefix.into();
+        self.id_prefix = prefix.into();
         self
     }
 
@@ -125,14 +126,14 @@ impl SourceTopic {
     /// Does the same for one column, which can also have GeoJSON, WKT or hexadecimal WKB, or for the two
     /// with the longitude and the latitude.
     pub fn geometry_columns(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.options.geometry_columns = names.into_iter().map(Into::into).collect();
+        self.geometry_columns = names.into_iter().map(Into::into).collect();
         self
     }
 
     /// Ignores the SRID or the `crs` of each record, because it is wrong. The coordinates are then in
     /// the system of the settings.
     pub fn ignoring_crs(mut self) -> Self {
-        self.options.ignores_crs = true;
+        self.ignores_crs = true;
         self
     }
 
@@ -146,7 +147,7 @@ impl SourceTopic {
             return Err(cannot(" to itself; hint: choose another target").about(Setting::Topic));
         }
 
-        if let [x, y, others @ ..] = &self.options.geometry_columns[..]
+        if let [x, y, others @ ..] = &self.geometry_columns[..]
             && (x == y || !others.is_empty())
         {
             let why = ": a geometry has one column, or two; hint: name that with WKT, or longitude and latitude";
@@ -210,11 +211,13 @@ impl SourceTopic {
         let input = FeatureTopic {
             topic,
             allowed_urls: self.allowed_urls,
+            id_prefix: self.id_prefix,
+            geometry_columns: self.geometry_columns,
+            ignores_crs: self.ignores_crs,
         };
         Ok(OpenSourceTopic {
             input,
             output,
-            options: self.options,
             until_end: self.until_end,
         })
     }

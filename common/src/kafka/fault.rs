@@ -208,10 +208,8 @@ mod tests {
     }
 
     fn refusal_of(name: &str, value: &str) -> String {
-        let settings = KafkaSettings {
-            properties: [(name, value)].into(),
-            ..KafkaSettings::new("localhost:1")
-        };
+        let mut settings = KafkaSettings::new("localhost:1");
+        settings.properties.set(name, value);
         KafkaWriter::open(&settings, "t", 1_000).unwrap_err().detail
     }
 

@@ -1,10 +1,9 @@
 //! Properties of librdkafka that callers can set by name.
 
-use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::pool::ClientPool;
 use crate::Fault;
 
 /// Properties that callers cannot set, each with the reason.
@@ -117,12 +116,7 @@ const SECRET_WORDS: &[&str] = &[
 
 /// Properties of librdkafka by name. No value is ever printed, because it can be a password.
 #[derive(Clone, Debug, Default)]
-pub struct KafkaProperties(
-    BTreeMap<String, SecretString>,
-    /// The clients of the job that has these properties. They are here because `KafkaSettings` has
-    /// only public fields, so a further one would break its callers.
-    pub(super) Option<Arc<ClientPool>>,
-);
+pub struct KafkaProperties(BTreeMap<String, SecretString>);
 
 impl KafkaProperties {
     /// Returns whether the value of a property is a secret.

@@ -50,6 +50,8 @@ pub struct KafkaSettings {
     pub brokers: String,
     /// Additional librdkafka properties, such as those for TLS and SASL. Default: none.
     pub properties: KafkaProperties,
+    /// The clients of the job that has these settings; `None` outside a job.
+    pool: Option<Arc<ClientPool>>,
 }
 
 impl<S: AsRef<str>> From<S> for KafkaSettings {
@@ -64,7 +66,7 @@ impl KafkaSettings {
     pub fn new(brokers: impl Into<String>) -> Self {
         Self {
             brokers: brokers.into(),
-            properties: KafkaProperties::default(),
+            ..Self::default()
         }
     }
 
@@ -163,7 +165,7 @@ impl KafkaSettings {
     #[must_use]
     pub fn for_job(&self) -> Self {
         let mut settings = self.clone();
-        settings.properties.1 = Some(self.pool().cloned().unwrap_or_else(ClientPool::new));
+        settings.pool = Some(self.pool().cloned().unwrap_or_else(ClientPool::new));
         settings
     }
 
@@ -171,7 +173,7 @@ impl KafkaSettings {
     pub(super) fn without_job(&self) -> Self {
         let mut settings = self.clone();
         settings.brokers = self.addresses();
-        settings.properties.1 = None;
+        settings.pool = None;
         settings
     }
 
@@ -188,10 +190,7 @@ impl KafkaSettings {
     }
 
     fn pool(&self) -> Option<&Arc<ClientPool>> {
-        self.properties
-            .1
-            .as_ref()
-            .filter(|pool| !pool.is_inherited())
+        self.pool.as_ref().filter(|pool| !pool.is_inherited())
     }
 
     /// Returns the job's client for a purpose, or a new one from `create`. A clone with other

@@ -5,16 +5,12 @@ use std::sync::Arc;
 use geoclaim_common::{
     Clock, Fault, clock::SystemClock, retention::listed_name, store::Store, stream::EnvelopeWriter,
 };
-use geoclaim_sources::{
-    EventProperties,
-    plumbing::{ColumnFilter, ColumnLedger},
-    read::CrsRule,
-};
+use geoclaim_sources::plumbing::{ColumnFilter, ColumnLedger};
 use parking_lot::Mutex;
 
 use super::{
-    EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishSettings, Publisher,
-    report::begin_metrics,
+    EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishCounters,
+    PublishSettings, Publisher, report::begin_metrics,
 };
 use crate::history::RunHistory;
 
@@ -35,8 +31,6 @@ impl PublisherBuilder {
             writer,
             settings: PublishSettings::default(),
             order: EventOrder::default(),
-            event_properties: EventProperties::default(),
-            crs_rule: None,
             columns: ColumnLedger::default(),
             filter: None,
             history: None,
@@ -50,8 +44,6 @@ impl PublisherBuilder {
             on_problem: Arc::new(|_| {}),
             missing_ids: Arc::default(),
             notes: Default::default(),
-            #[cfg(feature = "kafka")]
-            record_options: Default::default(),
         };
         Self {
             publisher,
@@ -72,18 +64,6 @@ impl PublisherBuilder {
     /// [`EventOrder::Input`].
     pub fn order(mut self, order: EventOrder) -> Self {
         self.publisher.order = order;
-        self
-    }
-
-    /// Takes the id and the time of each event from properties. A gate must then keep the ids.
-    pub fn event_properties(mut self, properties: EventProperties) -> Self {
-        self.publisher.event_properties = properties;
-        self
-    }
-
-    /// Sets how the `crs` members in a feed are treated. A source has its own rule.
-    pub fn crs_rule(mut self, rule: Option<CrsRule>) -> Self {
-        self.publisher.crs_rule = rule;
         self
     }
 
@@ -182,6 +162,10 @@ impl PublisherBuilder {
         begin_metrics();
         if self.makes_patches {
             let patcher = Patcher::new(Arc::clone(&publisher.store), settings, self.patch_bases);
+            publisher.counters = Arc::new(PublishCounters {
+                patches: Some(patcher.counters.clone()),
+                ..PublishCounters::default()
+            });
             publisher.patcher = Some(Arc::new(patcher));
         }
         Ok(publisher)

@@ -289,7 +289,7 @@ impl Publisher {
         }
 
         let crs = self.settings.measure.scan.crs;
-        let rule = self.crs_rule.unwrap_or_else(|| CrsRule::of(crs));
+        let rule = self.settings.crs_rule.unwrap_or_else(|| CrsRule::of(crs));
         let mut body = InputBody::new(raw, crs, rule);
         body.metadata = Some(Box::new(metadata));
         Ok(body)

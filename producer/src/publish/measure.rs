@@ -196,7 +196,7 @@ impl Publisher {
             now: self.clock.now(),
             index: Some(place.index),
             sender_metadata: sender_metadata.as_deref(),
-            properties: &self.event_properties,
+            properties: &self.settings.event_properties,
         };
 
         let result = trace::step(&span, "measure").in_scope(|| {

@@ -53,10 +53,9 @@ use geoclaim_common::{
     telemetry,
 };
 use geoclaim_sources::{
-    EventProperties,
     identity::is_named,
     plumbing::{ColumnFilter, ColumnLedger},
-    read::{CrsRule, InputBody, InputNotes, ReadProblem},
+    read::{InputBody, InputNotes, ReadProblem},
     source::InputRun,
 };
 
@@ -75,7 +74,7 @@ pub use gate::{EventGate, GateDecision, InputJudge};
 pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::{Source, is_compressed};
 pub use order::EventOrder;
-pub use patch::{PatchBases, PatchCounters, PatchReport};
+pub use patch::{PatchBases, PatchReport};
 pub use prepare::record_of;
 pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
@@ -104,9 +103,6 @@ enum RunInput {
 pub struct Publisher {
     settings: PublishSettings,
     order: EventOrder,
-    event_properties: EventProperties,
-    /// How the `crs` members in a feed are treated, if the settings alone do not say.
-    crs_rule: Option<CrsRule>,
     /// The choice of columns, and the columns of the input.
     columns: ColumnLedger,
     /// Applies that choice to a feed or a topic, if it withholds anything. A source has its own filter.
@@ -127,9 +123,6 @@ pub struct Publisher {
     on_problem: Arc<dyn Fn(&Problem) + Send + Sync>,
     missing_ids: Arc<MissingIds>,
     notes: InputNotes,
-    /// How the records of a topic are read.
-    #[cfg(feature = "kafka")]
-    record_options: from_topic::RecordOptions,
 }
 
 impl Publisher {
@@ -148,13 +141,6 @@ impl Publisher {
         Arc::clone(&self.counters)
     }
 
-    /// Returns the counters of its [patches](PublisherBuilder::patches); `None` if it makes none.
-    pub fn patch_counters(&self) -> Option<PatchCounters> {
-        self.patcher
-            .as_ref()
-            .map(|patcher| patcher.counters.clone())
-    }
-
     /// Returns what was changed or left out while the input was read. It can be read while the
     /// publisher runs.
     pub fn notes(&self) -> InputNotes {
@@ -168,7 +154,7 @@ impl Publisher {
             self.settings.version_property.clone(),
         );
         run.is_stream = true;
-        run.event_properties = self.event_properties.clone();
+        run.event_properties = self.settings.event_properties.clone();
         run.columns = self.columns.clone();
         run
     }

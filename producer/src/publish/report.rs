@@ -13,6 +13,8 @@ use geoclaim_common::telemetry::metrics;
 use geoclaim_sources::read::{ReadProblem, SourceLocation, at};
 use serde::Serialize;
 
+use super::patch::{PatchCounters, PatchReport};
+
 /// Reason why a feature was not published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -92,6 +94,7 @@ pub struct PublishCounters {
     pub bytes_read: AtomicU64,
     pub bytes_stored: AtomicU64,
     pub bytes_saved: AtomicU64,
+    pub(super) patches: Option<PatchCounters>,
 }
 
 /// Adds to a counter.
@@ -152,6 +155,9 @@ pub struct PublishReport {
     pub bytes_stored: u64,
     /// Bytes that compression saved in the created objects.
     pub bytes_saved: u64,
+    /// Numbers of the patches; `None` if the publisher makes none.
+    #[serde(flatten)]
+    pub patches: Option<PatchReport>,
     /// Whether a shutdown stopped the run. The rest of the input may not have been read.
     pub interrupted: bool,
     /// Duration of the run, in seconds.
@@ -198,6 +204,7 @@ impl PublishCounters {
             bytes_read: get(&self.bytes_read),
             bytes_stored: get(&self.bytes_stored),
             bytes_saved: get(&self.bytes_saved),
+            patches: self.patches.as_ref().map(PatchCounters::report),
             interrupted: false,
             seconds,
         }

@@ -8,8 +8,9 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_sources::{
+    EventProperties,
     identity::IdRule,
-    read::{EventUnit, ReadOptions},
+    read::{CrsRule, EventUnit, ReadOptions},
 };
 
 use crate::put::PutSettings;
@@ -29,6 +30,11 @@ pub struct PublishSettings {
     /// Property with the version of a feature, an integer that increases with each change. Default:
     /// none.
     pub version_property: Option<String>,
+    /// Properties with the id and the time of each event. Default: none.
+    pub event_properties: EventProperties,
+    /// How the `crs` members in a feed are treated. A source has its own rule. Default: the rule that
+    /// follows from the CRS in `measure`.
+    pub crs_rule: Option<CrsRule>,
     /// Part of the input that becomes one event. Default: each feature.
     pub event_unit: EventUnit,
     /// Form of the envelopes. Default: that of geoclaim.
@@ -76,6 +82,8 @@ impl Default for PublishSettings {
             run: geoclaim_sources::identity::new_run(),
             id_rule: IdRule::Member,
             version_property: None,
+            event_properties: EventProperties::default(),
+            crs_rule: None,
             event_unit: EventUnit::Feature,
             form: EnvelopeForm::default(),
             measure: MeasureOptions {

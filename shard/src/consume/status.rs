@@ -15,7 +15,7 @@ use geoclaim_common::{
     stream::{GroupPosition, GroupProgress},
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
-use geoclaim_consumer::{ConsumeCounters, ConsumeReport, Omissions, PatchCounts};
+use geoclaim_consumer::{ConsumeCounters, ConsumeReport};
 use parking_lot::Mutex;
 
 use super::{plan::Step, questions::CatchUpQuestions};
@@ -33,10 +33,6 @@ use crate::{
 pub struct Consumed {
     /// Numbers of events and bytes.
     pub report: ConsumeReport,
-    /// Features that the sink lacks, or has in another form than they were published.
-    pub omissions: Omissions,
-    /// Patches that were applied, and those that could not be used.
-    pub patches: PatchCounts,
     /// Whether a shutdown stopped a job that should have read the topic to its end.
     pub interrupted: bool,
     /// Why the copy may differ from the published state, if the job knows that it may.
@@ -227,8 +223,6 @@ impl ConsumeStatus {
             // The gap is read after the letters that it answers for.
             listed_letters: self.copy.listed_letters.load(Ordering::Relaxed),
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
-            omissions: self.counters.omissions(),
-            patches: self.counters.patches(),
             interrupted: false,
             needs_log: false,
             gap: self.gap_to_topic().or(self.side_gap()),

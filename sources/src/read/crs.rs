@@ -10,7 +10,7 @@ use geoclaim_geometry::{
 };
 
 /// How names of reference systems in the input are treated.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CrsRule {
     /// The CRS of the settings.
     pub(crate) declared: BodyCrs,

@@ -93,7 +93,7 @@ impl PublishJob {
         }
         let refusals = [
             (
-                settings.version_property.is_some() || self.event_properties.id.is_some(),
+                settings.version_property.is_some() || settings.event_properties.id.is_some(),
                 "with versions or event ids: they would hide some of its changes; hint: leave them out, since the table decides what is current",
             ),
             (

@@ -235,7 +235,6 @@ impl TableFollower {
         let mut publisher = Publisher::builder(store, Arc::clone(&self.deletions.writer))
             .settings(self.settings.clone())
             .order(self.job.order)
-            .event_properties(self.job.event_properties.clone())
             .columns(self.columns.ledger.clone())
             .without_registration()
             .gate(Arc::clone(&gate) as _)

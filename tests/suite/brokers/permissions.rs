@@ -155,10 +155,9 @@ impl Tenant {
     /// Returns the settings with which the program connects.
     fn settings(&self) -> KafkaSettings {
         let last = |name| &self.site.env.iter().rfind(|(of, _)| of == name).unwrap().1;
-        KafkaSettings {
-            brokers: last("GEOCLAIM_BROKERS").clone(),
-            properties: KafkaProperties::parse(last("GEOCLAIM_KAFKA_PROPERTIES")).unwrap(),
-        }
+        let mut settings = KafkaSettings::new(last("GEOCLAIM_BROKERS"));
+        settings.properties = KafkaProperties::parse(last("GEOCLAIM_KAFKA_PROPERTIES")).unwrap();
+        settings
     }
 
     /// Runs a command, and checks that it misses no right.

@@ -29,7 +29,13 @@ async fn a_handler_gets_each_edit_of_a_backlog_whole_and_downloads_only_patches(
     job().await.unwrap().check().unwrap();
     published.extend((1..=3).map(publish));
     let consumed = job().await.unwrap();
-    assert_eq!((consumed.patches.applied, consumed.patches.failed), (3, 0));
+    assert_eq!(
+        (
+            consumed.report.patches.applied,
+            consumed.report.patches.failed
+        ),
+        (3, 0)
+    );
     assert!(consumed.report.bytes_fetched < 3_000, "{consumed:?}");
     let events = table.events.lock();
     assert_eq!(events.len(), published.len());

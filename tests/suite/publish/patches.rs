@@ -50,13 +50,13 @@ async fn a_publisher_without_a_state_patches_its_own_last_body() {
     let topic = MemoryTopic::new();
     let publisher = Publisher::builder(memory(), topic.clone()).patches();
     let publisher = publisher.build().unwrap();
-    let counters = publisher.patch_counters().unwrap();
     let texts = [0, 1, 0].map(|edit| {
         json!({"type": "Feature", "id": "coast", "geometry": null, "properties": properties(edit)})
             .to_string()
     });
     let sources = texts.clone().map(|text| Source::bytes("text", text));
-    assert_eq!(publisher.run(sources).await.unwrap().stored, 3);
+    let report = publisher.run(sources).await.unwrap();
+    assert_eq!(report.stored, 3);
     let bases = topic.records().into_iter().map(|record| {
         let envelope = Envelope::decode(&record.value.unwrap()).unwrap();
         assert!(matches!(envelope.content, Content::Claim(_)));
@@ -64,7 +64,7 @@ async fn a_publisher_without_a_state_patches_its_own_last_body() {
     });
     let [first, second, _] = texts.map(|text| Some(Digest::of(text.as_bytes())));
     assert_eq!(Vec::from_iter(bases), [None, first, second]);
-    assert_eq!(counts(Some(counters.report())), (2, 0));
+    assert_eq!(counts(report.patches), (2, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +77,7 @@ async fn a_feed_finds_its_first_base_in_the_state_and_the_others_in_its_own_even
             send_edit(&feed, edit).await.durable().await.unwrap();
         }
         drop(feed);
-        let report = job.await.unwrap().unwrap().patches;
+        let report = job.await.unwrap().unwrap().report.patches;
         assert_eq!(counts(report), (patches, 0));
         assert!(report.unwrap().patch_bytes < 1_000);
     }
@@ -106,7 +106,7 @@ async fn a_store_that_hangs_on_patches_fails_no_event_and_is_then_left_alone() {
     }
     send_edit(&feed, 3).await.durable().await.unwrap();
     drop(feed);
-    assert_eq!(counts(job.await.unwrap().unwrap().patches), (0, 3));
+    assert_eq!(counts(job.await.unwrap().unwrap().report.patches), (0, 3));
     assert_eq!(patch_calls(&store), 2);
 }
 
@@ -123,5 +123,5 @@ async fn a_shutdown_does_not_wait_for_a_patch_to_time_out() {
     wait_until("the patch hangs", || patch_calls(&store) == 1);
     drop(stop);
     waiting.durable().await.unwrap();
-    assert_eq!(counts(job.await.unwrap().unwrap().patches), (0, 0));
+    assert_eq!(counts(job.await.unwrap().unwrap().report.patches), (0, 0));
 }

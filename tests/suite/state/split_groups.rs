@@ -96,10 +96,8 @@ async fn a_member_without_partitions_leaves_its_group_also_during_a_rebalance() 
     };
     let (first, stop_first) = start(&kafka).await;
     let proxy = KafkaProxy::before(&kafka.brokers, BrokerDisguise::TopicIds(&[])).unwrap();
-    let watched = KafkaSettings {
-        brokers: proxy.address(),
-        ..kafka.clone()
-    };
+    let mut watched = kafka.clone();
+    watched.brokers = proxy.address();
     let (second, stop_second) = start(&watched).await;
     wait_until("both have joined", || {
         first.has_joined() && second.has_joined()

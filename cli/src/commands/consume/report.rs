@@ -35,9 +35,9 @@ impl ConsumeOutput {
     pub(super) fn new(consumed: Consumed) -> Self {
         let notices = &consumed.notices;
         Self {
+            omissions: consumed.report.omissions,
+            patches: consumed.report.patches,
             report: consumed.report,
-            omissions: consumed.omissions,
-            patches: consumed.patches,
             interrupted: consumed.interrupted,
             incomplete: consumed.gap.is_some(),
             needs_log: consumed.needs_log,
@@ -74,8 +74,7 @@ pub(super) fn print(
     status: &ConsumeStatus,
     letters: &str,
 ) {
-    print_counts(&consumed.report, &consumed.omissions, args);
-    print_patches(&consumed.patches);
+    print_counts(&consumed.report, args);
     let snapshot_bytes = status.state().bytes_read();
     if snapshot_bytes > 0 {
         let size = output::bytes(snapshot_bytes);
@@ -145,7 +144,7 @@ fn destination(args: &ConsumeArgs, status: &ConsumeStatus) -> Option<String> {
     })
 }
 
-fn print_counts(report: &ConsumeReport, omissions: &Omissions, args: &ConsumeArgs) {
+fn print_counts(report: &ConsumeReport, args: &ConsumeArgs) {
     let ConsumeReport {
         consumed,
         discarded,
@@ -160,6 +159,8 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, args: &ConsumeArg
         bytes_not_fetched,
         partly_fetched,
         chunk_failures,
+        omissions,
+        patches,
         seconds,
     } = report;
     let discarded = discarded.saturating_sub(omissions.without_geometry);
@@ -208,6 +209,7 @@ fn print_counts(report: &ConsumeReport, omissions: &Omissions, args: &ConsumeArg
             "downloaded {chunk_failures} of them whole, because the chunks could not be read; the log has the reasons"
         ));
     }
+    print_patches(patches);
 }
 
 fn print_patches(patches: &PatchCounts) {

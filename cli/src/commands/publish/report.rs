@@ -250,7 +250,7 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     if can_continue {
         print_continuation(&published.report);
     }
-    if let Some(patches) = &published.patches {
+    if let Some(patches) = &published.report.patches {
         print_patches(patches);
     }
     if deleted > 0 && changes.is_none() {

@@ -90,7 +90,7 @@ impl TopicRun {
         let mut interpreted = Vec::with_capacity(records.len());
         for record in records {
             let meaning = earlier
-                .interpret(&record, &self.input.topic, &self.publisher)
+                .interpret(&record, &self.input, &self.publisher)
                 .await?;
             interpreted.push((record, meaning));
         }

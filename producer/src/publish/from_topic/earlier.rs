@@ -19,6 +19,7 @@ use geoclaim_common::{
     task::blocking,
 };
 
+use super::FeatureTopic;
 use crate::{
     IdRule, Publisher,
     foreign::{
@@ -183,7 +184,7 @@ impl EarlierRecords {
     pub(super) async fn interpret(
         &mut self,
         incoming: &IncomingRecord,
-        topic: &KafkaTopic,
+        input: &FeatureTopic,
         publisher: &Publisher,
     ) -> Result<RecordMeaning, Fault> {
         let assignment = incoming.ticket.assignment();
@@ -217,7 +218,7 @@ impl EarlierRecords {
             row.is_some() || (is_tombstone && !follows_deletion(&memory.earlier_rows));
         // The records just before the start of this assignment are read once, when first needed.
         if needs_earlier && memory.known_from > (offset - LOOK_BACK as i64).max(0) {
-            let topic = topic.clone();
+            let topic = input.topic.clone();
             memory.earlier_rows = blocking(move || look_back(&topic, partition, offset)).await?;
             memory.known_from = 0;
         }
@@ -233,8 +234,8 @@ impl EarlierRecords {
                 return Ok(Some(Err(lacking_column(name))));
             }
             // The conversion checks a named column.
-            let is_absent = publisher.record_options.geometry_columns.is_empty()
-                && earlier_rows.lacks_geometry(&record, row);
+            let is_absent =
+                input.geometry_columns.is_empty() && earlier_rows.lacks_geometry(&record, row);
             return Ok(is_absent.then(|| Err(Setting::GeometryColumns.after(NO_COLUMN))));
         }
 

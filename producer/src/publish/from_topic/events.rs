@@ -83,7 +83,7 @@ impl TopicRun {
             (None, Some(change)) => change.map(ForeignEvent::from),
             (None, None) => convert_with(
                 &foreign,
-                &self.publisher.record_options.geometry_columns,
+                &self.input.geometry_columns,
                 &self.publisher.notes,
             ),
         };
@@ -94,7 +94,7 @@ impl TopicRun {
             self.check_key(&foreign, &event.change)?;
             // The prefix can need a table name, which a record without a change may lack.
             if event.change != ForeignChange::Nothing {
-                events.prefix = self.publisher.prefix_for(&foreign)?;
+                events.prefix = self.input.prefix_for(&foreign)?;
             }
             Ok(event)
         });
@@ -181,7 +181,7 @@ impl TopicRun {
         if let Some(id) = &feature.id {
             check_feature_id(id)?;
         }
-        if self.publisher.record_options.ignores_crs {
+        if self.input.ignores_crs {
             feature.crs = None;
         }
         if let Some(epsg) = feature.crs
@@ -194,7 +194,7 @@ impl TopicRun {
         }
 
         self.note_ignored_settings(&event, &feature);
-        if self.publisher.event_properties.time.is_some() {
+        if self.publisher.settings.event_properties.time.is_some() {
             // The property takes precedence.
             event.occurred_at = None;
         }
@@ -233,17 +233,14 @@ impl TopicRun {
     /// Notes the settings that have no effect on a record.
     fn note_ignored_settings(&self, event: &ForeignEvent, feature: &ForeignFeature) {
         let Publisher {
-            settings,
-            notes,
-            record_options,
-            ..
+            settings, notes, ..
         } = &self.publisher;
 
         // A record that brings its own id, such as a Debezium row, overrides the id property.
         if feature.id.is_some() && matches!(settings.id_rule, IdRule::Property(_)) {
             notes.add(NoteKind::IgnoredIdProperty, "");
         }
-        if feature.id.is_none() && !record_options.geometry_columns.is_empty() {
+        if feature.id.is_none() && !self.input.geometry_columns.is_empty() {
             notes.add(NoteKind::IgnoredGeometryColumn, "");
         }
         if event.version.is_some() && settings.version_property.is_some() {
@@ -259,7 +256,7 @@ impl TopicRun {
     /// Warns once if the upserts have their own event ids, and a deletion has neither an id nor a version.
     fn warn_if_unnamed(&self, deletion: &ForeignEvent, feature_id: &str) {
         let is_unnamed = deletion.id.is_none() && deletion.version.is_none();
-        if is_unnamed && self.publisher.event_properties.id.is_some() {
+        if is_unnamed && self.publisher.settings.event_properties.id.is_some() {
             self.unnamed_deletion.call_once(|| {
                 tracing::warn!(
                     "the deletion of {feature_id:?} has no event id, so it deletes the feature again if the source repeats it; send deletions as CloudEvents with an id"
@@ -292,7 +289,7 @@ impl TopicRun {
         // Measuring demands a reservation for each body. An unlimited budget grants it at once.
         let budget = Budget::new(u64::MAX);
         let mut text = Source::of_record(source, feature.body);
-        if publisher.record_options.ignores_crs {
+        if self.input.ignores_crs {
             text = text.ignoring_crs();
         }
 

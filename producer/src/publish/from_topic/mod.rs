@@ -43,19 +43,14 @@ use recreation::InputWatch;
 /// Duration of an attempt after which the pauses between retries start again at the shortest one.
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
 
-/// Topic with features of another system, and what may be fetched for its records.
+/// Topic with features of another system, and how its records are read.
 #[derive(Clone, Debug)]
 pub struct FeatureTopic {
     /// The topic, with its consumer group.
     pub topic: KafkaTopic,
-    /// URLs of the folders from which bodies may be fetched, such as `s3://bucket/`. Default: none.
+    /// URLs of the folders from which bodies may be fetched, such as `s3://bucket/`.
     pub allowed_urls: Vec<String>,
-}
-
-/// How the records of a topic are read.
-#[derive(Clone, Debug, Default)]
-pub struct RecordOptions {
-    /// Text before the id of each feature.
+    /// Text before the id of each feature. `{table}` in it stands for the table of a Debezium change event.
     pub id_prefix: String,
     /// Column with the geometry of a row, or those with its x and its y.
     pub geometry_columns: Vec<String>,
@@ -78,13 +73,6 @@ struct TopicRun {
 }
 
 impl Publisher {
-    /// Sets how the records of a topic are read.
-    #[must_use]
-    pub fn with_record_options(mut self, options: RecordOptions) -> Self {
-        self.record_options = options;
-        self
-    }
-
     /// Publishes the features of a topic until `shutdown` completes or, if the topic is read
     /// [until its end](KafkaTopic::until_end), to that end.
     ///

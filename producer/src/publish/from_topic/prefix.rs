@@ -1,17 +1,15 @@
 //! Prefix for the ids of features, so that several tables can share a topic.
 
-use crate::{
-    foreign::{ForeignRecord, outline_of},
-    publish::Publisher,
-};
+use super::FeatureTopic;
+use crate::foreign::{ForeignRecord, outline_of};
 
 /// Part of a prefix that stands for the table of a change event.
 const TABLE: &str = "{table}";
 
-impl Publisher {
+impl FeatureTopic {
     /// Returns the prefix for the features of a record, or the problem of the record.
     pub(super) fn prefix_for(&self, record: &ForeignRecord<'_>) -> Result<String, String> {
-        let prefix = &self.record_options.id_prefix;
+        let prefix = &self.id_prefix;
         if !prefix.contains(TABLE) {
             return Ok(prefix.clone());
         }

@@ -37,7 +37,8 @@ use super::{
     prepare::{claim_of, record_of},
 };
 use last::LastBodies;
-pub use report::{PatchCounters, PatchReport};
+pub(super) use report::PatchCounters;
+pub use report::PatchReport;
 
 /// Time for which an event waits for its patch, besides a second for each [`BYTES_PER_SECOND`] of
 /// its stored body.

@@ -26,11 +26,11 @@ pub struct PatchReport {
 
 /// Live counters of the patches of a publisher. Other tasks can read them while it runs.
 #[derive(Clone, Debug, Default)]
-pub struct PatchCounters(Arc<Mutex<PatchReport>>);
+pub(in crate::publish) struct PatchCounters(Arc<Mutex<PatchReport>>);
 
 impl PatchCounters {
     /// Returns the numbers so far.
-    pub fn report(&self) -> PatchReport {
+    pub(in crate::publish) fn report(&self) -> PatchReport {
         *self.0.lock()
     }
 

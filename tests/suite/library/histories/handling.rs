@@ -70,7 +70,7 @@ impl History {
         let (job, _) = self.handler_job(u64::MAX);
         let consumed = job.await.unwrap();
         self.results[usize::from(!consumed.is_complete())] += 1;
-        self.handler.patches += consumed.patches.applied as usize;
+        self.handler.patches += consumed.report.patches.applied as usize;
         self.tell(format!("{:?} {:?}", consumed.gap, consumed.notices));
         consumed
     }
