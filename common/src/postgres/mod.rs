@@ -34,13 +34,7 @@ const SESSION: &str =
   SET idle_in_transaction_session_timeout = '60s'; SET client_min_messages = warning;
   SET standard_conforming_strings = on";
 
-/// Adds the schema of PostGIS to the end of the search path, if it is not in it.
-pub const FIND_POSTGIS: &str =
-    "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), quote_ident(nspname)), false)
-  FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace
-  WHERE extname = 'postgis' AND nspname <> ALL (current_schemas(true))";
-
-/// Does what [`FIND_POSTGIS`] does, until the transaction ends.
+/// Adds the schema of PostGIS to the end of the search path, if it is not in it, until the transaction ends.
 pub const FIND_POSTGIS_LOCALLY: &str =
     "SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), quote_ident(nspname)), true)
   FROM pg_extension JOIN pg_namespace ON pg_namespace.oid = extnamespace

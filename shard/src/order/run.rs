@@ -78,7 +78,11 @@ impl OrderedRun {
             Some(CopyGap::LateCalls)
         } else {
             let shared_group = state.has_other_selection().then_some(CopyGap::SharedGroup);
-            state.gap().filter(|_| self.has_state).or(shared_group)
+            if self.has_state {
+                state.gap().or(shared_group)
+            } else {
+                shared_group
+            }
         }
     }
 

@@ -319,10 +319,10 @@ impl TopicRoute {
         pause: Duration,
         notify: impl Fn(Notice),
     ) -> Option<bool> {
-        let kafka = connection
-            .place()
-            .kafka()
-            .filter(|_| !self.record.is_retired)?;
+        if self.record.is_retired {
+            return None;
+        }
+        let kafka = connection.place().kafka()?;
         let waiting = Stopwatch::start();
         let mut first_ends = BTreeMap::new();
         let mut is_explained = false;

@@ -34,7 +34,11 @@ impl RefusalLog {
         let (_, limit) = self.limit_of(refusal.status.is_server_error());
         let status = refusal.status.as_u16();
         let detail = &refusal.detail;
-        let event = event.filter(|_| !detail.contains(PRIVATE_IDS));
+        let event = if detail.contains(PRIVATE_IDS) {
+            None
+        } else {
+            event
+        };
         let feature_id = event.map(|event| &event.feature_id);
         let event_id = event.and_then(|event| event.metadata.id.as_ref());
         // Only a summary ends the period.

@@ -43,10 +43,13 @@ pub(super) fn check(draft: &ReleaseDraft, before: &Release) -> Result<(), Fault>
                 .renamed_table(draft, before)
                 .or_else(|| disclosure.copied_table(draft, before));
         }
-        let refusal = cause
-            .or_else(|| disclosure.cause_of_withheld(|name| exposure.columns.contains(name)))
-            .filter(|_| !request.takes_all)
-            .map(|cause| disclosure.refusal(&cause));
+        let refusal = if request.takes_all {
+            None
+        } else {
+            cause
+                .or_else(|| disclosure.cause_of_withheld(|name| exposure.columns.contains(name)))
+                .map(|cause| disclosure.refusal(&cause))
+        };
         if let Some(refusal) = disclosure
             .other_geometry(exposure.has_geometries, before)
             .or(refusal)

@@ -84,5 +84,6 @@ pub(in crate::source) fn as_gdal(text: &str, is_date: bool) -> Option<Cell<'stat
     }
     let (date, clock) = standard.split_at_checked(10)?;
     let clock = clock.split(['+', '-']).next().unwrap_or_default();
-    parse_time(date).filter(|_| !clock.contains(|digit| matches!(digit, '1'..='9')))
+    let is_midnight = !clock.contains(|digit| matches!(digit, '1'..='9'));
+    if is_midnight { parse_time(date) } else { None }
 }
