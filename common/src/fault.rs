@@ -314,7 +314,7 @@ fn error_chain<'e>(
 }
 
 /// Returns the text of an error and of its sources. Often only the last source names the cause.
-pub fn with_sources(error: &dyn Error) -> String {
+pub(crate) fn with_sources(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

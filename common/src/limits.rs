@@ -16,10 +16,10 @@ pub const CLAIM_RECORD_BYTES: usize = 2_048;
 
 /// Bytes that Kafka adds to a record that is alone in its batch: 61 bytes of batch header (message
 /// format 2) and at most 21 bytes of lengths and deltas before key and value.
-pub const RECORD_FRAMING_BYTES: usize = 61 + 21;
+pub(crate) const RECORD_FRAMING_BYTES: usize = 61 + 21;
 
 /// Bytes that Kafka adds to a header: two lengths of at most five bytes each.
-pub const HEADER_FRAMING_BYTES: usize = 10;
+pub(crate) const HEADER_FRAMING_BYTES: usize = 10;
 
 /// Minimum difference between the inline limit and the topic's `max.message.bytes`, in bytes.
 pub const RECORD_OVERHEAD_BYTES: usize = 4_096;
@@ -31,7 +31,7 @@ pub const FEATURE_ID_BYTES: usize = 512;
 pub const EVENT_ID_BYTES: usize = 256;
 
 /// Maximum length of a `crs` name, in bytes.
-pub const CRS_BYTES: usize = 64;
+pub(crate) const CRS_BYTES: usize = 64;
 
 /// Default maximum size of a body that is read, published or fetched, in bytes.
 pub const BODY_BYTES: u64 = 256 << 20;
@@ -47,7 +47,7 @@ pub const EXPANSION_BYTES: u64 = 64 << 20;
 pub const STRANGERS_IN_A_ROW: u64 = 10_000;
 
 /// Maximum number of positions that are added along the geodesic edges of one geometry.
-pub const GEODESIC_POSITIONS: usize = geoclaim_geometry::limits::GEODESIC_POSITIONS;
+pub(crate) const GEODESIC_POSITIONS: usize = geoclaim_geometry::limits::GEODESIC_POSITIONS;
 
 /// Minimum length for which the digest of a body is computed on a second thread, in bytes. For a
 /// shorter body, starting the thread costs more than it saves.
@@ -58,10 +58,10 @@ pub const SPLIT_WORK_BYTES: usize = 512 << 10;
 pub const LOOK_FIRST_BYTES: u64 = 1 << 20;
 
 /// Default minimum length of a body that is kept in a file instead of memory, in bytes.
-pub const SPOOL_FROM_BYTES: u64 = 64 << 20;
+pub(crate) const SPOOL_FROM_BYTES: u64 = 64 << 20;
 
 /// Default maximum size of all bodies that are kept in files at the same time, in bytes.
-pub const SPOOL_BYTES: u64 = 4 << 30;
+pub(crate) const SPOOL_BYTES: u64 = 4 << 30;
 
 /// Maximum length of a feature's properties in a database, in bytes. A sink copies them several
 /// times.
@@ -82,16 +82,16 @@ pub const PUT_IN_PARTS_BYTES: u64 = 64 << 20;
 pub const PART_BYTES: usize = 16 << 20;
 
 /// Minimum remaining length for which a slow fetch switches to parallel ranges, in bytes.
-pub const GET_IN_RANGES_BYTES: u64 = 8 << 20;
+pub(crate) const GET_IN_RANGES_BYTES: u64 = 8 << 20;
 
 /// Maximum number of received pieces that wait for the digest thread.
-pub const PIECES_AHEAD: usize = 16;
+pub(crate) const PIECES_AHEAD: usize = 16;
 
 /// Length of one range of a fetch, in bytes.
-pub const RANGE_BYTES: u64 = 4 << 20;
+pub(crate) const RANGE_BYTES: u64 = 4 << 20;
 
 /// Maximum number of ranges of one body that are fetched in parallel.
-pub const RANGES_AT_ONCE: usize = 3;
+pub(crate) const RANGES_AT_ONCE: usize = 3;
 
 /// Default memory for the bodies that a publisher has in flight, in bytes. The body that it is
 /// reading is not included.

@@ -159,7 +159,7 @@ impl ConsumeCounters {
     }
 
     /// Counts the same outcome for several records.
-    pub fn count_all(&self, outcome: Outcome, records: u64) {
+    pub(crate) fn count_all(&self, outcome: Outcome, records: u64) {
         add(self.of(outcome), records);
         self.exported().outcomes[outcome as usize].increment(records);
     }

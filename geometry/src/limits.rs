@@ -9,10 +9,10 @@ pub const COLLECTION_DEPTH: usize = 16;
 
 /// Largest accepted magnitude of a longitude, in degrees: ten turns. Longitudes beyond ±180 are
 /// normalised.
-pub const LONGITUDE_DEGREES: f64 = 3_600.0;
+pub(crate) const LONGITUDE_DEGREES: f64 = 3_600.0;
 
 /// Largest accepted magnitude of a third or further ordinate (metres, seconds or milliseconds).
-pub const ORDINATE_MAGNITUDE: f64 = 1e15;
+pub(crate) const ORDINATE_MAGNITUDE: f64 = 1e15;
 
 /// Returns whether a height or a measure is missing: NaN, or the "no data" of a Shapefile, below -1e38.
 pub(crate) fn is_no_data(ordinate: f64) -> bool {

@@ -48,5 +48,5 @@ pub use losses::{Destination, Losses};
 pub use rows::{HeadBuilder, RowDigest, RowHead, Rows};
 pub use shape::{TableHeights, TableKey, TableShape};
 pub use sort::{Gather, RowKey, RowMerger, RowSort, SortedBatches, by_id, by_number};
-pub use widening::{common_type, common_type_of, keeps, widens, with_known_types};
+pub use widening::{common_type, common_type_of, keeps, with_known_types};
 pub use {arrow_array, arrow_buffer, arrow_schema, arrow_select};

@@ -6,7 +6,7 @@ use geoclaim_common::{
 };
 
 /// Returns whether a column can go from one type to another without a loss.
-pub fn widens(from: ColumnType, to: ColumnType) -> bool {
+pub(crate) fn widens(from: ColumnType, to: ColumnType) -> bool {
     use ColumnType::{Decimal, Float32, Float64, Int16, Int32, Int64, Null, Uint64};
     from == to
         || matches!(

@@ -44,7 +44,7 @@ impl Latencies {
     }
 
     /// Returns the longest latency, in milliseconds.
-    pub fn longest(&self) -> u64 {
+    pub(crate) fn longest(&self) -> u64 {
         self.0.max()
     }
 

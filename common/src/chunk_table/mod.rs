@@ -34,7 +34,8 @@ use geoclaim_geometry::{
 use crate::Digest;
 use cores::{CORES, in_shares};
 pub(crate) use object::parameters_of;
-pub use object::{COORDINATES_LEVEL, FrameRanges, write_object};
+pub(crate) use object::write_object;
+pub use object::{COORDINATES_LEVEL, FrameRanges};
 
 /// Minimum length of a body with a chunk table, in bytes.
 pub const BODY_BYTES: usize = 1 << 20;

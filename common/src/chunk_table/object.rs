@@ -51,7 +51,7 @@ pub(crate) fn parameters_of(level: i32) -> &'static [CParameter] {
 ///
 /// # Errors
 /// Returns the errors of `out`, and an error if the level is invalid.
-pub fn write_object(
+pub(crate) fn write_object(
     out: &mut impl Write,
     body: &[u8],
     table: &ChunkTable,

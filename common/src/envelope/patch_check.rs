@@ -4,10 +4,10 @@ use super::{Content, Envelope};
 use crate::Digest;
 
 /// Member with the SHA-256 of the base.
-pub const BASE_SHA256: &str = "patch_base_sha256";
+pub(crate) const BASE_SHA256: &str = "patch_base_sha256";
 
 /// Member with the length of the base.
-pub const BASE_BYTES: &str = "patch_base_bytes";
+pub(crate) const BASE_BYTES: &str = "patch_base_bytes";
 
 /// Member with the length of the patch.
 pub const BYTES: &str = "patch_bytes";

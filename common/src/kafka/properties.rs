@@ -7,7 +7,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use crate::Fault;
 
 /// Properties that callers cannot set, each with the reason.
-pub const REFUSED_PROPERTIES: &[(&str, &str)] = &[
+pub(crate) const REFUSED_PROPERTIES: &[(&str, &str)] = &[
     (
         "bootstrap.servers",
         "name the brokers directly (setting `brokers`)",

@@ -386,7 +386,7 @@ impl KafkaSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::REFUSED_PROPERTIES;
+    use crate::kafka::properties::REFUSED_PROPERTIES;
 
     fn with(name: &str, value: &str) -> KafkaSettings {
         KafkaSettings {

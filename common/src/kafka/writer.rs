@@ -169,14 +169,14 @@ impl KafkaWriter {
 
     /// Sets how long the topic keeps a record, which a publisher needs to know. Default: unknown.
     #[must_use]
-    pub fn with_retention(mut self, retention: Option<Duration>) -> Self {
+    pub(crate) fn with_retention(mut self, retention: Option<Duration>) -> Self {
         self.topic.retention = retention;
         self
     }
 
     /// Sets the id of the cluster, under which a publisher registers the topic. Default: unknown.
     #[must_use]
-    pub fn with_cluster(mut self, cluster: Option<String>) -> Self {
+    pub(crate) fn with_cluster(mut self, cluster: Option<String>) -> Self {
         self.topic.cluster = cluster;
         self
     }

@@ -25,7 +25,7 @@ mod pause;
 
 use object_store::path::Path;
 
-pub use crate::envelope::patch_check::{BASE_BYTES, BASE_SHA256, BYTES, PatchCheck};
+pub use crate::envelope::patch_check::{BYTES, PatchCheck};
 use crate::{Digest, store::layout::BODIES};
 pub use pause::PatchPause;
 

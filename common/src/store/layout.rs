@@ -20,7 +20,7 @@ pub fn folders() -> impl Iterator<Item = &'static str> + Clone {
 }
 
 /// All folders except [`STATE`] and [`RELEASES`]. [`folders`] returns all.
-pub const FOLDERS: [&str; 10] = [
+pub(crate) const FOLDERS: [&str; 10] = [
     BODIES,
     RUNS,
     FEATURE_LISTS,
@@ -49,7 +49,7 @@ pub const RUNS: &str = "runs";
 pub const FEATURE_LISTS: &str = "features";
 
 /// Names of topics. Each is an empty object.
-pub const TOPICS: &str = "topics";
+pub(crate) const TOPICS: &str = "topics";
 
 /// Marks on damaged bodies. A mark has the file name of its body.
 pub const DAMAGED: &str = "damaged";
@@ -58,7 +58,7 @@ pub const DAMAGED: &str = "damaged";
 pub const SWEEP: &str = "sweep";
 
 /// Key of the retention boundary that the last sweep published.
-pub const BOUNDARY: &str = "sweep/boundary.json";
+pub(crate) const BOUNDARY: &str = "sweep/boundary.json";
 
 /// Deletions that a sweep has planned.
 pub const SWEEP_PLAN: &str = "sweep/plan";

@@ -40,8 +40,9 @@ pub use index::{AreaIndex, AreaMatch};
 pub use live::{AreaSet, LiveAreas};
 pub use parse::{AreaError, box_numbers, parse_areas, parse_areas_where, parse_box, parse_typed};
 pub(crate) use planar::{bounds_of_positions, box_polygon, boxes_meet, shifted};
+pub use refine::refine;
+pub(crate) use refine::refine_places;
 pub(crate) use refine::{RefineVisitor, refine_around, refine_reduced, turns, turns_from};
-pub use refine::{refine, refine_places};
 #[cfg(feature = "clip")]
 pub(crate) use runs::{AreaPolygon, PolygonRuns};
 pub(crate) use shape::is_own_box;

@@ -36,8 +36,8 @@ use geoclaim_common::{
 
 use letter::header;
 pub use letter::{
-    FinalFault, HEADER_PREFIX, Letter, LetterValue, Origin, REDRIVES, letter, receipt, receipt_for,
-    redriven, redriven_from,
+    FinalFault, HEADER_PREFIX, Letter, LetterValue, Origin, letter, receipt, receipt_for, redriven,
+    redriven_from,
 };
 
 /// Writes dead letters.

@@ -112,7 +112,7 @@ fn code_of(name: &str) -> &str {
 
 /// Returns whether a `crs` name means longitude and latitude in WGS 84, as GeoJSON writers use
 /// these names.
-pub fn is_wgs84(name: &str) -> bool {
+pub(crate) fn is_wgs84(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let code = code_of(&name);
     let has_authority = name.contains("EPSG") || name.contains("OGC") || name == code;

@@ -43,12 +43,12 @@ impl<'a> LineGroup<'a> {
 
     /// Returns whether the lines are whole parts. Otherwise, they continue a part, which does not
     /// end with them.
-    pub fn are_parts(&self) -> bool {
+    pub(crate) fn are_parts(&self) -> bool {
         self.part_ends != 0
     }
 
     /// Returns the number of parts that end.
-    pub fn part_count(&self) -> u32 {
+    pub(crate) fn part_count(&self) -> u32 {
         self.part_ends.count_ones()
     }
 

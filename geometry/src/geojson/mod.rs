@@ -35,7 +35,8 @@ use std::ops::Range;
 use problems::ScanCause;
 
 pub(crate) use coordinates::check_position;
-pub use crs::{BodyCrs, Epsg, check_crs, is_wgs84};
+pub(crate) use crs::is_wgs84;
+pub use crs::{BodyCrs, Epsg, check_crs};
 pub use crs_name::crs_name;
 pub use cursor::{Cursor, Key};
 pub use grammar::scan;

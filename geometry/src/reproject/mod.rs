@@ -21,7 +21,8 @@ use crate::{
 };
 use densify::Densifier;
 pub use table::ACCURACY_METRES;
-pub use transform::{DirectTransform, Transform};
+pub use transform::DirectTransform;
+pub(crate) use transform::Transform;
 
 /// Maximum distance between a chord and the curve that it replaces, in degrees (about a
 /// centimetre).

@@ -21,7 +21,7 @@ const DATUM_PARAMETERS: [&str; 8] = [
 
 /// A transformation from a CRS to longitude and latitude in WGS 84, in degrees.
 #[derive(Clone, Debug)]
-pub struct Transform {
+pub(crate) struct Transform {
     source: Proj,
     target: Proj,
     epsg: Epsg,
@@ -33,7 +33,7 @@ impl Transform {
     /// # Errors
     /// Returns an error if the CRS is unknown, cannot be converted back to longitude and
     /// latitude, or needs a grid file.
-    pub fn from_epsg(epsg: Epsg) -> Result<Self, String> {
+    pub(crate) fn from_epsg(epsg: Epsg) -> Result<Self, String> {
         thread_local! {
             /// The last two transformations: that of a table, and that of its copy. Reading a
             /// definition costs more than transforming a small feature.
@@ -71,7 +71,7 @@ impl Transform {
 
     /// Returns whether the ordinates are already longitudes and latitudes, possibly of another
     /// datum.
-    pub fn is_geographic(&self) -> bool {
+    pub(crate) fn is_geographic(&self) -> bool {
         self.source.is_latlong()
     }
 
@@ -84,7 +84,7 @@ impl Transform {
     ///
     /// # Errors
     /// Returns an error if the position has no longitude and latitude.
-    pub fn apply(&self, [x, y]: [f64; 2]) -> Result<[f64; 2], String> {
+    pub(crate) fn apply(&self, [x, y]: [f64; 2]) -> Result<[f64; 2], String> {
         if self.is_geographic() && y.abs() > 90.0 {
             return Err(self.no_position([x, y]));
         }
@@ -104,7 +104,7 @@ impl Transform {
     ///
     /// # Errors
     /// Returns an error if the CRS has no such position.
-    pub fn invert(&self, [longitude, latitude]: [f64; 2]) -> Result<[f64; 2], String> {
+    pub(crate) fn invert(&self, [longitude, latitude]: [f64; 2]) -> Result<[f64; 2], String> {
         let epsg = self.epsg;
         transformed(&self.target, &self.source, [longitude, latitude])
             .ok_or_else(|| format!("[{longitude}, {latitude}] has no position in {epsg}"))

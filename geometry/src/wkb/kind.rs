@@ -128,7 +128,7 @@ impl WkbType {
     }
 
     /// Returns whether its parts are geometries of their own, and no pieces or rings.
-    pub fn has_members(self) -> bool {
+    pub(crate) fn has_members(self) -> bool {
         self.content() == WkbContent::Parts
             && !matches!(self, Self::CompoundCurve | Self::CurvePolygon)
     }
@@ -176,7 +176,7 @@ impl WkbType {
     }
 
     /// Returns the type that it has in GeoJSON.
-    pub fn in_geojson(self) -> GeometryType {
+    pub(crate) fn in_geojson(self) -> GeometryType {
         match self {
             Self::Point => GeometryType::Point,
             Self::LineString | Self::CircularString | Self::CompoundCurve => {
@@ -256,7 +256,7 @@ impl GeometryKind {
     }
 
     /// Returns `Z`, `M`, `ZM` or nothing.
-    pub fn dimensions(self) -> &'static str {
+    pub(crate) fn dimensions(self) -> &'static str {
         match (self.has_heights, self.has_measures) {
             (false, false) => "",
             (true, false) => "Z",

@@ -82,7 +82,7 @@ pub use settings::PublishSettings;
 
 /// Maximum time to finish the events in flight after a shutdown, or after a fault that stops the
 /// run.
-pub const DRAIN: Duration = Duration::from_secs(20);
+pub(crate) const DRAIN: Duration = Duration::from_secs(20);
 
 /// Part of [`DRAIN`] after which events are sent without their patches.
 const PATCH_DRAIN: Duration = Duration::from_secs(3);

@@ -267,7 +267,7 @@ impl Putter {
 
     /// Returns whether the store as a whole has failed, and not only the put of one body. A full
     /// store can still be read.
-    pub async fn is_out(&self) -> bool {
+    pub(crate) async fn is_out(&self) -> bool {
         let answers = async {
             let is_writable = match check_creates(&self.store).await {
                 Ok(()) => true,

@@ -104,7 +104,7 @@ impl RouteRecord {
     }
 
     /// Returns whether the topic still lacks features of a new or larger area.
-    pub fn is_growing(&self) -> bool {
+    pub(crate) fn is_growing(&self) -> bool {
         !self.earlier_areas.is_empty()
     }
 
@@ -170,7 +170,7 @@ impl RouteRecord {
 
     /// Returns the number of records that the router has not read. That is unknown if the broker
     /// does not tell, if something else has set an offset of its group, or while the topic grows.
-    pub async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
+    pub(crate) async fn lag(&self, kafka: &KafkaSettings) -> Option<u64> {
         let progress = GroupProgress::of(self.positions(kafka).await?.values());
         Some(progress.unread + progress.missed)
     }

@@ -60,8 +60,7 @@ impl LocalDirectory {
     }
 
     /// Opens the file whose lock keeps the cleaning away from publishers. Creates the directory.
-    #[doc(hidden)]
-    pub fn lock_file(&self) -> Result<File, Fault> {
+    pub(crate) fn lock_file(&self) -> Result<File, Fault> {
         fs::create_dir_all(&self.0).map_err(|error| self.fault("create", &error))?;
         platform::open_lock(&self.0.join("publishers.lock"))
             .map_err(|error| self.fault("lock", &error))

@@ -270,7 +270,7 @@ impl ValueDomain {
     }
 
     /// Returns each code with its label.
-    pub fn codes(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn codes(&self) -> impl Iterator<Item = (&str, &str)> {
         self.rules
             .iter()
             .filter(|rule| rule.kind == "enum")

@@ -94,7 +94,7 @@ impl EventMix {
 
 /// One synthetic event.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SyntheticEvent {
+pub(crate) struct SyntheticEvent {
     /// Number of the feature.
     pub feature: u32,
     /// Version of the feature, from 1. A repeat has the version of the event that it repeats.
@@ -105,7 +105,7 @@ pub struct SyntheticEvent {
 
 /// What a synthetic event does.
 #[derive(Clone, Debug, PartialEq)]
-pub enum EventKind {
+pub(crate) enum EventKind {
     /// The feature has this body, inside or outside the areas.
     State {
         /// The GeoJSON.
@@ -121,7 +121,7 @@ pub enum EventKind {
 
 /// Endless sequence of synthetic events.
 #[derive(Debug)]
-pub struct EventStream {
+pub(crate) struct EventStream {
     mix: EventMix,
     prefix: String,
     properties: FixedProperties,
@@ -147,7 +147,7 @@ struct PlacedShape {
 
 impl EventStream {
     /// Creates a stream. The ids of its features are `PREFIX-NUMBER`.
-    pub fn new(mix: EventMix, prefix: &str, areas: Arc<AreaSet>) -> Self {
+    pub(crate) fn new(mix: EventMix, prefix: &str, areas: Arc<AreaSet>) -> Self {
         Self {
             random: fastrand::Rng::with_seed(mix.seed),
             features: vec![KnownFeature::default(); mix.features as usize],

@@ -39,7 +39,7 @@ impl Default for SizeMix {
 
 impl SizeMix {
     /// Draws a size, in bytes.
-    pub fn draw(&self, random: &mut fastrand::Rng) -> usize {
+    pub(crate) fn draw(&self, random: &mut fastrand::Rng) -> usize {
         let largest = (self.largest_bytes as f64).max(SMALLEST_BYTES);
         let size = if random.f64() < self.large_share && largest > LARGE_BYTES {
             // Inverse of the distribution function, cut at the largest size.

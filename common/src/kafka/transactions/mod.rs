@@ -151,7 +151,7 @@ impl TransactionalWriter {
     /// Says whether no other process can have the transactional id. Each fence then follows from an
     /// outage, such as one that has delayed a request of an earlier producer.
     #[must_use]
-    pub fn with_unique_id(mut self, is_unique: bool) -> Self {
+    pub(crate) fn with_unique_id(mut self, is_unique: bool) -> Self {
         self.outlives_fences = is_unique;
         self
     }

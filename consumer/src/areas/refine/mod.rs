@@ -57,7 +57,7 @@ pub fn refine(
 ///
 /// # Errors
 /// Returns an error if [`scan`] rejects the body. A body whose bbox is enough is not read.
-pub fn refine_places(
+pub(crate) fn refine_places(
     body: &[u8],
     bbox: &Bbox,
     index: &AreaIndex,

@@ -14,7 +14,7 @@ const CONNECT_PREFIX: &str = "__connect.errors.";
 
 /// Header with the number of redrives of a record. If the record fails again, its dead letter keeps
 /// the header.
-pub const REDRIVES: &str = "geoclaim.redrives";
+pub(crate) const REDRIVES: &str = "geoclaim.redrives";
 
 /// Header with the original position of a redriven record: partition, offset and broker timestamp
 /// in milliseconds, separated by spaces.

@@ -70,7 +70,7 @@ use settings::WriteSettings;
 pub(crate) use connection::layer_names;
 
 /// Name of the layer that contains the features, unless the caller names another.
-pub const LAYER: &str = super::DEFAULT_LAYER;
+pub(crate) const LAYER: &str = super::DEFAULT_LAYER;
 
 /// Statements that an embedding application adds to the transaction of each batch.
 pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {

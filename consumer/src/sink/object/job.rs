@@ -8,7 +8,7 @@ use object_store::path::Path;
 use serde::Serialize;
 
 /// Version of the transformation. It must be raised when the transformation produces other bytes.
-pub const PIPELINE: &str = "clip/3";
+pub(crate) const PIPELINE: &str = "clip/3";
 
 /// Parameters of clipped copies. They are part of each job's key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

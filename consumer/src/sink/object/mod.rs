@@ -51,7 +51,7 @@ use crate::{
     lease::{LeaseResult, Leases, while_renewed},
 };
 use job::ClipJob;
-pub use job::{ClipParameters, PIPELINE};
+pub use job::ClipParameters;
 use output::{REFUSED, sealed};
 use write::{WriteResult, are_clipped, complete_output, write};
 
