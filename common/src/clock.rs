@@ -90,7 +90,6 @@ impl Timestamp {
     }
 
     /// Parses the time of an option. A date, also one without hyphens, gets `time_of_day` in UTC.
-    #[doc(hidden)]
     pub fn parse_date_or_time(text: &str, time_of_day: &str) -> Option<Self> {
         Self::parse_rfc3339(text).or_else(|| Self::parse_rfc3339(&format!("{text}T{time_of_day}Z")))
     }

@@ -35,7 +35,6 @@ pub struct SchemaColumn {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exact: Option<CellType>,
     /// Whether spaces at the end of a text only fill it up, as in `char(n)` of PostgreSQL.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_padded: bool,
 }

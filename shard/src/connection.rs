@@ -320,13 +320,11 @@ impl Connection {
     }
 
     /// Returns whether the store can be behind a network.
-    #[doc(hidden)]
     pub fn has_remote_store(&self) -> Result<bool, Fault> {
         Ok(self.store == store::UNNAMED || store::is_remote(&self.store)?)
     }
 
     /// Returns the rule by which the bucket deletes bodies.
-    #[doc(hidden)]
     pub async fn lifecycle(&self) -> Result<Lifecycle, Fault> {
         if self.client.is_some() && self.has_remote_store()? {
             let why = "a client that the program has passed does not report it";

@@ -77,7 +77,6 @@ impl EventMetadata {
     ///
     /// # Errors
     /// [`FaultKind::Malformed`](geoclaim_common::FaultKind::Malformed) for an invalid id or time.
-    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), Fault> {
         if let Some(id) = &self.id {
             check_id("cannot use the event id: it", id, limits::EVENT_ID_BYTES)?;

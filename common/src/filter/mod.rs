@@ -129,7 +129,6 @@ impl FeatureFilter {
     }
 
     /// Returns whether the condition is true for a feature that can lack a geometry.
-    #[doc(hidden)]
     pub fn matches_feature(
         &self,
         id: &str,

@@ -86,7 +86,6 @@ impl AreaSet {
 
     /// Returns the same areas for only those features that match a filter. Another filter gives each area another
     /// digest, so a copy follows it as it follows other areas.
-    #[doc(hidden)]
     #[must_use]
     pub fn matching(&self, filter: Option<&FeatureFilter>) -> Self {
         let salt = |filter: Option<&FeatureFilter>| filter.map_or(0, super::digest::of_filter);
@@ -114,13 +113,11 @@ impl AreaSet {
     }
 
     /// Returns the filter of [`Self::matching`].
-    #[doc(hidden)]
     pub fn filter(&self) -> Option<&FeatureFilter> {
         self.filter.as_ref()
     }
 
     /// Returns whether a feature with these properties matches the filter, if there is one.
-    #[doc(hidden)]
     pub fn admits<'a>(
         &self,
         id: &str,

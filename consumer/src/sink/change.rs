@@ -171,7 +171,6 @@ pub enum Effect {
 
 impl Effect {
     /// Checks that a sink has returned one effect for each change of a batch.
-    #[doc(hidden)]
     pub fn check_count(effects: &[Self], changes: usize) -> Result<(), Fault> {
         if effects.len() == changes {
             return Ok(());

@@ -165,13 +165,11 @@ pub struct CopyEntry {
     /// Whether the row is marked as left.
     pub is_marked: bool,
     /// Event that the row itself names.
-    #[doc(hidden)]
     pub row_event_id: Option<String>,
     /// History up to the last change.
     #[doc(hidden)]
     pub history: Option<FeatureHistory>,
     /// Whether the last change, and so the row, belongs to another owner than the bound one.
-    #[doc(hidden)]
     pub is_foreign: bool,
 }
 

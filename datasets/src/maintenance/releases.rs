@@ -121,7 +121,6 @@ pub struct SweptReleases {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
     /// Whether the only problems are datasets that an erasure has spared.
-    #[doc(hidden)]
     #[serde(skip)]
     pub is_refused: bool,
 }

@@ -13,7 +13,6 @@ use crate::{
 
 impl PullJob {
     /// Returns the layer, or the pattern of layers, that the job is for, if that is known.
-    #[doc(hidden)]
     pub fn layer_name(&self) -> Option<&str> {
         self.layer.as_deref()
     }

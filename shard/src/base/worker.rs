@@ -72,7 +72,6 @@ impl StateProgress {
     }
 
     /// Returns what the current step counts, its count, and its total if that is known.
-    #[doc(hidden)]
     pub fn step(&self) -> Option<(&'static str, u64, Option<u64>)> {
         let step = (*self.0.step.lock())?;
         let count = self.0.count.load(Ordering::Relaxed);
@@ -81,7 +80,6 @@ impl StateProgress {
     }
 
     /// Returns the length of the input that the current step has read; 0 if it reads none.
-    #[doc(hidden)]
     pub fn input_bytes(&self) -> u64 {
         self.0.input_bytes.load(Ordering::Relaxed)
     }

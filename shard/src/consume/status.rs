@@ -231,7 +231,6 @@ impl ConsumeStatus {
     }
 
     /// Returns the topics that the job fills, if it is a router that has begun to run.
-    #[doc(hidden)]
     pub fn regional_topics(&self) -> Vec<String> {
         self.copy.regional_topics.lock().clone()
     }

@@ -159,7 +159,6 @@ impl RegionFeature {
     }
 
     /// Leaves only these properties, in this order.
-    #[doc(hidden)]
     pub fn keep_columns(&mut self, columns: &[String]) {
         let Some(members) = self
             .properties

@@ -36,7 +36,6 @@ impl LocalDirectory {
     }
 
     /// Returns the names of all topics.
-    #[doc(hidden)]
     pub fn topics(&self) -> Result<Vec<String>, Fault> {
         let unreadable = |error| self.fault("read", &error);
         let mut topics = Vec::new();
@@ -53,7 +52,6 @@ impl LocalDirectory {
     }
 
     /// Returns whether a URL names the store of this directory.
-    #[doc(hidden)]
     pub fn owns(&self, store: &str) -> bool {
         fs::canonicalize(self.store())
             .is_ok_and(|own| fs::canonicalize(store).is_ok_and(|store| store == own))
@@ -93,7 +91,6 @@ impl LocalDirectory {
     }
 
     /// Returns the path of the file of a topic.
-    #[doc(hidden)]
     pub fn file(&self, topic: &str) -> Result<PathBuf, Fault> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if topic.is_empty() || topic.starts_with('.') || !topic.chars().all(is_allowed) {

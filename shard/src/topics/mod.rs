@@ -82,7 +82,6 @@ impl TopicPlace {
 
     /// Returns the directory; `None` for Kafka.
     #[cfg(feature = "gpkg")]
-    #[doc(hidden)]
     pub fn directory(&self) -> Option<&LocalDirectory> {
         let Self::Local(directory) = self else {
             return None;
@@ -117,7 +116,6 @@ impl TopicPlace {
     }
 
     /// Checks the settings, without a request.
-    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), Fault> {
         #[cfg(feature = "kafka")]
         self.kafka().map(KafkaSettings::validate).transpose()?;
@@ -125,7 +123,6 @@ impl TopicPlace {
     }
 
     /// Returns whether a topic exists.
-    #[doc(hidden)]
     pub async fn has_topic(&self, topic: &str) -> Result<bool, Fault> {
         let topics = self.clone();
         let topic = topic.to_owned();

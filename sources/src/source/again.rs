@@ -7,7 +7,6 @@ use super::Source;
 impl Source {
     /// Returns sources that read the same input again; `None` if a part of it can be read only once.
     /// They keep the downloads of URLs.
-    #[doc(hidden)]
     pub fn again(sources: &[Self]) -> Option<Vec<Self>> {
         let copies = sources.iter().map(Self::try_clone).collect::<Option<_>>()?;
         Some(Self::of_one_dataset(copies))

@@ -464,7 +464,6 @@ impl Source {
     }
 
     /// Returns the box outside which it has no features.
-    #[doc(hidden)]
     pub fn chosen_box(&self) -> Option<Bbox> {
         self.within
     }
@@ -543,7 +542,6 @@ impl Source {
     }
 
     /// Returns `SCHEMA.TABLE` if the source is a whole table of a database.
-    #[doc(hidden)]
     pub fn database_table(&self) -> Option<&str> {
         #[cfg(feature = "postgis")]
         if let Some(address) = &self.table_address {

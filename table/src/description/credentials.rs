@@ -155,7 +155,6 @@ fn redact_document(text: &str) -> String {
 
 impl About {
     /// Returns its texts without credentials.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_credentials(&self) -> Self {
         Self::of(self.texts().map(|text| redact_document(text)))

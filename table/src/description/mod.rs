@@ -147,7 +147,6 @@ impl About {
     }
 
     /// Returns its texts, and those of another one where it has none.
-    #[doc(hidden)]
     #[must_use]
     pub fn or(&self, other: &Self) -> Self {
         let preferred = self.texts();
@@ -162,7 +161,6 @@ impl About {
     }
 
     /// Returns only the licence and the attribution.
-    #[doc(hidden)]
     #[must_use]
     pub fn rights(&self) -> Self {
         Self {
@@ -173,7 +171,6 @@ impl About {
     }
 
     /// Reads the comment of a table. All of it stays the description.
-    #[doc(hidden)]
     pub fn of_comment(comment: &str) -> Self {
         let description = without_stamp(comment);
         let [licence, attribution] = [LICENCE_LABELS, ATTRIBUTION_LABELS].map(|labels| {
@@ -187,7 +184,6 @@ impl About {
     }
 
     /// Returns all texts as the comment of a table.
-    #[doc(hidden)]
     pub fn comment(&self) -> String {
         let stated = Self::of_comment(&self.description);
         let mut lines = Vec::new();

@@ -139,7 +139,6 @@ impl GeoPackageSink {
     ///
     /// # Errors
     /// Returns an error if the file lacks the layer, or if the layer must be migrated first.
-    #[doc(hidden)]
     pub fn open_to_read(path: &Path, layer: &str, consumer: &str) -> Result<Self, Fault> {
         let (file, tables) = SqliteFile::open_to_read(path, |file| reading::prepare(file, layer))?;
         Ok(Self {
@@ -152,7 +151,6 @@ impl GeoPackageSink {
     ///
     /// # Errors
     /// Returns an error that names the layers of the file.
-    #[doc(hidden)]
     pub fn check_layer(path: &Path, layer: &str) -> Result<(), Fault> {
         let (_, layers) = SqliteFile::open_to_read(path, reading::list_layers)?;
         if layers.is_empty() {
@@ -165,7 +163,6 @@ impl GeoPackageSink {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
-    #[doc(hidden)]
     pub fn layers(path: &Path, only: Option<&str>) -> Result<Vec<String>, Fault> {
         let (_, layers) = SqliteFile::open_to_read(path, reading::list_layers)?;
         let Some(only) = only else {

@@ -166,7 +166,6 @@ impl PostgisSink {
     ///
     /// # Errors
     /// Returns an error if the database lacks the table, or if that must be migrated first.
-    #[doc(hidden)]
     pub async fn open_to_read(url: &str, layer: &str, consumer: &str) -> Result<Self, Fault> {
         let requested = LayerTables::of_postgis(layer)?;
         let database = Database::parse(url)?;
@@ -183,7 +182,6 @@ impl PostgisSink {
     ///
     /// # Errors
     /// Returns an error that names the tables of the database.
-    #[doc(hidden)]
     pub async fn check_layer(url: &str, layer: &str) -> Result<(), Fault> {
         let requested = LayerTables::of_postgis(layer)?;
         let database = Database::parse(url)?;
@@ -199,7 +197,6 @@ impl PostgisSink {
     ///
     /// # Errors
     /// Returns an error if the database cannot be read.
-    #[doc(hidden)]
     pub async fn layers(url: &str, only: Option<&str>) -> Result<Vec<String>, Fault> {
         reading::layer_names(&Database::parse(url)?, only).await
     }
