@@ -46,9 +46,6 @@ pub const EXPANSION_BYTES: u64 = 64 << 20;
 /// Maximum number of lines or values in a row that are no GeoJSON objects.
 pub const STRANGERS_IN_A_ROW: u64 = 10_000;
 
-/// Maximum number of positions that are added along the geodesic edges of one geometry.
-pub(crate) const GEODESIC_POSITIONS: usize = geoclaim_geometry::limits::GEODESIC_POSITIONS;
-
 /// Minimum length for which the digest of a body is computed on a second thread, in bytes. For a
 /// shorter body, starting the thread costs more than it saves.
 pub const SPLIT_WORK_BYTES: usize = 512 << 10;
