@@ -15,7 +15,6 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const LATEST_MS: i64 = 253_402_300_799_999;
 
 /// Number by which tests divide long waits.
-#[cfg(any(feature = "cloud", feature = "kafka"))]
 pub static TEST_SPEED: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
     let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
     text.parse().unwrap_or(1).max(1)

@@ -107,8 +107,10 @@ groups:
           runbook_url: docs/guides/monitoring.md#geoclaimrowsrejected
 
       - alert: GeoclaimFollowerBehind
-        # A follower that waits for its turn has no rounds, and a job that has ended shows 0.
-        expr: min by (job, topic) (geoclaim_follower_round_age_seconds > 0) > 300
+        # A follower that waits for its turn has no rounds, and a job that has ended shows 0. During a takeover,
+        # only the age of the waiting one is left, so the rule must outlast that.
+        expr: min by (job, topic) (geoclaim_follower_round_age_seconds > 0) > 180
+        for: 2m
         labels: { severity: critical }
         annotations:
           summary: "No follower of the topic {{ $labels.topic }} has completed a round for {{ $value | humanizeDuration }}"

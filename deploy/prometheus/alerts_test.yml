@@ -138,3 +138,13 @@ tests:
             exp_annotations:
               summary: No follower of the topic zones has completed a round for 6m 0s
               runbook_url: docs/guides/monitoring.md#geoclaimfollowerbehind
+
+  - name: a takeover by a follower that has waited for a day is no trouble
+    interval: 30s
+    input_series:
+      - { series: 'geoclaim_follower_round_age_seconds{job="geoclaim",instance="a",topic="zones"}', values: "1x9 stale" }
+      - { series: 'geoclaim_follower_round_age_seconds{job="geoclaim",instance="b",topic="zones"}', values: "86400+30x11 20 50 1x9" }
+    alert_rule_test:
+      - { alertname: GeoclaimFollowerBehind, eval_time: 5m, exp_alerts: [] }
+      - { alertname: GeoclaimFollowerBehind, eval_time: 6m, exp_alerts: [] }
+      - { alertname: GeoclaimFollowerBehind, eval_time: 8m, exp_alerts: [] }

@@ -23,7 +23,9 @@ pub use metadata::{EventMetadata, EventProperties};
 pub mod plumbing {
     pub use crate::metadata::trace_headers;
     #[cfg(feature = "postgis")]
-    pub use crate::source::postgis::followed::{FollowedTable, Listing, RowList, TableReading};
+    pub use crate::source::postgis::followed::{
+        FollowSetback, FollowedTable, Listing, ReadRow, RowBatch, RowList,
+    };
     pub use crate::source::{
         column_filter::ColumnFilter,
         column_ledger::{ChoiceMemory, ColumnLedger},

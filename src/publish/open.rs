@@ -119,6 +119,7 @@ impl PublishJob {
                 keeps_ids: settings.event_properties.id.is_some(),
                 resends: self.resends,
                 is_dry_run: self.is_dry_run,
+                follows: false,
             };
             if mode.is_whole && mode.keeps_ids && !uses_state {
                 tracing::warn!(

@@ -19,6 +19,15 @@ pub(crate) fn duration_in_seconds(text: &str) -> Result<Duration, String> {
     duration_in(text, Some('s'))
 }
 
+/// Parses a duration like [`duration_in_seconds`], or a number with ms.
+pub(crate) fn duration_or_milliseconds(text: &str) -> Result<Duration, String> {
+    match text.strip_suffix("ms").map(str::parse) {
+        Some(Ok(milliseconds)) => Ok(Duration::from_millis(milliseconds)),
+        _ => duration_in_seconds(text)
+            .map_err(|_| "expected a number with ms, s, m, h or d, such as 50ms or 5s".to_owned()),
+    }
+}
+
 /// Parses a duration like [`duration`]. A number without a unit is in days.
 pub(crate) fn duration_in_days(text: &str) -> Result<Duration, String> {
     duration_in(text, Some('d'))

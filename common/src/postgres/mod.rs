@@ -11,6 +11,7 @@ mod service_file;
 mod session;
 mod tls;
 mod tls_files;
+mod traffic;
 pub(crate) mod transactions;
 
 use std::{fmt, path::PathBuf, time::Duration};
@@ -19,6 +20,7 @@ use crate::{Fault, platform, telemetry};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode};
 
 pub use fault::{cannot, fault_of, has_code};
+pub use traffic::Traffic;
 
 use servers::{DatabaseServer, ServerList, ServerRole};
 use tls::{DatabaseTls, TlsFailure};
@@ -55,6 +57,7 @@ pub struct Database {
     servers: ServerList,
     tls: DatabaseTls,
     password_file: Option<PathBuf>,
+    traffic: Traffic,
 }
 
 impl Database {
@@ -75,7 +78,18 @@ impl Database {
             servers,
             tls,
             password_file: password_file.or_else(platform::postgres_passwords),
+            traffic: Traffic::default(),
         })
+    }
+
+    /// Returns the same settings, and the traffic of the connections that are made with these.
+    pub fn with_traffic(&self) -> (Self, Traffic) {
+        let traffic = Traffic::default();
+        let database = Self {
+            traffic: traffic.clone(),
+            ..self.clone()
+        };
+        (database, traffic)
     }
 
     /// Connects, and applies the session settings. Behind a pooler, those need the session mode.
@@ -184,6 +198,7 @@ impl Database {
 
     async fn open(&self, config: &Config) -> Result<Client, Error> {
         let (client, connection) = config.connect(self.tls.clone()).await?;
+        let connection = self.traffic.clone().note(connection);
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 telemetry::minor_failure("keep the connection to PostgreSQL", &error);

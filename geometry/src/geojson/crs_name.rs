@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Other codes of Web Mercator, from the time before it had its own.
-const WEB_MERCATOR: [&str; 4] = ["102100", "102113", "900913", "41001"];
+pub(crate) const WEB_MERCATOR: [&str; 4] = ["102100", "102113", "900913", "41001"];
 
 /// Returns the name in the value of a `crs` member, or in PROJJSON. Returns `None` for null.
 ///

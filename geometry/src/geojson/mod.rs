@@ -37,6 +37,7 @@ use problems::ScanCause;
 pub(crate) use coordinates::check_position;
 pub(crate) use crs::is_wgs84;
 pub use crs::{BodyCrs, Epsg, check_crs};
+pub(crate) use crs_name::WEB_MERCATOR;
 pub use crs_name::crs_name;
 pub use cursor::{Cursor, Key};
 pub use grammar::scan;

@@ -50,6 +50,17 @@ pub fn named(name: &str) -> Result<Option<Epsg>, String> {
     Err(format!("cannot transform {epsg} to WGS 84: {cause}"))
 }
 
+/// Returns the numbers that [`named`] accepts after `EPSG:`. Those of WGS 84 come first.
+pub fn accepted_codes() -> impl Iterator<Item = String> {
+    let accurate = table::ENTRIES
+        .iter()
+        .filter(|entry| entry.error_metres <= ACCURACY_METRES);
+    let others = ["4326", "4979"].into_iter().chain(geojson::WEB_MERCATOR);
+    others
+        .map(str::to_owned)
+        .chain(accurate.map(|entry| entry.epsg.0.to_string()))
+}
+
 /// Parses the CRS of a published body. Unlike [`named`], accepts a CRS of any accuracy, because
 /// earlier releases have published such bodies.
 ///

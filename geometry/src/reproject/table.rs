@@ -21,7 +21,7 @@ pub(super) struct ComparedCrs {
 }
 
 /// The lines, in the order of their codes.
-static ENTRIES: LazyLock<Vec<ComparedCrs>> =
+pub(super) static ENTRIES: LazyLock<Vec<ComparedCrs>> =
     LazyLock::new(|| include_str!("epsg.tsv").lines().filter_map(parse).collect());
 
 /// Returns `None` for a comment.

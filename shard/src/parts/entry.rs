@@ -225,6 +225,16 @@ impl StateEntry {
         }
     }
 
+    /// Returns the entry of an event with this content, whose record has no position yet.
+    pub(crate) fn sent(envelope: &Envelope, content: Option<i64>) -> Self {
+        Self {
+            event_id: envelope.event_id.clone(),
+            values: values_of(envelope),
+            sort_key: sort_key(envelope),
+            ..Self::known_by(&envelope.feature_id, content)
+        }
+    }
+
     /// Returns the entry of a deletion that has no record.
     pub(crate) fn deleted(feature_id: &str, event_id: String) -> Self {
         Self {

@@ -40,11 +40,19 @@ pub(super) struct PublishedValues {
     with_values: Option<SortedRows>,
     /// Indices of the parts that were searched for claim checks.
     searched_parts: BTreeSet<usize>,
-    /// Envelopes with a claim check in these parts, by their feature ids.
+    /// Envelopes with a claim check in these parts, or that were sent since, by their feature ids.
     claims: HashMap<String, Bytes>,
 }
 
 impl PublishedValues {
+    /// Keeps the envelope of a stored body that the publisher itself has sent.
+    pub(super) fn add_sent(&mut self, envelope: &Envelope) {
+        if matches!(envelope.content, Content::Claim(_)) {
+            self.claims
+                .insert(envelope.feature_id.clone(), envelope.encode().into());
+        }
+    }
+
     /// Returns whether an event with this body has the values of an entry.
     pub(super) fn are_equal(
         &mut self,
@@ -164,11 +172,12 @@ impl PublishedValues {
                 .snapshots
                 .rows::<FeatureRow>(vec![part.clone()], worker)
             {
-                let claims = rows?.into_iter().filter(FeatureRow::has_claim);
-                // A copy, because the envelope of a row keeps its whole part in memory.
-                self.claims.extend(
-                    claims.map(|row| (row.entry.feature_id, Bytes::copy_from_slice(&row.envelope))),
-                );
+                for row in rows?.into_iter().filter(FeatureRow::has_claim) {
+                    // A copy, because the envelope of a row keeps its whole part in memory.
+                    self.claims
+                        .entry(row.entry.feature_id)
+                        .or_insert_with(|| Bytes::copy_from_slice(&row.envelope));
+                }
             }
         }
 

@@ -148,18 +148,11 @@ impl FeatureList {
         let before = self.table.update(&entry.feature_id, |before| {
             let mut encounter = match before {
                 Some(before) => Encounter::of_value(before),
-                None => {
-                    let start = self.entries.end();
-                    let mut bytes = Vec::with_capacity(160);
-                    entry.write(&mut bytes);
-                    self.entries.append(&(bytes.len() as u32).to_le_bytes())?;
-                    self.entries.append(&bytes)?;
-                    Encounter {
-                        content: entry.content,
-                        entry: Some(start),
-                        ..Encounter::default()
-                    }
-                }
+                None => Encounter {
+                    content: entry.content,
+                    entry: Some(append(&mut self.entries, entry)?),
+                    ..Encounter::default()
+                },
             };
             encounter.is_stale |= is_stale;
             if is_stale && encounter.content.is_some() != entry.content.is_some() {
@@ -173,6 +166,16 @@ impl FeatureList {
         self.missing += u64::from(is_added);
         Ok(())
     }
+}
+
+/// Adds an entry to [`FeatureList::entries`], and returns its offset.
+fn append(entries: &mut ScratchFile, entry: &StateEntry) -> std::io::Result<u64> {
+    let start = entries.end();
+    let mut bytes = Vec::with_capacity(160);
+    entry.write(&mut bytes);
+    entries.append(&(bytes.len() as u32).to_le_bytes())?;
+    entries.append(&bytes)?;
+    Ok(start)
 }
 
 impl KnownFeatures {
@@ -302,6 +305,27 @@ impl KnownFeatures {
         }
         self.input.add(id, content, 1);
         Ok(before)
+    }
+
+    /// Notes that the input has a feature as it is known. Returns what was known about it.
+    pub fn keep(&mut self, id: &str) -> Result<Encounter, Fault> {
+        let content = self.list.get(id)?.content;
+        self.meet(id, content)
+    }
+
+    /// Makes an event the last change of its feature, which the input has just had with it. Later events are then
+    /// compared with that, and the topic need not be read again.
+    pub fn add_sent(&mut self, envelope: &Envelope) -> Result<(), Fault> {
+        let FeatureList { table, entries, .. } = &mut self.list;
+        let replacing = table.update(&envelope.feature_id, |before| {
+            let mut encounter = Encounter::of_slot(before);
+            let entry = StateEntry::sent(envelope, encounter.content);
+            encounter.entry = Some(append(entries, &entry)?);
+            Ok(Some(encounter.to_value()))
+        });
+        replacing.map_err(failed)?;
+        self.published.add_sent(envelope);
+        Ok(())
     }
 
     /// Returns the tallies of the input and of a later state. Both leave out the features for which

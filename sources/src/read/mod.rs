@@ -167,6 +167,13 @@ pub(crate) fn max_gap_bytes(max_bytes: u64) -> u64 {
     max_bytes.saturating_mul(2).max(limits::EXPANSION_BYTES)
 }
 
+/// Returns the problem of a feature that is larger than a body may be.
+pub(crate) fn too_large(max_bytes: u64) -> String {
+    Setting::BodyBytes.after(format!(
+        "the body has more than {max_bytes} bytes, the maximum size of a body; hint: raise it"
+    ))
+}
+
 /// Returns the problem of input that has no feature within [`max_gap_bytes`].
 pub(crate) fn without_feature(max_bytes: u64) -> String {
     Setting::BodyBytes.after(format!(

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use geoclaim_common::{Setting, Spool};
+use geoclaim_common::Spool;
 
 use super::{
     ReadProblem, SourceLocation,
@@ -269,10 +269,7 @@ impl<R: io::Read> Window<R> {
     }
 
     fn too_large(&self) -> ReadProblem {
-        self.problem(Setting::BodyBytes.after(format!(
-            "the body has more than {} bytes, the maximum size of a body; hint: raise it",
-            self.max_body_bytes
-        )))
+        self.problem(super::too_large(self.max_body_bytes as u64))
     }
 }
 

@@ -25,7 +25,7 @@ pub(in crate::publish) struct GeometryLosses {
     /// Ids of the features whose loss is sent.
     pub(in crate::publish) released: HashSet<String>,
     /// Ids of the other ones that the gate has met.
-    pub(in crate::publish) held: Vec<String>,
+    pub(in crate::publish) held: HashSet<String>,
 }
 
 impl InputDoubts {
@@ -45,7 +45,7 @@ impl GateState {
         envelope: &Envelope,
         encounter: &Encounter,
     ) -> Result<bool, Fault> {
-        if envelope.bbox.is_some() || encounter.is_repeated {
+        if envelope.bbox.is_some() || encounter.is_repeated || encounter.content.is_none() {
             return Ok(false);
         }
         let entry = self.features()?.entry(encounter)?;

@@ -64,6 +64,8 @@ pub(super) struct GateMode {
     pub(super) keeps_ids: bool,
     pub(super) resends: bool,
     pub(super) is_dry_run: bool,
+    /// Whether the job is a follower. It meets a feature again with each edit, and compares that with its last event.
+    pub(super) follows: bool,
 }
 
 impl GateMode {
@@ -100,8 +102,7 @@ struct GateState {
     /// occurrence wins, so the final comparison leaves them out.
     repeated_features: HashSet<String>,
     doubts: InputDoubts,
-    /// `None` unless the job is a follower.
-    losses: Option<GeometryLosses>,
+    losses: GeometryLosses,
 }
 
 impl ChangeGate {
@@ -127,7 +128,7 @@ impl ChangeGate {
                 reused_ids: None,
                 repeated_features: HashSet::new(),
                 doubts,
-                losses: None,
+                losses: GeometryLosses::default(),
             }),
         })
     }
@@ -169,15 +170,10 @@ impl ChangeGate {
         (doubts.lost_geometries, doubts.ambiguous_id.clone())
     }
 
-    /// Holds lost geometries back from now on, unless `losses` releases them. Returns those so far.
+    /// Says which lost geometries a follower sends from now on. Returns those so far.
     #[cfg(feature = "postgis")]
     pub(super) async fn replace_losses(&self, losses: GeometryLosses) -> GeometryLosses {
-        self.inner
-            .lock()
-            .await
-            .losses
-            .replace(losses)
-            .unwrap_or_default()
+        std::mem::replace(&mut self.inner.lock().await.losses, losses)
     }
 
     /// Says which changes their versions or their event ids have hidden.
@@ -303,7 +299,8 @@ impl ChangeGate {
         let inner = &mut *self.inner.lock().await;
         let id = &envelope.feature_id;
         let content = digest.or_else(|| content_of(envelope));
-        let encounter = self.meet(inner, id, content).await?;
+        let mut encounter = self.meet(inner, id, content).await?;
+        encounter.is_repeated &= !self.mode.follows;
         let is_repeated = encounter.is_repeated;
         if let Some(owner) = &self.mode.owner
             && encounter.content.is_none()
@@ -314,11 +311,8 @@ impl ChangeGate {
         }
 
         let loses_geometry = inner.loses_geometry(envelope, &encounter)?;
-        if loses_geometry
-            && let Some(losses) = &mut inner.losses
-            && !losses.released.contains(id)
-        {
-            losses.held.push(id.clone());
+        if loses_geometry && self.mode.follows && !inner.losses.released.contains(id) {
+            inner.losses.held.insert(id.clone());
             // The feature stays as the state has it.
             inner.features()?.meet(id, encounter.content)?;
             return Ok(GateDecision {
@@ -420,6 +414,9 @@ impl ChangeGate {
             } else {
                 inner.event_ids.take()
             };
+            if self.mode.follows {
+                inner.features()?.add_sent(envelope)?;
+            }
         }
         Ok(GateDecision {
             is_sent: !is_needless && !self.mode.is_dry_run,

@@ -1,31 +1,42 @@
 //! Job that keeps a topic equal to a table of PostGIS.
 //!
-//! It stores no position. A *round* lists the id and the mark of each row, and publishes what differs from the
-//! last list. Without a last list, it compares the whole table with the state of the topic. So forgetting the
-//! list repairs whatever has happened.
+//! It stores no position. A *round* asks the database whether anything has committed. If so, it lists the rows with
+//! other marks, and publishes those that differ from the state. Without a [`TableView`], all rows are compared with
+//! the state. So forgetting the view repairs whatever has happened.
 //!
-//! `open` has the refusals, this file the turn and the failures, `round` the rounds, and `hold` the
-//! deletions that wait.
+//! `open` has the refusals, this file the turn and the failures, and `round` the steps of a round. Those are in
+//! `comparison`, `rows` and `gone`. `hold` has the deletions that wait.
 
+mod comparison;
+mod gone;
 mod hold;
 mod open;
+mod pace;
 mod rejected;
 mod round;
+mod rows;
 mod status;
+mod view;
 
-use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::Shared};
-use geoclaim_common::{Fault, FaultKind, Setting, telemetry::metrics};
-use geoclaim_producer::{PublishSettings, plumbing::FollowedTable};
-use geoclaim_shard::plumbing::{CurrentState, Shutdown, Turn, run_until_refused};
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
+use geoclaim_producer::{
+    PublishSettings,
+    plumbing::{FollowSetback, FollowedTable},
+};
+use geoclaim_shard::plumbing::{Shutdown, Turn, run_until_refused};
+use tokio::sync::Mutex;
 
-use super::{PublishJob, columns::TopicColumns, deletions::Deletions};
+use super::{PublishJob, deletions::Deletions};
 use crate::{JobFuture, Notice};
 use hold::DeletionHold;
+use pace::{RepeatPause, WorkBudget};
 use rejected::RejectedRows;
 pub use status::Followed;
 use status::FollowerStatus;
+use view::TableView;
 
 /// Pause between two attempts to get the turn. A second follower can wait for months, and each attempt takes
 /// four requests to the store.
@@ -50,36 +61,42 @@ pub struct TableFollower {
     interval: Duration,
     /// It also has the connection, the store and the writer.
     deletions: Deletions,
-    /// The state as the last comparison has found it.
-    state: CurrentState,
-    /// Number of records that the topic has ever had, if no other publisher has added one.
-    expected_records: u64,
+    /// Id of the topic that `deletions` was opened for.
+    topic_id: String,
+    /// `None` if the next round must compare the whole table. A listing holds the lock on another thread.
+    view: Option<Arc<Mutex<TableView>>>,
+    /// Why the last view was forgotten.
+    comparison_cause: &'static str,
+    comparison_pause: RepeatPause,
+    /// Delays the next reading of the whole state.
+    state_pause: RepeatPause,
+    budget: WorkBudget,
+    /// Time since a round has looked at the topic and at the deletions that wait.
+    since_check: Stopwatch,
     rejected: RejectedRows,
-    /// The columns since the last comparison of the whole table.
-    columns: TopicColumns,
+    /// The undecided columns that a notice has named.
+    named_columns: Arc<parking_lot::Mutex<BTreeSet<String>>>,
     /// `None` while no deletions wait.
     hold: Option<DeletionHold>,
-    /// Ids of the rows that have lost their geometry, which counts as a deletion.
-    lost_geometries: HashSet<String>,
-    /// Those that the next round reads again, and sends.
-    released_geometries: HashSet<String>,
     status: FollowerStatus,
     /// Number of failures since the last round.
     failures: usize,
-    /// Whether it has had a round, or has waited for another follower. No failure of a round then ends it.
+    /// Whether it has offered its turn for these failures.
+    has_given_up: bool,
+    /// Whether it has published a batch, or has waited for another follower. No failure of a round then ends it.
     has_started: bool,
     /// Each round holds this lock.
-    round_lock: Arc<tokio::sync::Mutex<()>>,
+    round_lock: Arc<Mutex<()>>,
 }
 
 impl TableFollower {
     /// Waits until no other follower of the topic is sending, and runs rounds until `shutdown` completes. A failed
-    /// round is logged, and the next one compares the whole table.
+    /// round is logged, and the next one continues its work.
     ///
     /// # Errors
-    /// - An error before the end of the first round, unless it is an outage or the job has had to wait.
+    /// - An error before the first rows are published, unless it is an outage or the job has had to wait.
     /// - The refusal of a topic that was handed to another writer.
-    /// - The refusal of brokers that have accepted no login for five minutes.
+    /// - The refusal of brokers, or of a database, that have accepted no login for five minutes.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Followed, Fault> {
         let connection = self.job.connection.clone();
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
@@ -138,6 +155,10 @@ impl TableFollower {
                 }
                 Some(turn) => {
                     self.status.followed.complete = false;
+                    // Followers that fail in turns must not look healthy.
+                    if !self.has_given_up {
+                        self.status.reset_age();
+                    }
                     return Ok(turn);
                 }
                 // The rounds are the duty of the other one.
@@ -154,10 +175,12 @@ impl TableFollower {
     /// Runs rounds while it has the turn. Returns the failure with which it gives that up.
     async fn lead(&mut self) -> Fault {
         loop {
-            let Err(fault) = self.follow_one_list().await else {
+            let Err(setback) = self.run_rounds().await;
+            let Some(fault) = self.failure_of(setback).await else {
                 continue;
             };
             if (self.failures + 1).is_multiple_of(FAILURES_PER_TURN) {
+                self.has_given_up = true;
                 return fault;
             }
             if let Err(fault) = self.pause_after(fault).await {
@@ -166,20 +189,50 @@ impl TableFollower {
         }
     }
 
+    /// Forgets an outdated view. Returns the fault if the round counts as failed.
+    async fn failure_of(&mut self, setback: FollowSetback) -> Option<Fault> {
+        match setback {
+            FollowSetback::Failed(fault) => return Some(fault),
+            FollowSetback::Locked => {}
+            FollowSetback::Outdated(cause) => self.forget(cause),
+            FollowSetback::OtherServer => {
+                let was_compared = match &self.view {
+                    Some(view) => view.lock().await.comparison.is_none(),
+                    None => false,
+                };
+                self.forget("the database has restarted, or another server has answered");
+                if !was_compared {
+                    return Some(Fault::unavailable(format!(
+                        "cannot follow {}: another server has answered; hint: if several take turns, give the address of one server",
+                        self.table.name()
+                    )));
+                }
+            }
+        }
+        None
+    }
+
+    /// Lets the next round compare the whole table.
+    fn forget(&mut self, cause: &'static str) {
+        if self.view.take().is_some() && cause != view::ROUTINE {
+            self.status.followed.complete = false;
+            tracing::warn!("{cause}; the next round compares the whole table");
+        }
+        self.comparison_cause = cause;
+    }
+
     /// Reports a failure, and waits. Returns the failure if it ends the job.
     async fn pause_after(&mut self, fault: Fault) -> Result<(), Fault> {
         self.status.followed.complete = false;
         let is_replaced = fault.settings().contains(&Setting::Writer);
-        if is_replaced || (!self.has_started && fault.kind != FaultKind::Unavailable) {
+        let is_first_error = !self.has_started && fault.kind != FaultKind::Unavailable;
+        if is_replaced || is_first_error || self.table.is_refused() {
             return Err(fault);
         }
 
         ::metrics::counter!(metrics::RETRIES, "operation" => "follow", "reason" => fault.kind.reason())
             .increment(1);
-        tracing::warn!(
-            cause = fault.one_line(),
-            "the round has failed; the next one compares the whole table"
-        );
+        tracing::warn!(cause = fault.one_line(), "the round has failed");
         let seconds = FAILURE_PAUSES[self.failures.min(FAILURE_PAUSES.len() - 1)];
         self.failures += 1;
         tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -1,11 +1,11 @@
 //! Checks that a job can follow its table, and opens its topic and its store.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, Setting, plumbing::warn_of_unusable_spool};
+use geoclaim_common::{Fault, Setting, clock::Stopwatch, plumbing::warn_of_unusable_spool};
 use geoclaim_producer::{
     PublishSettings,
-    plumbing::{FollowedTable, RowList, TableReading},
+    plumbing::{FollowSetback, FollowedTable, RowList},
     read::EventUnit,
 };
 use geoclaim_shard::{
@@ -13,12 +13,10 @@ use geoclaim_shard::{
     topics::blocking,
 };
 
-use super::{FollowerStatus, RejectedRows, TableFollower};
+use super::{FollowerStatus, RejectedRows, RepeatPause, TableFollower, WorkBudget};
 use crate::{
     JobFuture, StateProgress,
-    publish::{
-        JobInput, PublishJob, columns::TopicColumns, deletions::Deletions, plain::SentFeatures,
-    },
+    publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
 };
 
 impl PublishJob {
@@ -26,14 +24,15 @@ impl PublishJob {
     /// [`Source::files`](crate::Source::files). It needs [`delete_missing`](Self::delete_missing), and of the
     /// database only the right to read.
     ///
-    /// Its rounds are `interval` apart, and further if they would take over a tenth of a core of the database.
+    /// After each `interval`, it asks whether anything has committed, and then looks for changed rows. It looks
+    /// less often if that would take over a tenth of a core of the database. The program takes 50 ms.
     /// A row that cannot be published keeps its last form, and goes to [`on_problem`](Self::on_problem) once.
     /// Beyond the [limit](Self::max_delete), it holds its deletions back until they are within it again, or
     /// are [confirmed](crate::Connection::confirm_deletions).
     ///
     /// # Errors
     /// The errors of [`open`](Self::open). [`FaultKind::Configuration`](crate::FaultKind::Configuration) also
-    /// for a view, a query, a table without a unique key, a plain topic, and options that do not fit.
+    /// for a view, a query, a table without a unique key or with several geometry columns, a plain topic, and options that do not fit.
     pub async fn follow(self, interval: Duration) -> Result<TableFollower, Fault> {
         self.boxed_follow(interval).await
     }
@@ -52,8 +51,11 @@ impl PublishJob {
             };
             let table = FollowedTable::of(sources.into_iter().flatten(), settings.id_rule.clone());
             let table = Arc::new(table?);
-            // A follower that must wait would find a wrong table only when it takes over.
-            open_list(&table).await?;
+            // A follower that must wait would find a wrong table only when it takes over. The rounds deal with
+            // the other setbacks.
+            if let Err(FollowSetback::Failed(fault)) = open_list(&table).await {
+                return Err(fault);
+            }
 
             warn_of_unusable_spool(&settings.spool);
             let (deletions, state) = self
@@ -62,24 +64,22 @@ impl PublishJob {
             Ok(TableFollower {
                 status: FollowerStatus::new(self.connection.topic_name()),
                 rejected: RejectedRows::default(),
-                // The first round replaces these with what the topic remembers.
-                columns: TopicColumns::new(
-                    &self,
-                    &deletions.topic_writer,
-                    &Default::default(),
-                    false,
-                ),
+                topic_id: state.span.id,
+                view: None,
+                comparison_cause: "the job has started",
+                comparison_pause: RepeatPause::new(),
+                state_pause: RepeatPause::new(),
+                budget: WorkBudget::new(),
+                since_check: Stopwatch::start(),
+                named_columns: Arc::default(),
                 hold: None,
-                lost_geometries: HashSet::new(),
-                released_geometries: HashSet::new(),
                 job: self,
                 settings,
                 table,
                 interval,
                 deletions,
-                state,
-                expected_records: 0,
                 failures: 0,
+                has_given_up: false,
                 has_started: false,
                 round_lock: Arc::default(),
             })
@@ -157,10 +157,9 @@ impl PublishJob {
 }
 
 /// Connects to the database, and returns an empty list of the rows of a table.
-pub(super) async fn open_list(table: &Arc<FollowedTable>) -> Result<RowList, Fault> {
+pub(super) async fn open_list(table: &Arc<FollowedTable>) -> Result<RowList, FollowSetback> {
     let table = Arc::clone(table);
-    let opening = blocking(move || RowList::open(&table));
-    TableReading::start().watch(opening).await
+    blocking(move || Ok(RowList::open(&table))).await?
 }
 
 pub(super) fn plain_topic() -> Fault {

@@ -6,7 +6,7 @@ use geoclaim_producer::Problem;
 
 /// The problem of each such row, by its id. It outlasts the list of rows, so that no problem is reported twice.
 #[derive(Debug, Default)]
-pub(super) struct RejectedRows(pub(super) HashMap<Box<str>, String>);
+pub(super) struct RejectedRows(pub(super) HashMap<String, String>);
 
 impl RejectedRows {
     /// Takes the result of a source that has had the rows with these ids, in this order. Calls `report` for each

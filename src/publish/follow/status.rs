@@ -58,6 +58,10 @@ impl FollowerStatus {
         }
     }
 
+    pub(super) fn reset_age(&self) {
+        *self.since_complete.lock() = Stopwatch::start();
+    }
+
     /// Counts a round. With the `refusal` of its deletions, it is incomplete.
     pub(super) fn end_round(&mut self, rejected_rows: usize, refusal: Option<Fault>) {
         self.followed.rounds += 1;
@@ -65,7 +69,7 @@ impl FollowerStatus {
         self.followed.complete = refusal.is_none() && rejected_rows == 0;
         self.rejected_rows.set(rejected_rows as f64);
         if refusal.is_none() {
-            *self.since_complete.lock() = Stopwatch::start();
+            self.reset_age();
         }
         match &refusal {
             same if *same == self.refusal => {}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from followed_table import CountingLine, Zones, spot
+from followed_table import DatabaseLine, Zones, spot
 from oracles import MARKER, Secrets
 
 STORE = "--store=store"
@@ -118,7 +118,7 @@ def test_a_dropped_photo_stays_in_the_database(program):
     zones = Zones(f"""CREATE TABLE zones (id int PRIMARY KEY, geom geometry(Point, 4326), photo bytea);
         INSERT INTO zones SELECT id, {spot()}, convert_to(repeat('{MARKER}.......', 65536), 'UTF8')
         FROM generate_series(1, 40) id""")
-    with CountingLine(program, zones) as line:
+    with DatabaseLine(program, zones) as line:
         assert push(program, line.url, *HIVES, "--drop-columns=photo").reports[-1]["added"] == 40
         options = "--local=feed", "--drop-columns=photo", "--max-body=1MiB", "--report=json"
         published = program.run("publish", line.url, *options)

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from followed_table import ZONES, Zones, command, disc, following, handling, spot
+from followed_table import ZONES, Zones, command, disc, following, handling, other_commits, spot
 from guides import blocks
 from places import fetch
 from pooler import pooler
@@ -116,7 +116,7 @@ def test_a_swap_between_the_snapshot_of_a_round_and_its_lock_deletes_nothing(pro
     zones.add(1, 2, 3)
     with following(program, zones, "--max-delete=100%") as follower:
         follower.wait_for_log(WHOLE_ROUND)
-        with zones.transaction(f"INSERT INTO next SELECT * FROM part; {swap}"):
+        with zones.transaction(f"INSERT INTO next SELECT * FROM part; {swap}"), other_commits(zones):
             waiting = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
             wait_until(lambda: zones.query(waiting))
         follower.wait_for_rounds()
@@ -152,7 +152,7 @@ def test_the_columns_and_the_crs_hold_in_each_round(program):
     insert = "INSERT INTO zones VALUES ({}, 'open', 'private', ST_Transform(" + spot(1.5, 2.5) + ", 3857))"
     zones.execute(insert.format(1))
     url = zones.reader("(id, name, geom)")
-    grant = f"GRANT SELECT (xmin, tableoid) ON public.zones TO {urlsplit(url).username}"
+    grant = f"GRANT SELECT (xmin, tableoid, ctid) ON public.zones TO {urlsplit(url).username}"
     program.run(*command(url, "--columns=id,name"), code=2).says(grant)
     zones.execute(grant)
     program.run(*command(url), code=2).says('may not read the column "secret"')
@@ -201,19 +201,20 @@ def test_a_rejected_row_keeps_its_last_form_blocks_no_deletion_and_is_reported_o
         assert FAILED_ROUND not in follower.log
 
 
-def test_a_statement_that_fails_deletes_nothing_and_heals_with_its_row(program):
-    # Only PostGIS can transform the Mollweide projection.
-    zones = Zones("CREATE TABLE zones (id int PRIMARY KEY, geom geometry(Point, 54009))")
-    zones.execute("INSERT INTO zones SELECT id, ST_Point(9, 9, 54009) FROM generate_series(1, 4) id")
-    with following(program, zones) as follower:
-        follower.wait_for_log(WHOLE_ROUND)
-        zones.execute("UPDATE zones SET geom = ST_Point(1e9, 1e9, 54009) WHERE id = 1; DELETE FROM zones WHERE id = 2")
-        follower.wait_for_log(FAILED_ROUND, 2)
-        assert "transform" in follower.log and "published the deletions" not in follower.log
-
-        zones.execute("DELETE FROM zones WHERE id = 1")
-        follower.wait_for_log("the rounds succeed again")
-        assert follower.stop()["deleted"] == 2
+@pytest.mark.parametrize("geometry", [spot(), disc()], ids=["inline", "stored"])
+def test_a_value_that_returns_to_an_earlier_one_is_sent(program, geometry):
+    zones = Zones()
+    zones.execute(f"INSERT INTO zones SELECT id, 'first', {geometry} FROM generate_series(1, 3) id")
+    program.run("publish", zones, "--delete-missing", "--inline-limit=2048")
+    with following(program, zones, "--inline-limit=2048") as follower, handling(program) as handler:
+        for statement in [
+            "UPDATE zones SET name = 'second' WHERE id = 1",
+            "UPDATE zones SET name = 'first' WHERE id = 1",
+            "DELETE FROM zones WHERE id = 2",
+            f"INSERT INTO zones VALUES (2, 'first', {geometry})",
+        ]:
+            zones.execute(statement)
+            handler.wait_for(zones.region(), follower)
 
 
 def test_a_second_follower_waits_is_ready_and_takes_over(program):

@@ -2,11 +2,12 @@
 
 import re
 import signal
+import time
 from pathlib import Path
 
 import pytest
 
-from followed_table import CountingLine, Zones, command, disc, following, handling
+from followed_table import CountingLine, DatabaseLine, Zones, command, disc, following, handling, other_commits, own_zones
 from listener import BrokerLine, Stream
 from program import wait_until
 from regional import RoutedTopic
@@ -36,7 +37,7 @@ def test_an_edit_reads_one_geometry_and_an_idle_job_sends_and_opens_nothing(prog
 
     with (
         CountingLine(program) as store,
-        CountingLine(program, zones) as database,
+        DatabaseLine(program, zones) as database,
         BrokerLine(topic.brokers) as broker,
         following(store.program, database.url, broker.option, "--max-delete=100%") as follower,
     ):
@@ -55,13 +56,66 @@ def test_an_edit_reads_one_geometry_and_an_idle_job_sends_and_opens_nothing(prog
         assert resident_kib(follower.run) < memory + 4_096
 
 
+def test_with_200_000_rows_an_idle_follower_and_an_edit_take_few_bytes(program):
+    topic = Stream(program)
+    points = (
+        "INSERT INTO zones SELECT id, 'first', ST_SetSRID(ST_MakePoint(id / 1e4, 1), 4326) FROM generate_series(1, 200000) id"
+    )
+    with own_zones() as zones, DatabaseLine(program, zones) as database, BrokerLine(topic.brokers) as broker:
+        zones.execute(points)
+        with following(program, database.url, broker.option) as follower:
+
+            def bytes_for(statement, events):
+                """Returns the bytes from the database and from the broker, until the topic has the events."""
+                sent = lambda: sum(map(int, re.findall(r"changed rows .*events=(\d+)", follower.log)))  # noqa: E731
+                sent_before, before = sent(), (database.bytes_out, broker.bytes_out)
+                zones.execute(statement)
+                wait_until(lambda: sent() == sent_before + events)
+                return database.bytes_out - before[0], broker.bytes_out - before[1]
+
+            def idle_bytes_a_second():
+                start, before = time.monotonic(), database.bytes_out
+                time.sleep(4)
+                return (database.bytes_out - before) / (time.monotonic() - start)
+
+            follower.wait_for_log(WHOLE_ROUND)
+            figures = [idle_bytes_a_second(), bytes_for("UPDATE zones SET name = 'second' WHERE id = 7", 1)]
+            bytes_for("UPDATE zones SET name = 'bulk' WHERE id <= 45000", 45_000)
+            figures.append(bytes_for("UPDATE zones SET name = 'third' WHERE id = 150000", 1))
+            with other_commits(zones):
+                # The budget of a quiet time allows more rounds at first.
+                time.sleep(8)
+                beside_other_commits = idle_bytes_a_second()
+            print(figures, beside_other_commits)
+
+    idle, *edits = figures
+    assert 0 < idle < 10_000 and beside_other_commits < 10_000
+    assert all(from_database < 200_000 and from_broker < 50_000 for from_database, from_broker in edits), edits
+
+
+def test_a_rewritten_table_is_listed_again_and_no_geometry_is_read(program):
+    zones = large_zones(3)
+    zones.add(*range(100, 3_000))
+    zones.execute("DELETE FROM zones WHERE id BETWEEN 100 AND 1500")
+    with DatabaseLine(program, zones) as line, following(program, line.url, "--local=feed") as follower:
+        follower.wait_for_log(WHOLE_ROUND)
+        batches = follower.log.count("published the changed rows")
+
+        zones.execute("VACUUM FULL zones")
+        zones.execute("DELETE FROM zones WHERE id = 2000")
+
+        follower.wait_for_log("published the deletions events=1")
+        assert (follower.log.count("published the changed rows"), follower.log.count(WHOLE_ROUND)) == (batches, 1)
+
+
 class LineWithoutBodies(CountingLine):
     """Delays each upload of a body until it is open. Leases pass."""
 
-    is_open = True
+    is_open, has_delayed = True, False
 
     def note(self, data, source):
         if b"/geom/" in data:
+            self.has_delayed |= not self.is_open
             wait_until(lambda: self.is_open or self.outage)
 
 
@@ -70,7 +124,7 @@ def holds_lock(zones):
     return zones.query(f"SELECT FROM pg_locks {of_database} WHERE relation = 'zones'::regclass")
 
 
-def test_a_stalled_round_lets_the_ddl_of_users_pass(program):
+def test_a_round_that_waits_for_the_bucket_lets_the_ddl_of_users_pass(program):
     Stream(program, has_bucket=True)
     zones = large_zones(1)
     options = ["--memory-budget=4MiB", "--max-body=1MiB", "--inline-limit=2048", "--max-delete=100%"]
@@ -78,9 +132,8 @@ def test_a_stalled_round_lets_the_ddl_of_users_pass(program):
         follower.wait_for_log(WHOLE_ROUND)
         store.is_open = False
         zones.execute("INSERT INTO zones SELECT number, name, geom FROM zones, generate_series(2, 80) number")
-        follower.wait_for_log("the round has failed")
-        assert "no row has moved for 30 s" in follower.log
-        zones.execute("ALTER TABLE zones ADD risk int DEFAULT 3; DELETE FROM zones WHERE id > 2")
+        wait_until(lambda: store.has_delayed)
+        zones.execute("SET lock_timeout = '20s'; ALTER TABLE zones ADD risk int DEFAULT 3; DELETE FROM zones WHERE id > 2")
 
         store.is_open = True
         with handling(program) as handler:
@@ -89,11 +142,18 @@ def test_a_stalled_round_lets_the_ddl_of_users_pass(program):
 
 def test_the_server_ends_the_transaction_of_a_follower_that_stands_still(program):
     zones = large_zones(1)
-    with following(program, zones, "--local=feed") as follower:
+    with DatabaseLine(program, zones) as line, following(program, line.url, "--local=feed") as follower:
         follower.wait_for_log(WHOLE_ROUND)
-        with zones.transaction("LOCK zones"):
-            wait_until(lambda: holds_lock(zones) == [(), ()])
-            follower.run.process.send_signal(signal.SIGSTOP)
+        stops = []
+
+        def stop_at_the_scan(data, source):
+            if b"hashint8" in data and not stops:
+                follower.run.process.send_signal(signal.SIGSTOP)
+                stops.append(data)
+
+        line.note = stop_at_the_scan
+        with other_commits(zones):
+            wait_until(lambda: stops)
         assert holds_lock(zones)
         zones.execute("ALTER TABLE zones ADD risk int")
 

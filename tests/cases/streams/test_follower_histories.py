@@ -10,7 +10,20 @@ import pytest
 import shapely
 
 from copies import PostGis
-from followed_table import AREA, CountingLine, Zones, disc, features_of, following, handling, spot, wait_for_table
+from followed_table import (
+    AREA,
+    CountingLine,
+    DatabaseLine,
+    disc,
+    features_of,
+    following,
+    handling,
+    other_commits,
+    own_zones,
+    repeating,
+    spot,
+    wait_for_table,
+)
 from listener import BrokerLine, Stream
 from program import PATIENCE, wait_until
 from regional import RARE_FETCHES, upsert
@@ -29,11 +42,13 @@ class History:
     def __init__(self, program, seed, stack):
         self.random, self.stack = Random(seed), stack
         self.topic = Stream(program, has_bucket=True)
-        self.zones, self.copy = Zones(), PostGis(has_extension=True)
+        # With this encoding, the server takes bytes that it cannot send.
+        self.zones = stack.enter_context(own_zones(encoding="SQL_ASCII"))
+        self.copy = PostGis(has_extension=True)
         self.zones.add(FIXED_ID, *range(0, IDS, 2))
 
         self.store = stack.enter_context(CountingLine(program))
-        self.database = stack.enter_context(CountingLine(program, self.zones))
+        self.database = stack.enter_context(DatabaseLine(program, self.zones))
         self.broker = stack.enter_context(BrokerLine(self.topic.brokers))
         self.follower = self.start_follower()
 
@@ -177,8 +192,67 @@ def an_outage_of_the_bucket(history):
     history.outage(history.store.away("cut"))
 
 
+def a_migration_that_must_commit(history):
+    [(index,)] = history.zones.query("SELECT indexrelid::regclass FROM pg_index WHERE indrelid = 'zones'::regclass")
+    with other_commits(history.zones):
+        history.zones.execute(
+            f"BEGIN; REINDEX INDEX {index}; SELECT pg_sleep(2); ALTER TABLE zones ADD note int DEFAULT 1; COMMIT"
+        )
+    history.write()
+
+
+def a_lagging_standby(history):
+    line, zones = history.database, history.zones
+    with zones.lagging_standby() as port:
+        history.write()
+        zones.execute(f"UPDATE zones SET name = 'after the standby', geom = {spot(3)} WHERE id = {FIXED_ID}")
+        history.check()
+        refusals = history.follower.log.count("a standby that is behind")
+
+        primary, line.target = line.target, ("127.0.0.1", port)
+        zones.end_sessions()
+        history.follower.wait_for_log("a standby that is behind", refusals + 2)
+        history.check()
+        line.target = primary
+    history.write()
+
+
+def a_row_that_takes_40_seconds(history):
+    with history.database.slow(8_000):
+        # Each vertex has 16 bytes.
+        history.zones.execute(f"UPDATE zones SET geom = ST_ExteriorRing({disc(vertices=20_000)}) WHERE id = {FIXED_ID}")
+        history.write()
+        history.check()
+    history.zones.execute(f"UPDATE zones SET geom = {spot()} WHERE id = {FIXED_ID}")
+
+
+def a_server_that_ends_transactions_after_15_seconds(history):
+    zones = history.zones
+    with history.database.slow(20_000), repeating(lambda: zones.end_sessions("now() - xact_start > '15s'"), 0.5):
+        # Together, the rows take 20 s.
+        zones.execute(f"INSERT INTO zones (id, geom) SELECT id, {disc(vertices=640)} FROM generate_series(2000, 2039) id")
+        history.write()
+        history.check()
+    zones.execute("DELETE FROM zones WHERE id BETWEEN 2000 AND 2039")
+
+
+def bad_rows(history):
+    """No writer changes a row with a negative id."""
+    zones = history.zones
+    with history.writing():
+        rows = rf"(-1, E'\x81', {spot(50)}), (-2, 'far', {spot(1, 947)}), (-3, 'good', {spot()}), (-4, E'\xff', {spot(50)})"
+        wait_until(lambda: history.succeeds(f"INSERT INTO zones (id, name, geom) VALUES {rows}"))
+    wait_until(lambda: history.follower.gauge("rejected_rows") == 3)
+    history.check()
+
+    zones.execute(f"UPDATE zones SET name = 'mended', geom = {spot()} WHERE id = -1; DELETE FROM zones WHERE id < -1")
+    wait_until(lambda: history.follower.gauge("rejected_rows") == 0)
+
+
 STEPS = [a_reload, a_kill, changed_columns, an_outage_of_the_broker, a_foreign_record]
+STEPS += [a_migration_that_must_commit, a_row_that_takes_40_seconds, bad_rows]
 OTHER_STEPS = [a_swap_by_rename, a_follower_that_stands_still, a_full_vacuum, an_outage_of_the_database, an_outage_of_the_bucket]
+OTHER_STEPS += [a_lagging_standby, a_server_that_ends_transactions_after_15_seconds]
 
 
 @pytest.mark.parametrize("seed", seeds(2))

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from followed_table import Zones, following, handling, spot
+from followed_table import Zones, following, handling, other_commits, spot
 from program import wait_until
 
 pytestmark = pytest.mark.postgis
@@ -123,8 +123,8 @@ def test_a_confirmation_does_not_cover_later_deletions(program):
         follower.wait_for_log("lacks 20 of 60")
 
         # The follower's next round waits for the lock, and then finds both the confirmation and further deletions.
-        with zones.transaction("LOCK zones; DELETE FROM zones"):
-            wait_until(lambda: zones.query("SELECT pid FROM pg_locks WHERE NOT granted AND relation = 'zones'::regclass"))
+        with zones.transaction("LOCK zones; DELETE FROM zones"), other_commits(zones):
+            follower.wait_for_log("has locked the table")
             program.run("writer", "--confirm-deletions")
         follower.wait_for_log("lacks 40 of 40")
 

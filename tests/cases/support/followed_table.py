@@ -4,15 +4,20 @@ import contextlib
 import json
 import re
 import subprocess
+import threading
+import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import shapely
 
+import psql
 from copies import PostGis
 from listener import StoreLine, metrics_url
 from places import fetch
 from program import wait_until
+from secure_postgres import secure_server
 
 AREA = "--aoi=0,0,4,4"
 ZONES = "CREATE TABLE zones (id int PRIMARY KEY, name text, geom geometry(Geometry, 4326))"
@@ -159,20 +164,92 @@ def handling(program, *options):
 
 
 class CountingLine(StoreLine):
-    """A proxy that counts connections, and the bytes of the server. With a database, it leads there instead of to S3."""
+    """A proxy to S3 that counts its connections."""
 
-    def __init__(self, program, database=None):
-        super().__init__(program)
-        self.connections = self.bytes_out = 0
-        if database:
-            port = urlsplit(database.url).port
-            self.target = ("127.0.0.1", port)
-            self.url = database.url.replace(f":{port}/", f":{self.server_address[1]}/")
+    connections = 0
 
     def finish_request(self, client, address):
         self.connections += 1
         super().finish_request(client, address)
 
-    def note(self, data, source):
-        if source.getpeername() == self.target:
-            self.bytes_out += len(data)
+
+class DatabaseLine(CountingLine):
+    """Leads to a database instead, and counts the bytes of the server. It can be slow, or get another `target`."""
+
+    def __init__(self, program, database):
+        super().__init__(program)
+        port = urlsplit(database.url).port
+        self.target = ("127.0.0.1", port)
+        self.url = database.url.replace(f":{port}/", f":{self.port}/")
+        self.bytes_out, self.bytes_per_second = 0, None
+
+    def forwarded(self, source, is_request):
+        for data in super().forwarded(source, is_request):
+            while data:
+                rate = None if is_request else self.bytes_per_second
+                piece, data = (data[:1_000], data[1_000:]) if rate else (data, b"")
+                self.bytes_out += 0 if is_request else len(piece)
+                time.sleep(len(piece) / rate if rate else 0)
+                yield piece
+
+    @contextlib.contextmanager
+    def slow(self, bytes_per_second):
+        self.bytes_per_second = bytes_per_second
+        try:
+            yield
+        finally:
+            self.bytes_per_second = None
+
+
+class OwnZones(Zones):
+    """The table `zones` on a server of its own, where nothing else commits."""
+
+    def __init__(self, server, statements=ZONES, encoding="UTF8"):
+        self.server, self.name = server, "gis"
+        server.execute(f"CREATE DATABASE gis TEMPLATE template0 ENCODING '{encoding}'")
+        self.url = self.url_at(server.port)
+        self.execute(f"CREATE EXTENSION postgis; {statements}")
+
+    def url_at(self, port):
+        return f"postgres://postgres@127.0.0.1:{port}/gis"
+
+    def end_sessions(self, condition="true"):
+        """Ends those of geoclaim, and returns their number."""
+        sessions = f"pg_stat_activity WHERE application_name = 'geoclaim' AND {condition}"
+        return int(self.server.execute(f"SELECT count(pg_terminate_backend(pid)) FROM {sessions}"))
+
+    @contextlib.contextmanager
+    def lagging_standby(self):
+        """Yields the port of a standby that has replayed all so far, and then stands still."""
+        with self.server.standby() as port:
+            psql.execute(self.url_at(port), "SELECT pg_wal_replay_pause()")
+            yield port
+
+
+@contextlib.contextmanager
+def own_zones(*args, **options):
+    with secure_server() as server:
+        yield OwnZones(server, *args, **options)
+
+
+@contextlib.contextmanager
+def repeating(action, pause):
+    """Calls a function again and again beside the block."""
+    has_ended = threading.Event()
+
+    def repeat():
+        while not has_ended.wait(pause):
+            action()
+
+    with ThreadPoolExecutor(1) as threads:
+        repeater = threads.submit(repeat)
+        try:
+            yield
+        finally:
+            has_ended.set()
+    repeater.result()
+
+
+def other_commits(zones):
+    """Lets the follower look at its table again and again during the block."""
+    return repeating(lambda: zones.execute("SELECT txid_current()"), 0.1)

@@ -80,7 +80,7 @@ class SecureServer:
         self.owner = {"user": "postgres", "group": "postgres"} if os.geteuid() == 0 else {}
 
     def run(self, program, *args):
-        programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
+        programs = Path(os.environ.get("GEOCLAIM_TEST_POSTGRES") or max(Path("/usr/lib/postgresql").glob("*/bin")))
         subprocess.run([programs / program, "-D", self.data, *args], cwd="/", check=True, capture_output=True, **self.owner)
 
     def write(self, name, text):
@@ -112,6 +112,7 @@ class SecureServer:
             yield standby.port
         finally:
             standby.run("pg_ctl", "stop", "-m", "immediate")
+            shutil.rmtree(standby.data)
 
     @contextlib.contextmanager
     def logins(self):

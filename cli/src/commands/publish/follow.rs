@@ -12,8 +12,8 @@ pub(super) struct FollowArgs {
     /// Keep running, and publish each change of a table of PostGIS. Needs --delete-missing
     #[arg(long, conflicts_with_all = ["listen", "from"])]
     pub(super) follow: bool,
-    /// With --follow, the time between two looks at the table. A large table is read less often
-    #[arg(long, value_name = "TIME", value_parser = time::duration_in_seconds, default_value = "1s")]
+    /// With --follow, the time between two questions whether anything has committed, such as 50ms or 5s
+    #[arg(long, value_name = "TIME", value_parser = time::duration_or_milliseconds, default_value = "50ms")]
     pub(super) interval: Duration,
 }
 

@@ -1,10 +1,17 @@
 //! The transactions in which a source reads its database: one for each step, or one for several tables.
 
-use std::sync::Arc;
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use geoclaim_common::{
     Fault,
-    postgres::{Database, fault_of},
+    postgres::{Database, Traffic, fault_of},
 };
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::Client;
@@ -24,10 +31,17 @@ const REPLACED: &str = "SELECT FROM pg_locks LEFT JOIN pg_class ON pg_class.oid 
 /// Number of times that a transaction for several tables begins, while another session replaces them.
 const ATTEMPTS: usize = 10;
 
+/// Time between two looks at the traffic of a connection.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A read-only transaction, with the runtime of its connection. Another one can follow it there.
 pub(super) struct OpenTransaction {
     client: Client,
     runtime: DedicatedRuntime,
+    traffic: Traffic,
+    /// Time without traffic after which a step fails.
+    patience: Option<Duration>,
+    is_abandoned: AtomicBool,
 }
 
 /// A runtime that any thread can use and drop, also one of another runtime.
@@ -71,15 +85,26 @@ impl Drop for DedicatedRuntime {
 }
 
 impl OpenTransaction {
-    fn begin(database: &Database) -> Result<Self, Fault> {
+    fn begin(database: &Database, patience: Option<Duration>) -> Result<Self, Fault> {
         let runtime = DedicatedRuntime::new()?;
-        let client = runtime.run(async || database.begin(MODE, SETTINGS).await)?;
-        Ok(Self { client, runtime })
+        let (database, traffic) = database.with_traffic();
+        // Connecting has its own time limits, for each of several servers.
+        let beginning = async || database.begin(MODE, SETTINGS).await;
+        Ok(Self {
+            client: runtime.run(beginning)?,
+            runtime,
+            traffic,
+            patience,
+            is_abandoned: AtomicBool::new(false),
+        })
     }
 
-    /// Connects, for [`Self::begin_locked`].
-    pub(super) fn connect(database: &Database) -> Result<Arc<Self>, Fault> {
-        let transaction = Self::begin(database)?;
+    /// Connects, for [`Self::begin_locked`]. With `patience`, a step fails if the server is silent for so long.
+    pub(super) fn connect(
+        database: &Database,
+        patience: Option<Duration>,
+    ) -> Result<Arc<Self>, Fault> {
+        let transaction = Self::begin(database, patience)?;
         transaction.end()?;
         Ok(Arc::new(transaction))
     }
@@ -102,7 +127,7 @@ impl OpenTransaction {
             // the transaction begins again.
             let replaced = self.run(async |client| {
                 client.batch_execute(&beginning).await.map_err(fault_of)?;
-                client.query(REPLACED, &[]).await.map_err(fault_of)
+                client.query_typed(REPLACED, &[]).await.map_err(fault_of)
             });
             if replaced?.is_empty() {
                 return Ok(DatabaseAccess::Shared(Arc::clone(self)));
@@ -116,21 +141,66 @@ impl OpenTransaction {
 
     /// Ends the transaction, and keeps the connection.
     pub(super) fn end(&self) -> Result<(), Fault> {
+        if self.is_abandoned.load(Ordering::Relaxed) {
+            return Err(Fault::unavailable("the connection has ended"));
+        }
         self.run(async |client| client.batch_execute("ROLLBACK").await.map_err(fault_of))
     }
 
-    fn run<T: Send>(
+    /// Lets [`Self::end`] fail, instead of waiting for the rest of a result that nobody reads.
+    pub(super) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn run<T: Send>(
         &self,
         work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
     ) -> Result<T, Fault> {
-        self.runtime.run(async || work(&self.client).await)
+        self.run_within(self.patience, work)
     }
+
+    /// Runs a step with another patience than that of the connection.
+    pub(super) fn run_within<T: Send>(
+        &self,
+        patience: Option<Duration>,
+        work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
+        self.runtime
+            .run(async || watch(work(&self.client), &self.traffic, patience).await)
+    }
+}
+
+/// Runs `work`, unless its connection has no traffic for the time of `patience`. A large row on a slow line can take
+/// any time.
+async fn watch<T>(
+    work: impl Future<Output = Result<T, Fault>>,
+    traffic: &Traffic,
+    patience: Option<Duration>,
+) -> Result<T, Fault> {
+    let Some(patience) = patience else {
+        return work.await;
+    };
+    let mut work = pin!(work);
+    let mut silence = Duration::ZERO;
+    while silence < patience {
+        if let Ok(result) = tokio::time::timeout(LOOK_INTERVAL, &mut work).await {
+            return result;
+        }
+        silence += LOOK_INTERVAL;
+        if traffic.take() {
+            silence = Duration::ZERO;
+        }
+    }
+    Err(Fault::unavailable(format!(
+        "the database has sent nothing for {} s; hint: check the server and the network",
+        patience.as_secs()
+    )))
 }
 
 impl DatabaseAccess {
     /// Connects, and begins [one transaction](OpenTransaction::begin_locked) for some relations.
     pub(super) fn begin_shared(database: &Database, relations: &[&str]) -> Result<Self, Fault> {
-        OpenTransaction::connect(database)?.begin_locked(relations, "")
+        OpenTransaction::connect(database, None)?.begin_locked(relations, "")
     }
 
     /// Runs `work` in its own transaction, or in a savepoint of the shared one. That is rolled back
@@ -140,7 +210,7 @@ impl DatabaseAccess {
         work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
     ) -> Result<T, Fault> {
         match self {
-            Self::Separate(database) => OpenTransaction::begin(database)?.run(work),
+            Self::Separate(database) => OpenTransaction::begin(database, None)?.run(work),
             Self::Shared(transaction) => transaction.run(async move |client| {
                 client
                     .batch_execute("SAVEPOINT step")

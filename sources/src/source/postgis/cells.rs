@@ -21,7 +21,25 @@ pub(super) struct DatabaseType {
     is_exact: bool,
     /// Expression that prepares a value, in which `{}` stands for it.
     sql_template: &'static str,
+    /// Its name, if it is one of the [`KEY_TYPES`].
+    pub(super) key_type: Option<&'static str>,
 }
+
+/// The usual types of keys. Each reads the text of its JSON back as the same value.
+const KEY_TYPES: [&str; 12] = [
+    "bool",
+    "int2",
+    "int4",
+    "int8",
+    "numeric",
+    "uuid",
+    "text",
+    "varchar",
+    "bpchar",
+    "date",
+    "timestamp",
+    "timestamptz",
+];
 
 /// Expression for a value that needs no preparation.
 const UNCHANGED: &str = "{}";
@@ -98,6 +116,9 @@ impl DatabaseType {
             element,
             is_array,
             sql_template,
+            key_type: KEY_TYPES
+                .into_iter()
+                .find(|name| !is_array && (kind.schema(), kind.name()) == ("pg_catalog", name)),
         }
     }
 

@@ -8,6 +8,7 @@ use geoclaim_common::{
     values::{self, Cell},
 };
 use geoclaim_geometry::{
+    reproject,
     system::{ReferenceSystem, WGS_84},
     wkb::{GeometryKind, WkbType},
 };
@@ -37,6 +38,18 @@ pub(super) const STORED: usize = 0;
 pub(super) const COMPUTED: usize = 1;
 const FIRST_PROPERTY: usize = 2;
 
+/// What PostGIS does with the geometries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ServerWork {
+    Nothing,
+    /// It converts each curve to lines.
+    Straighten,
+    /// It transforms all of them to WGS 84.
+    Transform,
+    /// It transforms those whose SRIDs geoclaim cannot.
+    TransformOthers,
+}
+
 /// A column in the result of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ResultColumn {
@@ -55,6 +68,8 @@ pub(super) struct TableQuery {
     geometry: Option<usize>,
     /// OID and name of the table or view, unless the user has written the query.
     pub(super) relation: Option<(u32, String)>,
+    /// Whether it only selects stored rows, so that one snapshot gives them in the same order each time.
+    pub(super) is_stored: bool,
     /// Whether the user has named the column with the geometries.
     pub(super) is_named: bool,
     pub(super) is_geography: bool,
@@ -120,9 +135,8 @@ fn check_unique_names(columns: &[&Column]) -> Result<(), Fault> {
 fn query_error(error: tokio_postgres::Error) -> Fault {
     match fault_of(error) {
         fault if fault.kind == FaultKind::Unavailable => fault,
-        fault => Fault::configuration(
-            fault.detail
-                + "; hint: check the query, and that the user may SELECT and has USAGE on the schema of PostGIS",
+        fault => fault.with_kind(FaultKind::Configuration).advising(
+            "check the query, and that the user may SELECT and has USAGE on the schema of PostGIS",
         ),
     }
 }
@@ -170,6 +184,7 @@ impl TableQuery {
             is_geography: geometry
                 .is_some_and(|index| base_of(columns[index].type_()).name() == "geography"),
             relation: None,
+            is_stored: false,
             is_named: !geometry_columns.is_empty(),
             kind: None,
             system: None,
@@ -200,12 +215,7 @@ impl TableQuery {
     /// Runs the statement without rows, because a missing permission shows only then. Returns the
     /// message of the server if a policy of row-level security applies.
     async fn check_permissions(&self, client: &Client) -> Result<Option<String>, Fault> {
-        let is_transformed = false;
-        let straightens_curves = true;
-        let trial = format!(
-            "{} LIMIT 0",
-            self.statement(is_transformed, straightens_curves)
-        );
+        let trial = format!("{} LIMIT 0", self.statement(ServerWork::Straighten, 0));
         client
             .query(&unshared(&trial), &[])
             .await
@@ -229,6 +239,7 @@ impl TableQuery {
         let needs_geometry = true;
         Ok(Self {
             relation: self.relation.clone(),
+            is_stored: self.is_stored,
             unreadable: self.unreadable.clone(),
             is_named: false,
             ..Self::describe(client, self.sql.clone(), &[name.to_owned()], needs_geometry).await?
@@ -357,7 +368,7 @@ impl TableQuery {
 
     /// Returns the SQL for the stored geometry, and for the one that PostGIS transforms or
     /// straightens. The second is null if neither is needed.
-    fn geometries(&self, is_transformed: bool, straightens_curves: bool) -> [String; 2] {
+    fn geometries(&self, work: ServerWork) -> [String; 2] {
         // The database need not have PostGIS.
         let Some(index) = self.geometry else {
             return ["NULL::bytea"; 2].map(str::to_owned);
@@ -368,19 +379,26 @@ impl TableQuery {
         let has_curves = format!(
             "NOT ST_IsEmpty({geometry}) AND (ST_GeometryType({geometry}) ~ 'Curve|Circular|MultiSurface' OR ST_HasArc({geometry}))"
         );
-        let computed = if is_transformed {
-            format!("ST_Transform(CASE WHEN {has_curves} THEN {linear} ELSE {geometry} END, 4326)")
-        } else if straightens_curves {
-            format!("CASE WHEN {has_curves} THEN {linear} END")
-        } else {
-            "NULL::geometry".to_owned()
+        let transformed =
+            format!("ST_Transform(CASE WHEN {has_curves} THEN {linear} ELSE {geometry} END, 4326)");
+        let computed = match work {
+            ServerWork::Nothing => "NULL::geometry".to_owned(),
+            ServerWork::Straighten => format!("CASE WHEN {has_curves} THEN {linear} END"),
+            ServerWork::Transform => transformed,
+            ServerWork::TransformOthers => {
+                let codes: Vec<_> = reproject::accepted_codes().collect();
+                let codes = codes.join(",");
+                format!(
+                    "CASE WHEN ST_SRID({geometry}) <> ALL ('{{0,{codes}}}') THEN {transformed} END"
+                )
+            }
         };
         [geometry, computed]
     }
 
-    /// Returns the statement for all rows: the geometry, what PostGIS makes of it, and each property as JSON.
-    /// With `straightens_curves`, PostGIS converts each curve to lines.
-    pub(super) fn statement(&self, is_transformed: bool, straightens_curves: bool) -> String {
+    /// Returns the statement for the rows after the first `skipped` ones: the geometry, what PostGIS makes of it, and
+    /// each property as JSON.
+    pub(super) fn statement(&self, work: ServerWork, skipped: u64) -> String {
         let values = self
             .properties
             .iter()
@@ -393,15 +411,15 @@ impl TableQuery {
                 }
             });
         let selected = self
-            .geometries(is_transformed, straightens_curves)
+            .geometries(work)
             .into_iter()
             .chain(values)
             .collect::<Vec<_>>()
             .join(", ");
         let names = self.aliases();
-        // The line break ends a comment. Without the offset, the server would compute a column twice.
+        // The line break ends a comment. Without an offset, the server would compute a column twice.
         format!(
-            "SELECT {selected} FROM (SELECT * FROM ({}\n) source ({names}) OFFSET 0) source",
+            "SELECT {selected} FROM (SELECT * FROM ({}\n) source ({names}) OFFSET {skipped}) source",
             self.sql
         )
     }
@@ -530,12 +548,25 @@ impl TableQuery {
         self.properties[index].1
     }
 
-    /// Returns the query for those rows of its table that meet a condition.
-    pub(super) fn with_condition(&self, condition: &str) -> Self {
+    /// Returns the query for some of its rows. `select` makes that from the SQL for all of them.
+    pub(super) fn with_rows(&self, select: impl FnOnce(&str) -> String) -> Self {
         Self {
-            sql: format!("{} WHERE {condition}", self.sql),
+            sql: select(&self.sql),
             ..self.clone()
         }
+    }
+
+    /// Returns the statement for the row after the first `skipped` ones, with no other values than its key and the
+    /// properties with the indices of `id_columns`.
+    pub(super) fn statement_of_ids(&self, id_columns: &[usize], skipped: u64) -> String {
+        let mut unread: Vec<_> = (0..self.properties.len()).collect();
+        unread.retain(|index| !self.key.contains(index) && !id_columns.contains(index));
+        let ids = Self {
+            geometry: None,
+            unread,
+            ..self.clone()
+        };
+        format!("{} LIMIT 1", ids.statement(ServerWork::Nothing, skipped))
     }
 }
 

@@ -19,7 +19,7 @@ const RELATIONS: &str = "SELECT nspname::text, relname::text, format('%I.%I', ns
       WHERE attrelid = c.oid AND NOT attisdropped AND coalesce(b.typname, t.typname) IN ('geometry', 'geography')),
     relname LIKE 'geoclaim\\_%'
       OR nspname = 'ogr_system_tables' OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'),
-    c.oid, relispartition
+    c.oid, relispartition, relkind IN ('r', 'p', 'm')
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')
   ORDER BY 1, 2";
@@ -36,6 +36,8 @@ pub(super) struct Relation {
     /// Whether it belongs to an extension, or to GDAL or geoclaim.
     is_of_program: bool,
     is_partition: bool,
+    /// Whether it has its rows itself, unlike a view or a foreign table.
+    is_stored: bool,
     oid: u32,
 }
 
@@ -63,6 +65,7 @@ impl Relation {
             is_of_program: row.get(6),
             oid: row.get(7),
             is_partition: row.get(8),
+            is_stored: row.get(9),
         })
     }
 
@@ -112,6 +115,7 @@ impl Relation {
         let sql = format!("SELECT {list} FROM {}", self.quoted_name);
         let mut query = TableQuery::describe(client, sql, named, self.has_geometry).await?;
         query.unreadable = unreadable;
+        query.is_stored = self.is_stored;
         query.relation = Some((self.oid, self.name()));
         Ok(query)
     }

@@ -1,249 +1,248 @@
-//! The ids and marks of the rows of a table, and the listing that finds their changes.
+//! The rows of a table as the last listing has found them, and those that are still due.
 
 use std::{
-    collections::{BTreeSet, HashMap},
-    pin::pin,
+    collections::{HashSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::TryStreamExt as _;
-use geoclaim_common::{Fault, clock::Stopwatch, postgres::fault_of};
-use tokio_postgres::{
-    Client,
-    types::{FromSql, Type},
-};
+use geoclaim_common::{Fault, FaultKind};
 
 use super::{
-    super::{
-        access::{DatabaseAccess, OpenTransaction},
-        open,
-        query::TableQuery,
-        relations,
-    },
-    FollowedTable, RoundRows, TableReading,
-    key::FollowedKey,
-    reading::LIMITS,
-    shape,
+    super::FAILING_ROWS,
+    FollowSetback, FollowedTable,
+    batch::{BatchEnd, RowBatch},
+    described::DescribedTable,
+    ranges::{RowChanges, RowRanges, keys_of},
+    session::{SILENCE, ServerState},
 };
-use crate::{source::Source, table::quoted};
 
-/// Result of listing a table.
+/// Maximum number of rows in a batch.
+const BATCH_ROWS: usize = 10_000;
+
+/// Time that a scan gets for each page, beyond [`SILENCE`]. The server sends nothing until its end.
+const TIME_PER_PAGE: Duration = Duration::from_millis(1);
+
+/// Result of looking at a table.
 pub enum Listing {
-    /// The shape of the table has changed, so the list no longer tells which rows are unchanged.
-    Outdated,
-    /// No row is new or has another mark.
-    Unchanged,
-    /// The source has the rows that are new or have another mark. It ends the transaction.
-    Changed(Box<Source>),
+    /// Nothing has committed on its server since the last listing.
+    Needless,
+    /// The server has worked for this time to scan it.
+    Scanned(Duration),
 }
 
-/// The rows that a table had at its last listing, with the connection for the next one.
+/// The rows of a table. A row is *due* from its change until it is published or rejected.
 pub struct RowList {
-    table: Arc<FollowedTable>,
-    transaction: Arc<OpenTransaction>,
-    shape: String,
-    query: TableQuery,
-    key: FollowedKey,
-    /// A row that is gone stays here until [`Self::forget_gone`].
-    rows: HashMap<Box<str>, ListedRow>,
-    /// Durations of the last two listings.
-    durations: [Duration; 2],
-}
-
-#[derive(Default)]
-struct ListedRow {
-    /// No row has the default, because 0 is no OID.
-    mark: (u32, u32),
-    is_present: bool,
-}
-
-/// Value of `xmin`. It is sent like an OID.
-struct TransactionId(u32);
-
-impl FromSql<'_> for TransactionId {
-    fn from_sql(kind: &Type, raw: &[u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
-        u32::from_sql(kind, raw).map(Self)
-    }
-
-    fn accepts(kind: &Type) -> bool {
-        *kind == Type::XID
-    }
+    described: Arc<DescribedTable>,
+    ranges: RowRanges,
+    /// [`ServerState::commits`] from before the last listing.
+    commits: Option<String>,
+    /// Keys of the rows for the next batches.
+    due: VecDeque<Box<str>>,
+    /// Keys that a batch has not found. The next listing tells whether their rows are gone.
+    missed: Vec<Box<str>>,
+    /// Whether the last listing has found such a row unchanged.
+    retries_missed: bool,
+    /// Ids of the features that have no row, until [`Self::forget_gone`].
+    gone: HashSet<String>,
+    batch_rows: usize,
+    /// Even an empty table is read once, so that its columns are checked and remembered.
+    is_unread: bool,
 }
 
 impl RowList {
-    /// Connects, and returns an empty list. Blocks.
+    /// Connects anew, and returns an empty list. Blocks.
     ///
     /// # Errors
     /// Returns an error if the database does not answer, or the table cannot be followed.
-    pub fn open(table: &Arc<FollowedTable>) -> Result<Self, Fault> {
-        Self::describe(table).map_err(|fault| table.cannot_follow(fault))
-    }
-
-    fn describe(table: &Arc<FollowedTable>) -> Result<Self, Fault> {
-        let address = &table.address;
-        let name = &*address.quoted_name;
-        let transaction = OpenTransaction::connect(&address.database)?;
-        let access = transaction.begin_locked(&[name], LIMITS)?;
-        let (shape, query, key) = access.run(async |client| {
-            let shape = shape::read(client, name).await?;
-            let is_for_push = false;
-            let relation = relations::choose(client, Some(name), is_for_push).await?;
-            let query = relation.query(client, &address.geometry_columns).await?;
-            let key = FollowedKey::find(client, name, &query, &table.id_rule).await?;
-            Ok((shape, query, key))
-        })?;
-        transaction.end()?;
-
+    pub fn open(table: &Arc<FollowedTable>) -> Result<Self, FollowSetback> {
+        let described =
+            DescribedTable::read(table).map_err(|setback| table.cannot_follow(setback))?;
         Ok(Self {
-            table: Arc::clone(table),
-            transaction,
-            shape,
-            query,
-            key,
-            rows: HashMap::new(),
-            durations: Default::default(),
+            ranges: RowRanges::default(),
+            described: Arc::new(described),
+            commits: None,
+            due: VecDeque::new(),
+            missed: Vec::new(),
+            retries_missed: false,
+            gone: HashSet::new(),
+            batch_rows: BATCH_ROWS,
+            is_unread: true,
         })
     }
 
-    /// Lists the table again. Blocks.
+    /// Finds the rows that have changed, if anything has committed. Blocks.
     ///
     /// # Errors
-    /// As [`Self::open`]. The list must then be dropped, as after [`Listing::Outdated`].
-    pub fn update(&mut self, reading: &TableReading) -> Result<Listing, Fault> {
-        self.find_changes(reading)
-            .map_err(|fault| self.table.cannot_follow(fault))
+    /// As [`Self::open`], and if the list is outdated.
+    pub fn update(&mut self) -> Result<Listing, FollowSetback> {
+        let listing = self
+            .find_changes()
+            .map_err(|setback| self.described.table.cannot_follow(setback))?;
+        // These rows have been there all the time, unless their partition was detached for a moment.
+        self.retries_missed = !self.missed.is_empty();
+        self.due.extend(self.missed.drain(..));
+        Ok(listing)
     }
 
-    fn find_changes(&mut self, reading: &TableReading) -> Result<Listing, Fault> {
-        let started = Stopwatch::start();
-        let name = self.table.address.quoted_name.clone();
-        let access = self.transaction.begin_locked(&[&name], LIMITS)?;
-        if access.run(async |client| shape::read(client, &name).await)? != self.shape {
-            return Ok(Listing::Outdated);
+    fn find_changes(&mut self) -> Result<Listing, FollowSetback> {
+        let session = &self.described.table.session;
+        let (connection, ServerState { id, commits, .. }) = session.take()?;
+        if id != self.described.server_id {
+            return Err(FollowSetback::OtherServer);
+        }
+        if self.commits.as_ref() == Some(&commits) {
+            session.keep(connection);
+            return Ok(Listing::Needless);
         }
 
-        let is_first = self.rows.is_empty();
-        // Even an empty table is read once, so that its columns are checked and remembered.
-        let has_listed = self.durations != [Duration::ZERO; 2];
-        let writers = access.run(async |client| self.list(client, reading).await)?;
-        self.durations = [self.durations[1], started.elapsed()];
-        if writers.is_empty() && has_listed {
-            self.transaction.end()?;
-            return Ok(Listing::Unchanged);
-        }
-
-        let query = if is_first {
-            self.query.clone()
-        } else {
-            // The rows of one transaction appear together, so this selects no unchanged ones.
-            let writers: Vec<_> = writers.iter().map(u32::to_string).collect();
-            self.query
-                .with_condition(&format!("xmin = ANY ('{{{}}}')", writers.join(",")))
-        };
-        Ok(Listing::Changed(self.source(access, query, reading).into()))
+        let (changes, scan_time) =
+            self.described
+                .in_transaction(connection, |transaction, layout| {
+                    let patience = SILENCE + TIME_PER_PAGE * layout.pages as u32;
+                    Ok(transaction.run_within(Some(patience), async |client| {
+                        self.ranges.update(client, &self.described, layout).await
+                    })?)
+                })?;
+        self.commits = Some(commits);
+        self.add(changes);
+        Ok(Listing::Scanned(scan_time))
     }
 
-    /// Notes the mark of each row. Returns the transactions that have written the changed ones.
-    async fn list(
-        &mut self,
-        client: &Client,
-        reading: &TableReading,
-    ) -> Result<BTreeSet<u32>, Fault> {
-        let mut statement = "SELECT tableoid, xmin".to_owned();
-        let mut kinds = Vec::new();
-        for index in &self.key.columns {
-            let kind = self.query.type_of(*index);
-            let column = quoted(&self.query.schema.columns[*index].name);
-            statement = format!("{statement}, {}", kind.as_json(&column));
-            kinds.push(kind);
+    fn add(&mut self, RowChanges { changed, gone }: RowChanges) {
+        if !self.due.is_empty() || !self.missed.is_empty() {
+            let outdated: HashSet<_> = changed.iter().chain(&gone).collect();
+            self.due.retain(|key| !outdated.contains(key));
+            self.missed.retain(|key| !outdated.contains(key));
         }
-        statement = format!("{statement} FROM {}", self.table.address.quoted_name);
-        let key = FollowedKey {
-            columns: (0..kinds.len()).collect(),
-            ..self.key
-        };
 
-        self.rows
-            .values_mut()
-            .for_each(|row| row.is_present = false);
-        let mut writers = BTreeSet::new();
-        // The statement has no parameters, but the empty list needs a type.
-        let rows = client.query_raw(&statement, [0_i32; 0]).await;
-        let mut rows = pin!(rows.map_err(fault_of)?);
-        while let Some(row) = rows.try_next().await.map_err(fault_of)? {
-            reading.advance();
-            let cells: Vec<_> = (2_usize..)
-                .zip(&kinds)
-                .map(|(index, kind)| {
-                    let json: Option<&str> = row.get(index);
-                    kind.cell(json.unwrap_or("null"), &mut false)
-                })
-                .collect();
-            let listed = self.rows.entry(key.feature_id(&cells)).or_default();
-            if std::mem::replace(&mut listed.is_present, true) {
-                let id = key.feature_id(&cells);
-                return Err(Fault::configuration(format!(
-                    "two rows have the id {id:?}; hint: give the table a unique key"
-                )));
-            }
-
-            let TransactionId(writer) = row.get(1);
-            let mark = (row.get(0), writer);
-            if std::mem::replace(&mut listed.mark, mark) != mark {
-                writers.insert(writer);
+        // Two spellings of a key can have one id, so the returning rows come last.
+        let key = &self.described.key;
+        self.gone
+            .extend(gone.iter().map(|gone| key.id_of_key(gone)));
+        if !self.gone.is_empty() {
+            for changed in &changed {
+                self.gone.remove(&key.id_of_key(changed));
             }
         }
-        Ok(writers)
+
+        // Rows that are still due have failed, and must not delay the new changes.
+        let mut failed = std::mem::replace(&mut self.due, changed.into());
+        self.due.append(&mut failed);
     }
 
-    fn source(&self, access: DatabaseAccess, query: TableQuery, reading: &TableReading) -> Source {
-        let round = RoundRows {
-            reading: reading.clone(),
-            key: self.key.clone(),
-            transaction: Arc::clone(&self.transaction),
+    /// Returns whether a further batch must be read before the next listing.
+    pub fn has_batch(&self) -> bool {
+        self.is_unread || !self.due.is_empty()
+    }
+
+    /// Checks that the batches have found the rows which earlier ones had missed.
+    ///
+    /// # Errors
+    /// Returns an error with the id of one that they have not.
+    pub fn check_missed(&self) -> Result<(), FollowSetback> {
+        let (true, Some(key)) = (self.retries_missed, self.missed.last()) else {
+            return Ok(());
         };
-        let rows = Source::opened_by(self.table.name().to_owned(), move |opening| {
-            open(access.clone(), query.clone(), Some(round.clone()), opening)
-        });
-        self.table.with_settings(rows)
+        let id = self.described.key.id_of_key(key);
+        let problem =
+            format!("its key does not find the row {id:?}; hint: give the table another key");
+        Err(self
+            .described
+            .table
+            .cannot_follow(Fault::configuration(problem).into()))
     }
 
-    /// Returns the time for which a listing keeps the database busy. A single slow one does not count.
-    pub fn cost(&self) -> Duration {
-        self.durations[0].min(self.durations[1])
+    /// Returns the next rows that are due. They stay so until [`Self::end_batch`].
+    pub fn next_batch(&self) -> RowBatch {
+        let keys = self.due.iter().take(self.batch_rows).cloned();
+        RowBatch::new(&self.described, keys.collect())
     }
 
-    /// Returns the number of rows, with those that are gone.
+    /// Makes the next batch smaller, after this one was not published.
+    ///
+    /// # Errors
+    /// Returns what has ended its reading, if anything has.
+    pub fn retry_batch(&mut self, batch: &RowBatch) -> Result<(), FollowSetback> {
+        self.batch_rows = batch.keys().len().div_ceil(2).max(1);
+        match batch.end() {
+            BatchEnd::Failed(setback) => Err(self.described.table.cannot_follow(setback)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes that each row which the last batch has read is published or rejected.
+    ///
+    /// # Errors
+    /// Returns what has kept it from reading the others.
+    pub fn end_batch(&mut self, batch: &RowBatch) -> Result<(), FollowSetback> {
+        let end = batch.end();
+        let read = batch.read_indices();
+        let passed = match end {
+            BatchEnd::Whole { .. } => batch.keys().len(),
+            _ => read.last().map_or(0, |last| last + 1),
+        };
+        for (index, key) in self.due.drain(..passed).enumerate() {
+            if read.binary_search(&index).is_err() {
+                self.missed.push(key);
+            }
+        }
+        self.is_unread = false;
+        // A whole table has left room for all its keys.
+        self.due.shrink_to(2 * self.due.len());
+
+        match end {
+            BatchEnd::Whole { is_quick: true } => {
+                self.batch_rows = BATCH_ROWS.min(2 * self.batch_rows)
+            }
+            BatchEnd::Whole { is_quick: false } => {}
+            BatchEnd::Cut => self.batch_rows = read.len().div_ceil(2).max(1),
+            // So many rows hardly fail for their own values. They are tried again, after the others.
+            BatchEnd::Failed(FollowSetback::Failed(fault)) if fault.kind == FaultKind::Rejected => {
+                let failed = read.iter().rev().take(FAILING_ROWS).rev();
+                self.due
+                    .extend(failed.map(|index| batch.keys()[*index].clone()));
+                return Err(self
+                    .described
+                    .table
+                    .cannot_follow(FollowSetback::Failed(fault)));
+            }
+            BatchEnd::Failed(_) => return self.retry_batch(batch),
+        }
+        Ok(())
+    }
+
+    /// Makes the row with this key due, although it has not changed.
+    pub fn read_again(&mut self, key: Box<str>) {
+        self.due.push_back(key);
+    }
+
+    /// Returns the number of rows.
     pub fn count(&self) -> u64 {
-        self.rows.len() as u64
+        self.ranges.row_count()
     }
 
-    /// Returns whether the table has a row with this id.
-    pub fn has(&self, id: &str) -> bool {
-        self.rows.get(id).is_some_and(|row| row.is_present)
+    /// Returns the id of each row. The result does not borrow the list.
+    pub fn ids(&self) -> impl Iterator<Item = String> + Send + use<> {
+        let described = Arc::clone(&self.described);
+        self.ranges.lines().into_iter().flat_map(move |lines| {
+            let ids = keys_of(&lines).map(|key| described.key.id_of_key(key));
+            ids.collect::<Vec<_>>()
+        })
     }
 
-    /// Returns the ids that the table no longer has.
-    pub fn gone(&self) -> impl Iterator<Item = &str> {
-        let gone = self.rows.iter().filter(|(_, row)| !row.is_present);
-        gone.map(|(id, _)| &**id)
+    /// Returns the ids of the features that have no row.
+    pub fn gone(&self) -> &HashSet<String> {
+        &self.gone
     }
 
-    /// Notes that the topic has a feature. It is gone unless the table has its row.
-    pub fn add_published(&mut self, id: String) {
-        self.rows.entry(id.into()).or_default();
+    /// Notes that the topic has features for which the table has no rows.
+    pub fn add_gone(&mut self, ids: Vec<String>) {
+        self.gone.extend(ids);
     }
 
-    /// Forgets those of the rows that are gone whose features no longer need a deletion.
+    /// Forgets those of these features that no longer need a deletion.
     pub fn forget_gone(&mut self, is_done: impl Fn(&str) -> bool) {
-        self.rows.retain(|id, row| row.is_present || !is_done(id));
-    }
-
-    /// Lets the next listing count a row as changed.
-    pub fn forget_mark(&mut self, id: &str) {
-        if let Some(row) = self.rows.get_mut(id) {
-            row.mark = Default::default();
-        }
+        self.gone.retain(|id| !is_done(id));
     }
 }

@@ -1,21 +1,29 @@
 //! A table that is read again and again, each time only in the rows that have changed.
 //!
-//! The *mark* of a row is its `tableoid` and its `xmin`, the transaction that has written it. Each change of a
-//! row gives it another mark, and listing the marks touches no geometry.
+//! The *mark* of a row is its `xmin`, the transaction that has written it, and its partition. Each change of a row
+//! gives it another mark, and looking at the marks touches no geometry.
+//!
+//! `session` has the connection, and asks whether anything has committed. `ranges` lets the server find the rows with
+//! other marks. `list` remembers which rows are due, and `batch` reads these by their keys.
 
+mod batch;
+mod described;
 mod key;
 mod list;
-mod reading;
+mod ranges;
+mod session;
 mod shape;
 
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, Setting, postgres::Database};
+use tokio_postgres::error::SqlState;
 
 use crate::{identity::IdRule, source::Source};
+pub(super) use batch::BatchProgress;
+pub use batch::{ReadRow, RowBatch};
 pub use list::{Listing, RowList};
-pub(super) use reading::RoundRows;
-pub use reading::TableReading;
+use session::TableSession;
 
 /// Where the rows of a source are.
 pub(in crate::source) struct TableAddress {
@@ -26,12 +34,36 @@ pub(in crate::source) struct TableAddress {
     pub(super) geometry_columns: Vec<String>,
 }
 
+/// Why a step of a follower has not succeeded.
+#[derive(Clone, Debug)]
+pub enum FollowSetback {
+    /// Another session has locked the table. The step can be tried again soon.
+    Locked,
+    /// The list no longer tells which rows are unchanged, for this reason.
+    Outdated(&'static str),
+    /// The server is not the one that the list is from, so the same marks can stand for other rows.
+    OtherServer,
+    /// Anything else. The list stays valid.
+    Failed(Fault),
+}
+
+impl From<Fault> for FollowSetback {
+    fn from(fault: Fault) -> Self {
+        if fault.sql_state() == Some(SqlState::LOCK_NOT_AVAILABLE.code()) {
+            Self::Locked
+        } else {
+            Self::Failed(fault)
+        }
+    }
+}
+
 /// A table, with the settings by which its rows become features.
 pub struct FollowedTable {
     address: Arc<TableAddress>,
     /// The source that the user has made. It is never opened.
     template: Source,
     id_rule: IdRule,
+    session: TableSession,
 }
 
 impl FollowedTable {
@@ -45,6 +77,7 @@ impl FollowedTable {
             && sources.next().is_none()
         {
             return Ok(Self {
+                session: TableSession::new(&address.database),
                 address,
                 template,
                 id_rule,
@@ -59,9 +92,18 @@ impl FollowedTable {
         self.template.name()
     }
 
-    fn cannot_follow(&self, fault: Fault) -> Fault {
+    /// Returns whether each connection for five minutes has failed at the password or at a certificate.
+    pub fn is_refused(&self) -> bool {
+        self.session.is_refused()
+    }
+
+    /// Names the table in the fault of a setback.
+    fn cannot_follow(&self, setback: FollowSetback) -> FollowSetback {
+        let FollowSetback::Failed(fault) = setback else {
+            return setback;
+        };
         let detail = format!("cannot follow {}: {}", self.name(), fault.detail);
-        Fault::new(fault.kind, detail)
+        FollowSetback::Failed(Fault::new(fault.kind, detail).caused_by(&fault))
     }
 
     /// Gives a source of some rows the settings of the user's source.

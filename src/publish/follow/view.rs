@@ -1,0 +1,90 @@
+//! What a follower knows about its table and its topic, from one comparison of the whole table to the next.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, atomic::Ordering},
+};
+
+use geoclaim_common::clock::Stopwatch;
+use geoclaim_producer::{plumbing::RowList, publish::PublishCounters};
+use geoclaim_shard::plumbing::LogSpan;
+
+use crate::publish::{changes::ChangeGate, columns::TopicColumns};
+
+/// Two of the causes for which a view is forgotten.
+pub(super) const ROUTINE: &str = "a day has passed";
+pub(super) const FOREIGN_RECORDS: &str = "the topic has changed without this job";
+
+/// A failed step leaves it valid, and so does one that is dropped.
+pub(super) struct TableView {
+    pub(super) list: RowList,
+    pub(super) columns: TopicColumns,
+    pub(super) age: Stopwatch,
+    /// `None` once the comparison has ended.
+    pub(super) comparison: Option<Comparison>,
+    /// It knows the state, and the records that were sent since. `None` until the state is read, and after a
+    /// batch that the gate has seen and the topic may lack.
+    pub(super) gate: Option<Arc<ChangeGate>>,
+    pub(super) records: RecordCount,
+    /// Number of features before the rows that are gone went. Rows that come meanwhile must not raise the limit.
+    pub(super) existing: u64,
+    /// Keys of the rows that have lost their geometry, by their ids. That counts as a deletion.
+    pub(super) lost_geometries: HashMap<String, Box<str>>,
+    /// Ids of those that are read again, and then sent.
+    pub(super) released_geometries: HashSet<String>,
+}
+
+/// A comparison of the whole table that has not ended.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// Whether only the age of the last one has caused it, so that nothing is known to differ.
+    pub(super) is_routine: bool,
+    /// Whether the state was incomplete, so that all rows are sent.
+    pub(super) lacks_state: bool,
+    /// Whether the store has the list of features of a topic that was once plain.
+    pub(super) has_feature_list: bool,
+}
+
+/// Tells whether a topic has only those further records that the follower has sent.
+pub(super) struct RecordCount {
+    topic_id: String,
+    /// Number of records that the topic has ever had when the count began.
+    first: u64,
+    sent: u64,
+    /// Counters of the last batch, which `sent` does not include. That batch may have been dropped.
+    batch: Arc<PublishCounters>,
+}
+
+fn records_of(span: &LogSpan) -> u64 {
+    span.ends().values().map(|end| end.unsigned_abs()).sum()
+}
+
+impl RecordCount {
+    pub(super) fn new(span: &LogSpan) -> Self {
+        Self {
+            topic_id: span.id.clone(),
+            first: records_of(span),
+            sent: 0,
+            batch: Arc::default(),
+        }
+    }
+
+    /// Returns the number of records that the broker has acknowledged.
+    pub(super) fn sent(&self) -> u64 {
+        self.sent + self.batch.published.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add(&mut self, records: u64) {
+        self.sent += records;
+    }
+
+    /// Also counts the records of the publisher with these counters.
+    pub(super) fn add_batch(&mut self, counters: Arc<PublishCounters>) {
+        self.sent = self.sent();
+        self.batch = counters;
+    }
+
+    pub(super) fn matches(&self, span: &LogSpan) -> bool {
+        span.has_id(&self.topic_id) && records_of(span) == self.first + self.sent()
+    }
+}
