@@ -31,7 +31,8 @@ const POOLER_REFUSALS: [(&str, &str); 3] = [
 /// Converts the error of a connection attempt.
 pub(super) fn refused(error: Error, config: &Config) -> Fault {
     if let Some(TlsFailure::File(fault)) = tls_failure(&error) {
-        return fault;
+        // The files were right at the start. A renewal replaces them one after the other.
+        return fault.with_kind(FaultKind::Unavailable);
     }
 
     let advice = advice(&error);

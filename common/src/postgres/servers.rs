@@ -186,6 +186,9 @@ fn server_of(
         }
     };
 
+    if host.contains('\0') {
+        return Err(parameters.cannot_use("host", "it has a NUL character; hint: correct the URL"));
+    }
     if host.starts_with('@') {
         let problem = "abstract sockets are not supported; hint: name a folder or a server";
         return Err(parameters.cannot_use("host", problem));

@@ -37,6 +37,9 @@ const VERSIONS: [(&str, SslVersion); 4] = [
     ("TLSv1.3", SslVersion::TLS1_3),
 ];
 
+/// Index of TLS 1.2 in [`VERSIONS`].
+const OLDEST_SECURE: usize = 2;
+
 /// `SSL_R_UNEXPECTED_EOF_WHILE_READING` of OpenSSL.
 const UNEXPECTED_END: i32 = 294;
 
@@ -344,6 +347,8 @@ fn versions_of(parameters: &ConnectionParameters) -> Result<(SslVersion, SslVers
 
     let oldest = position_of("ssl_min_protocol_version", "TLSv1.2")?;
     let newest = position_of("ssl_max_protocol_version", "TLSv1.3")?;
+    // OpenSSL refuses older versions in the handshake, and `prefer` would then connect without TLS.
+    let oldest = oldest.max(OLDEST_SECURE);
     if newest < oldest {
         let problem = format!("the minimum is {}; hint: raise it", VERSIONS[oldest].0);
         return Err(parameters.cannot_use_value("ssl_max_protocol_version", problem));
@@ -360,6 +365,21 @@ mod tests {
         let parameters = connection_string::parse(&format!("postgres://b?{query}")).unwrap();
         let root = parameters.text("sslrootcert");
         mode_of(&parameters, root.as_deref()).map_err(|fault| fault.detail)
+    }
+
+    #[test]
+    fn a_url_with_which_no_handshake_can_succeed_is_refused() {
+        for (query, words) in [
+            (
+                "ssl_min_protocol_version=TLSv1&ssl_max_protocol_version=TLSv1.1",
+                "the minimum is TLSv1.2",
+            ),
+            ("host=a%00b&hostaddr=127.0.0.1", "NUL"),
+        ] {
+            let fault =
+                crate::postgres::Database::parse(&format!("postgres://b?{query}")).unwrap_err();
+            assert!(fault.detail.contains(words), "{fault}");
+        }
     }
 
     #[test]
