@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::platform::shell_word;
 
-/// Start of the problem of an id that is private. A log that names ids leaves out this one.
-pub const PRIVATE_IDS: &str = "the ids are the values of";
-
 /// Members that a table has, or that say nothing more. GeoServer adds the last one to each feature.
 pub const USUAL_MEMBERS: [&str; 7] = [
     "type",

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use geoclaim_common::{
     Setting,
-    columns::{ColumnChoice, PRIVATE_IDS, USUAL_MEMBERS, has_name},
+    columns::{ColumnChoice, USUAL_MEMBERS, has_name},
     values::members,
 };
 use geoclaim_geometry::geojson::{Mending, member};
@@ -60,7 +60,7 @@ fn is_private_id(choice: &ColumnChoice, name: &str) -> bool {
 /// Returns the problem of ids that are the values of withheld columns.
 fn private_ids(columns: &[String]) -> String {
     Setting::IdColumns.after(format!(
-        "{PRIVATE_IDS} {columns:?}, which the choice of columns leaves out; hint: take other ids, or, if the key is public, name it among the columns to publish"
+        "the ids are the values of {columns:?}, which the choice of columns leaves out; hint: take other ids, or, if the key is public, name it among the columns to publish"
     ))
 }
 

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use geoclaim_common::{
-    columns::PRIVATE_IDS,
-    telemetry::{LogLimit, metrics::PUBLISHED},
-};
+use geoclaim_common::telemetry::{LogLimit, metrics::PUBLISHED};
 
 use super::{refusal::RequestRefusal, request::RequestedEvent};
 
@@ -34,11 +31,7 @@ impl RefusalLog {
         let (_, limit) = self.limit_of(refusal.status.is_server_error());
         let status = refusal.status.as_u16();
         let detail = &refusal.detail;
-        let event = if detail.contains(PRIVATE_IDS) {
-            None
-        } else {
-            event
-        };
+        let event = if refusal.has_private_id { None } else { event };
         let feature_id = event.map(|event| &event.feature_id);
         let event_id = event.and_then(|event| event.metadata.id.as_ref());
         // Only a summary ends the period.

@@ -14,7 +14,7 @@ mod request;
 use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
+use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
 use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_producer::{PublishSettings, publish::feed::FeedContent};
 use http_body_util::{BodyExt as _, Full};
@@ -330,10 +330,10 @@ impl FeedService {
 
         let detail = (self.with_options)(&fault.marked_line());
         if fault.kind == FaultKind::Malformed {
-            return Err(RequestRefusal::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                detail,
-            ));
+            let mut refusal = RequestRefusal::new(StatusCode::UNPROCESSABLE_ENTITY, detail);
+            // In a feed, only such an id asks for other id columns.
+            refusal.has_private_id = fault.settings().contains(&Setting::IdColumns);
+            return Err(refusal);
         }
         Err(RequestRefusal::unavailable(detail))
     }

@@ -17,6 +17,8 @@ use hyper::{
 pub(super) struct RequestRefusal {
     pub(super) status: StatusCode,
     pub(super) detail: String,
+    /// Whether the id of the event repeats a withheld value, so that no log may have it.
+    pub(super) has_private_id: bool,
     /// Header with the methods or the compressions that are accepted, if the request has another one.
     allowed: Option<(HeaderName, &'static str)>,
 }
@@ -26,6 +28,7 @@ impl RequestRefusal {
         Self {
             status,
             detail: detail.into(),
+            has_private_id: false,
             allowed: None,
         }
     }

@@ -309,6 +309,7 @@ fn cannot_write(path: &Path, error: &io::Error) -> Fault {
     Fault::configuration(format!(
         "cannot write {name}: {cause}; hint: check the path"
     ))
+    .caused_by(error)
 }
 
 /// Creates a temporary file, which [`persist`] turns into the file at a path.
