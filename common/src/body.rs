@@ -200,7 +200,6 @@ impl Body {
 ///
 /// The digest is computed during the transfer. A body that is too long is rejected at the first
 /// byte past its declared length.
-#[derive(Debug)]
 pub struct Verifier {
     claim: ClaimCheck,
     received_bytes: u64,

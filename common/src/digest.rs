@@ -98,12 +98,6 @@ fn nibble(digit: u8) -> Result<u8, InvalidDigest> {
 #[derive(Clone, Default)]
 pub struct Digester(Sha256);
 
-impl fmt::Debug for Digester {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Digester").finish_non_exhaustive()
-    }
-}
-
 impl Digester {
     /// Adds the next piece.
     #[inline]

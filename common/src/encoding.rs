@@ -149,12 +149,6 @@ impl<W: Write> BodyDecoder<W> {
     }
 }
 
-impl<W: Write> std::fmt::Debug for BodyDecoder<W> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Decoder")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -71,9 +71,3 @@ impl<'a> BatchCursor<'a> {
         Ok(())
     }
 }
-
-impl std::fmt::Debug for BatchCursor<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "BatchCursor({:?})", self.id())
-    }
-}

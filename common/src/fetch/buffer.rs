@@ -28,10 +28,8 @@ pub enum BodyDestination<'a> {
 }
 
 /// Body that is being fetched.
-#[derive(Debug)]
 pub(super) struct BodyBuffer(BufferForm);
 
-#[derive(Debug)]
 enum BufferForm {
     Plain(Target),
     Zstd {
@@ -43,7 +41,6 @@ enum BufferForm {
 }
 
 /// Output for the uncompressed bytes of the body.
-#[derive(Debug)]
 struct Target {
     verifier: Verifier,
     storage: BufferStorage,

@@ -315,9 +315,3 @@ impl TableStatus {
         })
     }
 }
-
-impl std::fmt::Debug for TableChange<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TableChange({:?})", self.scope)
-    }
-}

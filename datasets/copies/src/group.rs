@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Changes of several layers.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct GroupChange<'a> {
     /// Each layer with its change.
     pub changes: &'a [(&'a str, TableChange<'a>)],

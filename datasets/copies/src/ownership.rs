@@ -74,9 +74,3 @@ pub struct AsideRequest<'a> {
 
 /// Layer, feature id, column and text of a value that is set aside.
 pub type AsideCell = (String, String, String, Option<String>);
-
-impl std::fmt::Debug for AsideRequest<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "AsideRequest(purges: {})", self.purges)
-    }
-}

@@ -141,12 +141,3 @@ fn not_compiled() -> Fault {
     let detail = "cannot use the copy: its kind is not compiled in; hint: build with the Cargo feature gpkg or postgis";
     Fault::configuration(detail).about(Setting::CargoFeatures)
 }
-
-impl std::fmt::Debug for TablePlace {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::GeoPackage(file) => file.fmt(f),
-            Self::Postgis(_) => f.write_str("Postgis"),
-        }
-    }
-}

@@ -20,9 +20,3 @@ impl PostgisServer {
         }
     }
 }
-
-impl std::fmt::Debug for PostgisServer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("PostgisServer")
-    }
-}

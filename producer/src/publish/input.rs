@@ -15,7 +15,6 @@ use crate::Source;
 pub(super) const BATCH: usize = 512;
 
 /// Body with its share of the memory budget, or a problem.
-#[derive(Debug)]
 pub(super) struct InputItem {
     pub(super) source: Arc<str>,
     pub(super) item: Result<(InputBody, BodyShare), ReadProblem>,

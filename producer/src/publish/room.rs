@@ -3,10 +3,7 @@
 //! Bodies get their shares of the memory in the order of the input. So a body that waits for an earlier
 //! event of its feature never has the memory that this event needs.
 
-use std::{
-    fmt,
-    sync::{Arc, Once},
-};
+use std::sync::{Arc, Once};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
@@ -31,15 +28,6 @@ impl BodyShare {
             Self::Held(share) => share,
             Self::Requested(request) => request.await,
         }
-    }
-}
-
-impl fmt::Debug for BodyShare {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Held(_) => "Held",
-            Self::Requested(_) => "Requested",
-        })
     }
 }
 

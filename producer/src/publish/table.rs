@@ -102,7 +102,6 @@ pub struct InputBatch {
 }
 
 /// Reader of the sources of one table.
-#[derive(Debug)]
 pub struct TableReader {
     settings: PublishSettings,
     missing_ids: MissingIds,

@@ -202,12 +202,6 @@ impl ResponseTally {
     }
 }
 
-impl std::fmt::Debug for ResponseTally {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "AnswerTally({})", self.pages.len())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     io::{self, Read},
     sync::Arc,
 };
@@ -106,12 +105,6 @@ impl ReadContext {
             facts.page.features,
             used.epsg(),
         )))
-    }
-}
-
-impl fmt::Debug for ReadContext {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ReadContext({})", self.name)
     }
 }
 

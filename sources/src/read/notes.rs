@@ -11,10 +11,10 @@ use super::{
 };
 
 /// Notes about the input of one run. Clones share them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct InputNotes(Arc<Mutex<NoteState>>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct NoteState {
     notes: BTreeMap<NoteKind, InputNote>,
     pages: PageTally,

@@ -38,7 +38,6 @@ const RECORD_SEPARATOR: u8 = 0x1e;
 /// let bodies: Vec<_> = reader.map(|body| body.unwrap().bytes).collect();
 /// assert_eq!(bodies, [&br#"{"id":1}"#[..], br#"{"id":2}"#]);
 /// ```
-#[derive(Debug)]
 pub struct Reader<R> {
     pub(super) window: Window<R>,
     state: ReaderState,

@@ -459,9 +459,3 @@ fn locate_in_table(
         ..problem
     })
 }
-
-impl std::fmt::Debug for SourceBodies {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SourceBodies").finish_non_exhaustive()
-    }
-}

@@ -22,7 +22,6 @@ use super::{
 use crate::read::Remedy;
 
 /// What a user has named as an input.
-#[derive(Debug)]
 pub(super) struct InputOrigin {
     pub(super) path: PathBuf,
     pub(super) options: FileOptions,
@@ -420,11 +419,5 @@ impl TableSet {
             ))),
             None => Ok(()),
         }
-    }
-}
-
-impl std::fmt::Debug for TableSet {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TableSet({:?})", self.listed())
     }
 }

@@ -17,7 +17,7 @@ mod sample;
 mod server;
 mod tally;
 
-use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use geoclaim_common::{
     Clock as _, Fault,
@@ -70,16 +70,7 @@ pub struct LiveMapSettings {
     pub redrive_command: Option<Box<RedriveCommand>>,
 }
 
-impl fmt::Debug for LiveMapSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LiveMapSettings")
-            .field("topic", &self.topic)
-            .finish_non_exhaustive()
-    }
-}
-
 /// State of a live map.
-#[derive(Debug)]
 pub struct LiveMap {
     settings: LiveMapSettings,
     tally: Mutex<Tally>,

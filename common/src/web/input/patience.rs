@@ -87,7 +87,6 @@ impl Attempts {
 }
 
 /// The retries of one request. After a success, the next request gets a new one.
-#[derive(Debug)]
 pub struct Patience<'a> {
     input: &'a WebInput,
     attempts: Attempts,

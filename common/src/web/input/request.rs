@@ -376,11 +376,6 @@ impl WebInput {
 }
 
 // Without the password and the query.
-impl fmt::Debug for WebInput {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WebInput({})", self.shown())
-    }
-}
 
 #[cfg(test)]
 mod tests {

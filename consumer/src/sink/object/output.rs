@@ -72,7 +72,7 @@ pub(super) fn sealed(
 }
 
 /// Checks whether a stream of bytes is a complete output of a job.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct OutputCheck {
     digester: Digester,
     /// The last bytes. They contain the digest, which does not cover itself.

@@ -197,18 +197,6 @@ async fn fetch(
     Err(Fault::configuration(detail).about(Setting::CargoFeatures))
 }
 
-impl fmt::Debug for WebRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WebRequest({})", address::shown(&self.text))
-    }
-}
-
-impl fmt::Debug for WebDownload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WebDownload({})", self.shown)
-    }
-}
-
 /// The text of a source. It keeps the downloaded file from being deleted.
 struct DownloadedText {
     text: Box<dyn io::Read + Send>,

@@ -22,7 +22,6 @@ const CONFIGURATION_RETRIES: u32 = 2;
 const GET_BYTES: usize = 2_000;
 
 /// A FeatureServer or a MapServer.
-#[derive(Debug)]
 pub(super) struct EsriService<'a> {
     pub(super) input: &'a WebInput,
     /// Its URL, with the parameters that each request has, such as a token.
