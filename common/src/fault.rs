@@ -313,6 +313,14 @@ fn error_chain<'e>(
     })
 }
 
+/// Returns the default in place of any error but an outage.
+pub fn unless_refused<T: Default>(result: Result<T, Fault>) -> Result<T, Fault> {
+    match result {
+        Err(fault) if fault.kind != FaultKind::Unavailable => Ok(T::default()),
+        result => result,
+    }
+}
+
 /// Returns the text of an error and of its sources. Often only the last source names the cause.
 pub(crate) fn with_sources(error: &dyn Error) -> String {
     let mut text = error.to_string();

@@ -16,16 +16,15 @@
 //! - Each record ends in one of seven [outcomes](Outcome), and each outcome is counted.
 //!
 //! ```
-//! use geoclaim_common::{store, stream::{EnvelopeWriter as _, MemoryTopic, OutgoingRecord}};
+//! use geoclaim_common::{Timestamp, store, stream::{MemorySource, OutgoingRecord}};
 //! use geoclaim_consumer::{Consumer, sink::lines::LineSink};
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), geoclaim_common::Fault> {
 //! let envelope = br#"{"feature_id":"f","event_id":"e","bbox":[8.5,47.4,8.5,47.4],
 //!     "geometry":{"type":"Point","coordinates":[8.5,47.4]}}"#;
-//! let topic = MemoryTopic::new();
 //! let record = OutgoingRecord { value: Some(envelope[..].into()), ..OutgoingRecord::default() };
-//! topic.send(record).await.acknowledged().await?;
+//! let topic = MemorySource::new(vec![record], Timestamp::from_millis(0));
 //!
 //! let consumer = Consumer::builder(store::open("memory://")?, LineSink::new(Vec::new()))
 //!     .areas("8,47,9,48".parse()?)

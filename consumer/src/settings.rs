@@ -32,7 +32,7 @@ pub enum ConsumeOrder {
 /// components.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumeSettings {
-    /// Name of the topic, for dead letters and logs. Default: the name from the source.
+    /// Name of the topic, for dead letters and logs. A job replaces it by the topic of its connection.
     pub topic: String,
     /// Maximum memory for records and bodies, in bytes. The process needs up to 64 MiB more.
     /// Default: 512 MiB.

@@ -14,6 +14,8 @@
 //!   in them needs it. It requires the Cargo feature `kafka`.
 //!
 //! ```
+//! use std::sync::Arc;
+//!
 //! use geoclaim_common::{store, stream::MemoryTopic};
 //! use geoclaim_producer::{IdRule, PublishSettings, Publisher, Source};
 //!
@@ -21,7 +23,7 @@
 //! # async fn main() -> Result<(), geoclaim_common::Fault> {
 //! let topic = MemoryTopic::new();
 //! // The point below has no id, so its position in the input becomes its id.
-//! let publisher = Publisher::builder(store::open("memory://")?, topic.clone())
+//! let publisher = Publisher::builder(store::open("memory://")?, Arc::new(topic.clone()))
 //!     .settings(PublishSettings { id_rule: IdRule::Index, ..PublishSettings::default() })
 //!     .on_problem(|problem| eprintln!("{problem}"))
 //!     .build()?;
@@ -52,5 +54,3 @@ pub use publish::{
     EventOrder, PatchReport, Problem, ProblemKind, PublishCounters, PublishReport, PublishSettings,
     Publisher, PublisherBuilder, Source,
 };
-#[cfg(feature = "kafka")]
-pub use sweep::{Sweep, SweepReport, SweepSettings};

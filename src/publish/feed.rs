@@ -6,9 +6,12 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Budget, Fault, FaultKind, clock::Stopwatch, telemetry::trace::plumbing::current_headers,
+    Budget, Fault, FaultKind, clock::Stopwatch, telemetry::trace::current_headers,
 };
-use geoclaim_producer::publish::feed::{FeedContent, FeedEvent, plumbing::trace_headers};
+use geoclaim_producer::{
+    plumbing::trace_headers,
+    publish::feed::{FeedContent, FeedEvent},
+};
 use geoclaim_shard::{Connection, plumbing::id_of};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};

@@ -304,7 +304,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ..ConsumeSettings::default()
         })
         .live_areas(areas)
-        .dead_letters(DeadLetters::new(WithKillPoint(Arc::clone(&death), letters)))
+        .dead_letters(DeadLetters::new(Arc::new(WithKillPoint(
+            Arc::clone(&death),
+            letters,
+        ))))
         .build()?;
     let report = consumer
         .run(|prefilter| input.into_source(Arc::new(WithKillPoint(death, prefilter))))

@@ -27,20 +27,11 @@ mod run;
 mod sent;
 pub mod synthetic;
 
-pub use check::Difference;
-pub use check::{CheckedCopy, CheckedSink};
+pub use check::{CheckedCopy, CheckedSink, Difference};
 pub use fleet::{FleetLedger, regions};
+pub use groups::{FollowedGroup, GroupResult, GroupTestReport, PositionReader, test_groups};
 pub use latency::{Latencies, SecondOfRun};
-pub use plot::plot;
+pub use plot::{plot, plot_lags};
 pub use report::LoadReport;
-pub use run::{LoadSettings, LoadTarget, LoadTest};
+pub use run::{LoadPublisher, LoadSettings, LoadTarget, LoadTest};
 pub use sent::LoadProgress;
-
-/// Items for the program. They promise nothing.
-pub mod plumbing {
-    pub use crate::{
-        groups::{FollowedGroup, GroupResult, GroupTestReport, PositionReader, test_groups},
-        plot::plot_lags,
-        run::LoadPublisher,
-    };
-}

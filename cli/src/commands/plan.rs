@@ -136,8 +136,7 @@ impl Planning {
             ..extent.clone()
         };
         let [with_user_ids, with_index_ids] = &self.settings;
-        let prepare =
-            |settings| prepare_measured(raw, None, coarse.clone(), &members, NEVER, settings);
+        let prepare = |settings| prepare_measured(raw, coarse.clone(), &members, NEVER, settings);
         // A feature without an id would be rejected, but its size still counts.
         let inline = prepare(with_user_ids).or_else(|_| prepare(with_index_ids))?;
 

@@ -63,7 +63,7 @@ pub use group::{CommitReader, CommittedOffset, GroupState, group_state};
 pub use group_list::{ListedGroup, list_groups};
 pub use offsets::OpenTransactions;
 pub use partitioner::{PARTITION_NOTICE_TIME, partition_of_key};
-pub use progress::{GroupReader, group_progress};
+pub use progress::GroupReader;
 pub use properties::KafkaProperties;
 pub use ranges::read_ranges;
 pub use reader::{read_everything, read_topic, readable_partitions};

@@ -11,23 +11,7 @@ use super::{
     offsets::{offset_ranges, partition_count, partition_ids, partition_list},
     reader::readable_partitions,
 };
-use crate::{
-    Fault,
-    stream::{GroupPosition, GroupProgress},
-};
-
-/// Returns how much of a topic a group has read. Blocks.
-///
-/// # Errors
-/// Returns an error if the topic does not exist, or no broker answers.
-pub fn group_progress(
-    settings: &KafkaSettings,
-    topic: &str,
-    group: &str,
-) -> Result<GroupProgress, Fault> {
-    let positions = GroupReader::open(settings, topic, group)?.positions()?;
-    Ok(GroupProgress::of(positions.values()))
-}
+use crate::{Fault, stream::GroupPosition};
 
 /// Reads the positions of a group in a topic again and again, with one client.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{InputTopic, KafkaSettings, KafkaWriter, Membership, TopicFacts, topic_facts};
+use super::{InputTopic, KafkaSettings, KafkaWriter, Membership, TopicFacts};
 use crate::{
     Fault,
     limits::DEFAULT_MESSAGE_BYTES,
@@ -11,18 +11,8 @@ use crate::{
 
 /// A topic of a Kafka cluster.
 ///
-/// A publisher writes to its [`writer`](KafkaTopic::writer). A consumer reads it as a member of a
+/// A publisher writes to its [writer](KafkaTopic::writer_with). A consumer reads it as a member of a
 /// consumer group.
-///
-/// ```no_run
-/// use geoclaim_common::kafka::KafkaTopic;
-///
-/// # async fn example() -> Result<(), geoclaim_common::Fault> {
-/// let topic = KafkaTopic::new("localhost:9092", "features").group("iceland").until_end();
-/// let writer = topic.writer().await?;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Clone, Debug)]
 pub struct KafkaTopic {
     kafka: KafkaSettings,
@@ -88,23 +78,6 @@ impl KafkaTopic {
             topic: self.name.clone(),
             membership: self.membership.clone(),
         }
-    }
-
-    /// Opens a writer for the topic, with the limits that the broker reports.
-    ///
-    /// # Errors
-    /// [`crate::FaultKind::Configuration`]: the topic does not exist, or the settings are wrong.
-    /// [`crate::FaultKind::Unavailable`]: no broker answers.
-    pub async fn writer(&self) -> Result<KafkaWriter, Fault> {
-        let topic = self.clone();
-        let facts = crate::task::blocking(move || topic_facts(&topic.kafka, &topic.name)).await?;
-        let facts = facts.ok_or_else(|| {
-            Fault::configuration(format!(
-                "cannot write to topic {}: it does not exist at {}; hint: create it",
-                self.name, self.kafka.brokers
-            ))
-        })?;
-        self.writer_with(&facts)
     }
 
     /// Opens a writer for the topic, with limits that are already known.

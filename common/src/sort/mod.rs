@@ -29,7 +29,7 @@ const HEADER_BYTES: usize = 8;
 /// order.
 ///
 /// ```
-/// let mut sorter = geoclaim_common::sort::Sorter::default();
+/// let mut sorter = geoclaim_common::sort::Sorter::new(&Default::default());
 /// sorter.push(b"b", |value| value.push(2))?;
 /// sorter.push(b"a", |value| value.push(1))?;
 /// let cursor = sorter.finish()?.from(b"")?;
@@ -66,12 +66,6 @@ impl SortBatch {
             self.records[at..at + 4].copy_from_slice(&(length as u32).to_le_bytes());
         }
         self.order.push((prefix(key), at));
-    }
-}
-
-impl Default for Sorter {
-    fn default() -> Self {
-        Self::new(&Spool::default())
     }
 }
 
@@ -220,7 +214,7 @@ mod tests {
                 .collect();
             let mut sorter = Sorter {
                 run_bytes,
-                ..Sorter::default()
+                ..Sorter::new(&Spool::default())
             };
             for (key, value) in &records {
                 sorter.push(key, |to| to.extend(value)).unwrap();

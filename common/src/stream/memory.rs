@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
@@ -11,12 +11,12 @@ use super::{
     OutgoingRecord, PassThroughPrefilter, PendingWrite, Prefilter, RecordView, SourceItem, Ticket,
     TicketResult, Watermark,
 };
-use crate::{Clock as _, Fault, Timestamp, clock::SystemClock};
+use crate::{Fault, Timestamp};
 
 /// A topic with one partition in memory. Clones share the records.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryTopic {
-    records: Arc<Mutex<Vec<(Timestamp, OutgoingRecord)>>>,
+    records: Arc<Mutex<Vec<OutgoingRecord>>>,
 }
 
 impl MemoryTopic {
@@ -27,19 +27,14 @@ impl MemoryTopic {
 
     /// Returns the records so far.
     pub fn records(&self) -> Vec<OutgoingRecord> {
-        let records = self.lock();
-        records.iter().map(|(_, record)| record.clone()).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<(Timestamp, OutgoingRecord)>> {
-        self.records.lock()
+        self.records.lock().clone()
     }
 }
 
 #[async_trait]
 impl EnvelopeWriter for MemoryTopic {
     async fn send(&self, record: OutgoingRecord) -> PendingWrite {
-        self.lock().push((SystemClock.now(), record));
+        self.records.lock().push(record);
         let (sender, pending) = PendingWrite::new();
         let _ = sender.send(Ok(()));
         pending
@@ -50,22 +45,10 @@ impl EnvelopeWriter for MemoryTopic {
     }
 }
 
-impl IntoSource for MemoryTopic {
-    type Source = MemorySource;
-
-    fn topic(&self) -> &str {
-        "memory"
-    }
-
-    fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<MemorySource, Fault> {
-        let records = self.lock().clone();
-        MemorySource::of(records).into_source(prefilter)
-    }
-}
-
 /// Source with one partition and a fixed list of records. Ends when all tickets are returned.
 pub struct MemorySource {
-    records: std::vec::IntoIter<(i64, (Timestamp, OutgoingRecord))>,
+    records: std::vec::IntoIter<(i64, OutgoingRecord)>,
+    timestamp: Timestamp,
     prefilter: Arc<dyn Prefilter>,
     assignment: Arc<Assignment>,
     settle: mpsc::UnboundedSender<(Arc<Assignment>, TicketResult)>,
@@ -77,15 +60,11 @@ pub struct MemorySource {
 impl MemorySource {
     /// Creates a source whose records all have the same timestamp. Offsets start at 0.
     pub fn new(records: Vec<OutgoingRecord>, timestamp: Timestamp) -> Self {
-        let records = records.into_iter().map(|record| (timestamp, record));
-        Self::of(records.collect())
-    }
-
-    fn of(records: Vec<(Timestamp, OutgoingRecord)>) -> Self {
         let (settle, settled) = mpsc::unbounded_channel();
         let records: Vec<_> = (0..).zip(records).collect();
         Self {
             records: records.into_iter(),
+            timestamp,
             prefilter: Arc::new(PassThroughPrefilter),
             assignment: Arc::default(),
             settle,
@@ -140,12 +119,12 @@ impl EnvelopeSource for MemorySource {
             self.settle_ticket(settled);
         }
 
-        for (offset, (timestamp, record)) in self.records.by_ref() {
+        for (offset, record) in self.records.by_ref() {
             let mut watermark = self.watermark.lock();
             let position = LogPosition {
                 partition: 0,
                 offset,
-                timestamp: Some(timestamp),
+                timestamp: Some(self.timestamp),
             };
             let view = RecordView {
                 key: record.key.as_deref(),
@@ -171,7 +150,7 @@ impl EnvelopeSource for MemorySource {
                 key: record.key,
                 value: record.value,
                 headers: record.headers,
-                timestamp: Some(timestamp),
+                timestamp: Some(self.timestamp),
                 defect: None,
                 ticket,
             }));

@@ -211,25 +211,6 @@ pub trait EnvelopeWriter: Send + Sync + std::fmt::Debug {
     }
 }
 
-#[async_trait]
-impl<S: EnvelopeWriter + ?Sized> EnvelopeWriter for Arc<S> {
-    async fn send(&self, record: OutgoingRecord) -> PendingWrite {
-        (**self).send(record).await
-    }
-
-    async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
-        (**self).send_together(records).await
-    }
-
-    async fn flush(&self, within: Duration) -> Result<(), Fault> {
-        (**self).flush(within).await
-    }
-
-    fn topic(&self) -> TopicProperties {
-        (**self).topic()
-    }
-}
-
 /// Properties of the topic behind a writer. A publisher adapts to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicProperties {
@@ -308,11 +289,6 @@ pub trait EnvelopeSource: Send {
 pub trait IntoSource {
     /// The source of records.
     type Source: EnvelopeSource;
-
-    /// Returns the name of the topic, for dead letters and logs. Default: empty.
-    fn topic(&self) -> &str {
-        ""
-    }
 
     /// Starts to read the topic. The source calls `prefilter` for each record before it copies the
     /// record.

@@ -23,18 +23,6 @@ pub struct PolledSource {
 }
 
 impl PolledSource {
-    /// Starts the polling thread. `poll` sends to the channel of `events`, and returns soon after
-    /// its argument becomes `true`.
-    ///
-    /// # Errors
-    /// Returns an error if the thread cannot be started.
-    pub fn start(
-        events: mpsc::UnboundedReceiver<SourceItem>,
-        poll: impl FnOnce(&AtomicBool) + Send + 'static,
-    ) -> Result<Self, Fault> {
-        Self::start_with(Arc::default(), events, poll)
-    }
-
     /// Returns the source of a task, which sends to the channel of `events` until `stop` is set.
     pub fn of_task(events: mpsc::UnboundedReceiver<SourceItem>, stop: Arc<AtomicBool>) -> Self {
         Self {
@@ -44,8 +32,12 @@ impl PolledSource {
         }
     }
 
-    /// Starts the polling thread with a flag that it can also set, to end by itself.
-    pub(crate) fn start_with(
+    /// Starts the polling thread. `poll` sends to the channel of `events`, and returns soon after
+    /// its argument, `stop`, becomes `true`. It can also set that flag, to end by itself.
+    ///
+    /// # Errors
+    /// Returns an error if the thread cannot be started.
+    pub fn start(
         stop: Arc<AtomicBool>,
         events: mpsc::UnboundedReceiver<SourceItem>,
         poll: impl FnOnce(&AtomicBool) + Send + 'static,

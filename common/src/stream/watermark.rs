@@ -59,11 +59,6 @@ impl Watermark {
         let first = self.pending.front().map(|(offset, _)| *offset);
         self.next.or(first)
     }
-
-    /// Returns the number of entries above the watermark.
-    pub fn gap(&self) -> usize {
-        self.pending.len()
-    }
 }
 
 #[cfg(test)]
@@ -92,9 +87,12 @@ mod tests {
         let mut watermark = Watermark::default();
         watermark.begin(0);
         (1..1_000_000).for_each(|offset| watermark.skip(offset));
-        assert_eq!((watermark.next(), watermark.gap()), (None, 2));
+        assert_eq!((watermark.next(), watermark.pending.len()), (None, 2));
         watermark.done(0);
-        assert_eq!((watermark.next(), watermark.gap()), (Some(1_000_000), 0));
+        assert_eq!(
+            (watermark.next(), watermark.pending.len()),
+            (Some(1_000_000), 0)
+        );
     }
 
     proptest! {

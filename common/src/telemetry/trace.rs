@@ -110,30 +110,22 @@ pub fn inject(span: &Span, record: &mut OutgoingRecord, max_bytes: usize) {
     }
 }
 
-/// Carries a trace from the sender of a feed to the publisher.
-pub mod plumbing {
-    use tracing::Span;
-
-    use super::context;
-    use crate::stream::Header;
-
-    /// Returns the trace context of the current span, if there is one.
-    pub fn current_headers() -> Vec<Header> {
-        let span = Span::current();
-        if span.is_disabled() {
-            return Vec::new();
-        }
-        context::headers(&span)
+/// Returns the trace context of the current span, if there is one.
+pub fn current_headers() -> Vec<Header> {
+    let span = Span::current();
+    if span.is_disabled() {
+        return Vec::new();
     }
+    context::headers(&span)
+}
 
-    /// Starts the span of one feature in the publisher. Continues the trace in `headers`, if there is one.
-    pub fn publish_in_trace(source: &str, headers: &[Header]) -> Span {
-        let span = super::publish(source);
-        if !headers.is_empty() {
-            context::extract(&span, headers);
-        }
-        span
+/// Starts the span of one feature in the publisher. Continues the trace in `headers`, if there is one.
+pub fn publish_in_trace(source: &str, headers: &[Header]) -> Span {
+    let span = publish(source);
+    if !headers.is_empty() {
+        context::extract(&span, headers);
     }
+    span
 }
 
 #[cfg(feature = "opentelemetry")]

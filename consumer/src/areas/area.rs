@@ -6,7 +6,7 @@ use geo_types::{Coord, LineString, Polygon};
 use geoclaim_common::Setting;
 use geoclaim_geometry::{
     Bbox,
-    extent::{EdgeTracker, plumbing::ROUNDING_DEGREES, turns_of},
+    extent::{EdgeTracker, ROUNDING_DEGREES, turns_of},
     geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject::scan,
 };

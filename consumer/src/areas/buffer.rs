@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 
 use geo_types::{Coord, LineString, Polygon};
+use geoclaim_geometry::reproject::nearest_turn;
 use geographiclib_rs::{DirectGeodesic as _, Geodesic};
 
 use super::{
@@ -119,19 +120,18 @@ fn circle(centre: Coord, metres: f64) -> Vec<Coord> {
     (0..CORNERS)
         .map(move |corner| {
             let bearing = 360.0 * f64::from(corner) / f64::from(CORNERS);
-            let (latitude, longitude) =
-                ellipsoid.direct(centre.y, turned(centre.x, 0.0), bearing, metres * SLACK);
+            let (latitude, longitude) = ellipsoid.direct(
+                centre.y,
+                nearest_turn(centre.x, 0.0),
+                bearing,
+                metres * SLACK,
+            );
             Coord {
-                x: turned(longitude, centre.x),
+                x: nearest_turn(longitude, centre.x),
                 y: latitude,
             }
         })
         .collect()
-}
-
-/// Shifts longitude `x` by multiples of 360 degrees, as close as possible to `near`.
-fn turned(x: f64, near: f64) -> f64 {
-    x + 360.0 * ((near - x) / 360.0).round()
 }
 
 #[cfg(test)]
@@ -154,12 +154,12 @@ mod tests {
             let distance = metres * share;
             let one = [on_line];
             let both = ends;
-            let origin = Point::new(turned(on_line.x, 0.0), on_line.y);
+            let origin = Point::new(nearest_turn(on_line.x, 0.0), on_line.y);
             let at = Geodesic.destination(origin, bearing, distance);
             for line in [&one[..], &both[..]] {
                 let polygons = buffer(&[line], metres);
                 let holds = |turn: f64| {
-                    let at = Point::new(turned(at.x(), on_line.x) + turn, at.y());
+                    let at = Point::new(nearest_turn(at.x(), on_line.x) + turn, at.y());
                     polygons.iter().any(|polygon| polygon.intersects(&at))
                 };
                 prop_assert!([0.0, 360.0, -360.0].into_iter().any(holds), "{at:?} of {line:?} within {metres} in {polygons:?}");

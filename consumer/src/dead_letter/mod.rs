@@ -52,9 +52,9 @@ pub struct DeadLetters {
 
 impl DeadLetters {
     /// Creates a writer that sends dead letters to `sink`.
-    pub fn new(sink: impl EnvelopeWriter + 'static) -> Self {
+    pub fn new(sink: Arc<dyn EnvelopeWriter>) -> Self {
         Self {
-            sink: Some(Arc::new(sink)),
+            sink: Some(sink),
             ..Self::default()
         }
     }
@@ -190,7 +190,7 @@ mod tests {
             max_bytes: 8_000,
             records: Mutex::default(),
         });
-        let letters = DeadLetters::new(Arc::clone(&sink)).of_consumer("north");
+        let letters = DeadLetters::new(sink.clone()).of_consumer("north");
         let origin = Origin {
             topic: "t".into(),
             partition: 3,

@@ -6,8 +6,8 @@ use geoclaim_common::{Envelope, Fault, FaultKind, chunk_table::ChunkTable};
 use geoclaim_geometry::{
     Bbox,
     extent::{
-        EdgeTracker, Extent, LongEdges, MeasureOptions, holds, measure, measure_beside,
-        plumbing::{CoverCheck, Together},
+        CoverCheck, EdgeTracker, Extent, LongEdges, MeasureOptions, Together, holds, measure,
+        measure_beside,
     },
     geojson::{BodyCrs, MemberRanges, ScanError},
     reproject,

@@ -141,13 +141,10 @@ impl Consumer {
     /// could not be written. Every acknowledged record has been processed, also after an error. The
     /// counters stay readable.
     pub async fn run_until(
-        mut self,
+        self,
         topic: impl IntoSource,
         shutdown: impl Future<Output = ()>,
     ) -> Result<ConsumeReport, Fault> {
-        if self.settings.topic.is_empty() {
-            topic.topic().clone_into(&mut self.settings.topic);
-        }
         let prefilter = self.prefilter().await?;
         let mut source = topic.into_source(prefilter)?;
         self.counters.announce();

@@ -13,14 +13,12 @@ mod names;
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    fmt,
 };
 
 use geoclaim_common::{
     telemetry,
-    values::{PropertyValue, is_long_decimal},
+    values::{PropertyValue, is_long_decimal, members},
 };
-use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 pub use names::quoted;
@@ -156,39 +154,14 @@ impl<'a> Attribute<'a> {
 
 /// Returns the properties of a feature by name.
 pub(super) fn attributes(properties: Option<&str>) -> FeatureAttributes<'_> {
-    properties.and_then(parse_object).unwrap_or_default()
-}
-
-fn parse_object(json: &str) -> Option<FeatureAttributes<'_>> {
-    let mut reader = serde_json::Deserializer::from_str(json);
-    let attributes = reader.deserialize_map(AttributeReader).ok()?;
-    reader.end().ok()?;
-    Some(attributes)
-}
-
-/// Reader of a JSON object. Of several members with one name, the last counts.
-struct AttributeReader;
-
-impl<'a> Visitor<'a> for AttributeReader {
-    type Value = FeatureAttributes<'a>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<M: MapAccess<'a>>(self, mut members: M) -> Result<Self::Value, M::Error> {
-        /// Most names have no escapes, and need no copy.
-        #[derive(serde::Deserialize)]
-        struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
-
-        let mut attributes = FeatureAttributes::new();
-        while let Some((Name(name), value)) = members.next_entry()? {
-            if name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0') {
-                attributes.insert(name, Attribute::of(value));
-            }
+    let mut attributes = FeatureAttributes::new();
+    // Of several members with one name, the last counts.
+    for (name, value) in properties.and_then(members).unwrap_or_default() {
+        if name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0') {
+            attributes.insert(name, Attribute::of(value));
         }
-        Ok(attributes)
     }
+    attributes
 }
 
 /// Column of a property.

@@ -1,6 +1,6 @@
 //! Names of datasets, and the URL of one, `STORE/releases/NAME/`, which has its store and its name.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use geoclaim_common::{
     Fault, Setting,
@@ -114,15 +114,6 @@ impl FromStr for DatasetAddress {
     }
 }
 
-impl fmt::Debug for DatasetAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Not the store, because its URL can contain a token.
-        f.debug_struct("DatasetAddress")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,10 +152,10 @@ mod tests {
             "s3://releases/b",
             "https://h/?a=/releases/b",
         ] {
-            let fault = text.parse::<DatasetAddress>().unwrap_err();
+            let fault = text.parse::<DatasetAddress>().err().unwrap();
             assert!(fault.detail.contains("does not end with"), "{text}");
         }
-        let fault = "a/releases/%2E%2E".parse::<DatasetAddress>().unwrap_err();
+        let fault = "a/releases/%2E%2E".parse::<DatasetAddress>().err().unwrap();
         assert!(fault.detail.contains("as the name of a dataset"), "{fault}");
     }
 }

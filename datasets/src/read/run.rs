@@ -393,7 +393,7 @@ impl ReadJob {
             let state = CurrentState::find(connection, &store).await?;
             #[cfg(feature = "kafka")]
             let state = geoclaim_shard::plumbing::routed_state(state).await?;
-            let region = Region::read_within(state, self.areas.clone(), &self.progress).await?;
+            let region = Region::read(state, self.areas.clone(), &self.progress).await?;
             #[cfg(feature = "kafka")]
             self.check_topic_route(&region.reader.state).await?;
             report.state_complete = region.reader.is_complete();

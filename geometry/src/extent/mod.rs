@@ -13,16 +13,21 @@ mod edges;
 mod fold;
 mod longitudes;
 mod of_wkb;
-pub mod plumbing;
 mod together;
 mod within;
 
-pub use edges::{EdgeTracker, RingEnd};
+pub use ambiguity::ambiguous_edge;
+pub use edges::{EdgeTracker, ROUNDING_DEGREES, RingEnd};
 pub use longitudes::{planar as planar_longitudes, turns_of};
 pub use of_wkb::{WkbExtent, measure_wkb};
+pub use together::Together;
 pub use within::holds;
 
-use together::{Nothing, Together};
+#[cfg(debug_assertions)]
+pub use crate::geojson::grammar::SCANS;
+pub use crate::{cover::check::CoverCheck, geojson::lines::bounds_of_positions};
+
+use together::Nothing;
 
 use crate::{
     Bbox,
@@ -161,6 +166,15 @@ struct Measured {
     members: MemberRanges,
     /// Whether each edge is straight in longitude and latitude, and no ring goes round the Earth.
     is_planar: bool,
+}
+
+/// Returns whether a body has long edges, or a ring around a pole, and a box of all longitudes. From
+/// such a box, a consumer cannot tell which way the edges run. An invalid body has neither.
+pub fn goes_round(body: &[u8], options: &MeasureOptions) -> bool {
+    measure_with(body, options, &mut Nothing).is_ok_and(|measured| {
+        let bbox = measured.extent.bbox;
+        !measured.is_planar && bbox.is_some_and(|bbox| bbox.east() - bbox.west() >= 360.0)
+    })
 }
 
 /// Returns the visitor that measures the positions of a body after their transformation.

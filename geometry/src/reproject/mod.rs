@@ -23,6 +23,7 @@ use densify::Densifier;
 pub use table::ACCURACY_METRES;
 pub use transform::DirectTransform;
 pub(crate) use transform::Transform;
+pub use turns::nearest_turn;
 
 /// Maximum distance between a chord and the curve that it replaces, in degrees (about a
 /// centimetre).

@@ -22,7 +22,7 @@ pub(crate) fn along(a: [f64; 2], b: [f64; 2], share: f64) -> [f64; 2] {
 
 /// Adds the whole turns to a longitude that bring it nearest to another one.
 #[inline]
-pub(crate) fn nearest_turn(longitude: f64, near: f64) -> f64 {
+pub fn nearest_turn(longitude: f64, near: f64) -> f64 {
     longitude + 360.0 * ((near - longitude) / 360.0).round()
 }
 

@@ -103,7 +103,8 @@ impl From<ForeignChange> for ForeignEvent {
     }
 }
 
-/// Converts a record to an event.
+/// Recognises the format of a record, and converts it to an event. The geometry of a Debezium row
+/// is in one or two `columns`, or else in its first geometry column.
 ///
 /// A tombstone whose key is a JSON object gives [`ForeignChange::Nothing`], because Debezium sends one
 /// after each deletion. A publisher of a topic knows the earlier records, and obeys the other such tombstones.
@@ -111,13 +112,7 @@ impl From<ForeignChange> for ForeignEvent {
 /// # Errors
 /// Returns a description of the problem if the record has a known form and wrong content. Other
 /// records are passed on as GeoJSON, which the publisher checks.
-pub fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
-    convert_with(record, &[], &InputNotes::default())
-}
-
-/// Recognises the format of a record, and converts it to an event. The geometry of a Debezium row
-/// is in one or two `columns`, or else in its first geometry column.
-pub(crate) fn convert_with(
+pub fn convert(
     record: &ForeignRecord<'_>,
     columns: &[String],
     notes: &InputNotes,

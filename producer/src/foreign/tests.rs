@@ -2,6 +2,10 @@ use super::*;
 
 const POINT: &str = r#"{"type":"Feature","id":"a","geometry":{"type":"Point","coordinates":[1,2]},"properties":{}}"#;
 
+fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
+    super::convert(record, &[], &InputNotes::default())
+}
+
 fn event(key: &str, value: &str) -> ForeignEvent {
     let value = Bytes::copy_from_slice(value.as_bytes());
     let record = ForeignRecord {

@@ -24,9 +24,10 @@ pub struct PublisherBuilder {
     registers_topic: bool,
 }
 
-impl PublisherBuilder {
-    pub(super) fn new(store: Store, writer: Arc<dyn EnvelopeWriter>) -> Self {
-        let publisher = Publisher {
+impl Publisher {
+    /// Starts building a publisher that stores bodies in `store` and sends records to `writer`.
+    pub fn builder(store: Store, writer: Arc<impl EnvelopeWriter + 'static>) -> PublisherBuilder {
+        let publisher = Self {
             store,
             writer,
             settings: PublishSettings::default(),
@@ -45,14 +46,16 @@ impl PublisherBuilder {
             missing_ids: Arc::default(),
             notes: Default::default(),
         };
-        Self {
+        PublisherBuilder {
             publisher,
             makes_patches: false,
             patch_bases: None,
             registers_topic: true,
         }
     }
+}
 
+impl PublisherBuilder {
     /// Sets how features are read, identified, measured and stored. Default:
     /// [`PublishSettings::default`].
     pub fn settings(mut self, settings: PublishSettings) -> Self {
@@ -74,8 +77,8 @@ impl PublisherBuilder {
     }
 
     /// Sets the history of the run. An unchanged feature then keeps its event id. Set
-    /// [`PublishSettings::run`] to the same name, because the report shows that one. Default: the
-    /// history in the store if the run has a name, without the events of a killed publisher.
+    /// [`PublishSettings::run`] to the same name, because the report shows that one. Default: an
+    /// empty history, which the store does not keep.
     pub fn history(mut self, history: RunHistory) -> Self {
         self.publisher.history = Some(history);
         self

@@ -7,7 +7,7 @@ use geoclaim_common::{Body, Envelope, Fault, FaultKind, budget::Reservation, tel
 use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tracing::Span;
 
-use super::{HashedBody, Problem, ProblemKind, patch::PatchDraft};
+use super::{Problem, ProblemKind, patch::PatchDraft, prepare::HashedBody};
 use crate::put::{PutReceipt, Putter};
 
 /// Event that has been measured. Unless its body is inline, it must pass `store.rs` before it is sent.

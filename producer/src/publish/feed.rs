@@ -18,11 +18,12 @@ use futures_util::{
 };
 use geoclaim_common::{
     Envelope, Fault, Setting, budget::Reservation, clock::Stopwatch, task::in_task,
-    telemetry::trace::plumbing::publish_in_trace,
+    telemetry::trace::publish_in_trace,
 };
 use geoclaim_sources::{
     EventMetadata,
     identity::EventIds,
+    plumbing::trace_headers,
     read::{CrsRule, InputBody, RawBody, ReadProblem, SourceLocation},
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -38,11 +39,6 @@ use super::{
     room::{BodyRoom, BodyShare},
 };
 use crate::{history::forget_deleted, put::Putter};
-
-/// What the sender of a feed needs besides.
-pub mod plumbing {
-    pub use geoclaim_sources::plumbing::trace_headers;
-}
 
 /// Name of the source in messages.
 pub(super) const SOURCE: &str = "feed";
@@ -305,7 +301,7 @@ impl Publisher {
         share: Reservation,
         has_histories: bool,
     ) -> IdentifiedEvent {
-        let span = publish_in_trace(SOURCE, plumbing::trace_headers(&mut metadata));
+        let span = publish_in_trace(SOURCE, trace_headers(&mut metadata));
         let has_own_id = metadata.id.is_some();
         let envelope = metadata.apply_to(Envelope {
             occurred_at: Some(self.clock.now()),

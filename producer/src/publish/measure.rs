@@ -8,10 +8,7 @@ use std::sync::Arc;
 use futures_util::{Stream, StreamExt as _, stream};
 use geoclaim_common::{Envelope, Setting, budget::Reservation, task, telemetry::trace};
 use geoclaim_geometry::{
-    extent::{
-        LongEdges,
-        plumbing::{ambiguous_edge, goes_round},
-    },
+    extent::{LongEdges, ambiguous_edge, goes_round},
     geojson::BodyCrs,
     system::ReferenceSystem,
 };
@@ -181,7 +178,7 @@ impl Publisher {
     fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
         let mut sender_metadata = body.metadata.take();
         let span = match &mut sender_metadata {
-            Some(metadata) => trace::plumbing::publish_in_trace(&source, trace_headers(metadata)),
+            Some(metadata) => trace::publish_in_trace(&source, trace_headers(metadata)),
             None => trace::publish(&source),
         };
         if let Some(metadata) = &sender_metadata

@@ -53,7 +53,6 @@ use geoclaim_common::{
     telemetry,
 };
 use geoclaim_sources::{
-    identity::is_named,
     plumbing::{ColumnFilter, ColumnLedger},
     read::{InputBody, InputNotes, ReadProblem},
     source::InputRun,
@@ -72,11 +71,10 @@ use room::BodyRoom;
 pub use builder::PublisherBuilder;
 pub use gate::{EventGate, GateDecision, InputJudge};
 pub use geoclaim_sources::read::at;
-pub use geoclaim_sources::source::{Source, is_compressed};
+pub use geoclaim_sources::source::Source;
 pub use order::EventOrder;
 pub use patch::{PatchBases, PatchReport};
-pub use prepare::record_of;
-pub use prepare::{HashedBody, PreparedRecord, prepare, prepare_measured};
+pub use prepare::{PreparedRecord, prepare_measured, record_of};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
 pub use settings::PublishSettings;
 
@@ -126,11 +124,6 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Starts building a publisher that stores bodies in `store` and sends records to `writer`.
-    pub fn builder(store: Store, writer: impl EnvelopeWriter + 'static) -> PublisherBuilder {
-        PublisherBuilder::new(store, Arc::new(writer))
-    }
-
     /// Returns the settings.
     pub fn settings(&self) -> &PublishSettings {
         &self.settings
@@ -243,10 +236,10 @@ impl Publisher {
             add_topic(&self.store, topic).await?;
         }
         let shutdown = shutdown.shared();
-        let history = match self.history.take() {
-            Some(history) => history,
-            None => self.own_history(shutdown.clone()).await,
-        };
+        let history = self
+            .history
+            .take()
+            .unwrap_or_else(|| RunHistory::new(&self.settings.run));
 
         let (stop_patches, is_stopping) = watch::channel(false);
         let drain_deadline = async {
@@ -294,25 +287,6 @@ impl Publisher {
         report.id_properties = self.missing_ids.suggestions(&self.settings.id_rule);
         report.have_member_ids = self.missing_ids.have_member_ids();
         stop_fault.map_or(Ok(report), Err)
-    }
-
-    /// Returns the history of a publisher that was given none. Without the stored history of a named
-    /// run, a feature that returns to an earlier state would repeat an event id.
-    async fn own_history(&self, shutdown: impl Future<Output = ()>) -> RunHistory {
-        let run = &*self.settings.run;
-        if is_named(run) && self.gate.is_none() {
-            let open = RunHistory::open(&self.store, run, self.clock.now());
-            let result = tokio::select! {
-                result = within(self.settings.put_timeout, open) => result,
-                () = shutdown => Err(Fault::unavailable("the publisher was stopped")),
-            };
-            match result {
-                Ok((history, _)) => return history,
-                // The store may allow this publisher to write only bodies.
-                Err(fault) => telemetry::history_not_written(run, &fault),
-            }
-        }
-        RunHistory::new(run)
     }
 }
 

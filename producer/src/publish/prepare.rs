@@ -59,20 +59,11 @@ const PENDING_ID: &str = "00000000000000000000000000000000";
 /// Most bodies are so small that their record need not be encoded to know that it fits.
 const INLINE_OVERHEAD_BYTES: usize = 32 * limits::FEATURE_ID_BYTES + 2 * limits::COVER_BYTES;
 
-/// Prepares the record of a body. The body is inline if the whole record, as the broker counts it,
-/// is within the inline limit.
+/// Prepares the record of a body in a CRS. The body is inline if the whole record, as the broker
+/// counts it, is within the inline limit.
 ///
 /// # Errors
 /// Returns the problem if the body is invalid, or cannot be compressed.
-pub fn prepare(
-    raw: &RawBody,
-    occurred_at: Timestamp,
-    settings: &PublishSettings,
-) -> Result<PreparedRecord, ReadProblem> {
-    prepare_in(settings.measure.scan.crs, raw, occurred_at, settings)
-}
-
-/// Prepares the record of a body like [`prepare`], but in a CRS of its own.
 pub(super) fn prepare_in(
     crs: BodyCrs,
     raw: &RawBody,
@@ -121,19 +112,17 @@ pub(super) fn prepare_with_facts(
 type BodyChunks = Option<(Chunks, Extent)>;
 
 /// Body whose digest is known.
-pub struct HashedBody {
+pub(super) struct HashedBody {
     pub(super) body: Body,
     pub(super) chunks: BodyChunks,
 }
 
-/// Prepares the record of a body like [`prepare`]. The body has been measured. `hashed` is `None`
-/// if its digest is not known yet.
+/// Prepares the record of a body that has been measured.
 ///
 /// # Errors
 /// Returns the problem if the body cannot be published.
 pub fn prepare_measured(
     raw: &RawBody,
-    hashed: Option<HashedBody>,
     extent: Extent,
     members: &MemberRanges,
     occurred_at: Timestamp,
@@ -141,9 +130,8 @@ pub fn prepare_measured(
 ) -> Result<PreparedRecord, ReadProblem> {
     let crs = settings.measure.scan.crs;
     let origin = EventOrigin::at(occurred_at);
-    let (body, chunks) = hashed.map(|hashed| (hashed.body, hashed.chunks)).unzip();
-    let record = inline_or_claim(crs, raw, body, &extent, members, origin, settings)?;
-    record.encoded(chunks.flatten(), raw.place, settings)
+    let record = inline_or_claim(crs, raw, None, &extent, members, origin, settings)?;
+    record.encoded(None, raw.place, settings)
 }
 
 /// Builds the envelope: with the body if the record fits the inline limit, and otherwise with a claim check.
@@ -317,6 +305,14 @@ mod tests {
             run: "r".into(),
             ..PublishSettings::default()
         }
+    }
+
+    fn prepare(
+        raw: &RawBody,
+        occurred_at: Timestamp,
+        settings: &PublishSettings,
+    ) -> Result<PreparedRecord, ReadProblem> {
+        prepare_in(settings.measure.scan.crs, raw, occurred_at, settings)
     }
 
     fn raw(text: &str) -> RawBody {

@@ -160,10 +160,10 @@ impl<'a> EngineRun<'a> {
         // A dead letter makes a copy doubtful, so that a load repairs its feature. That holds
         // also in a topic that looks plain, which it does with a wrong store.
         if let JobKind::Copy(copy) = &parts.kind {
-            let letters = DeadLetters::new(DoubtingWriter(
+            let letters = DeadLetters::new(Arc::new(DoubtingWriter(
                 copy.clone(),
                 Arc::clone(&parts.input.dead_letters),
-            ));
+            )));
             engine = engine.dead_letters(
                 letters
                     .of_consumer(&*parts.status.name)

@@ -2,7 +2,7 @@
 //! can have features that the new topic never removes.
 
 use futures_util::future::try_join_all;
-use geoclaim_common::{Fault, FaultKind, retention::topics};
+use geoclaim_common::{Fault, fault::unless_refused, retention::topics};
 
 use super::run::OrderedRun;
 use crate::{parts::TRANSFERS, state::route::RouteRecord};
@@ -15,6 +15,7 @@ pub(super) async fn follows_other(run: &OrderedRun) -> Result<bool, Fault> {
     }
 
     let source = source_of(run, own).await?;
+    // A consumer need not be allowed to read the files of other topics.
     let folders = unless_refused(topics(&run.context.store).await)?;
     // The store can list a topic as `NAME@CLUSTER`.
     let mut names: Vec<_> = folders
@@ -42,12 +43,4 @@ pub(super) async fn follows_other(run: &OrderedRun) -> Result<bool, Fault> {
 async fn source_of(run: &OrderedRun, topic: &str) -> Result<String, Fault> {
     let route = unless_refused(RouteRecord::read(&run.context.store, topic).await)?;
     Ok(route.map_or_else(|| topic.to_owned(), |route| route.source))
-}
-
-/// A consumer need not be allowed to read the files of other topics.
-fn unless_refused<T: Default>(read: Result<T, Fault>) -> Result<T, Fault> {
-    match read {
-        Err(fault) if fault.kind != FaultKind::Unavailable => Ok(T::default()),
-        read => read,
-    }
 }

@@ -102,7 +102,8 @@ impl HandlerResync {
 
         let mut regions = Vec::new();
         for outline in [&self.outline].into_iter().chain(self.earlier.values()) {
-            let region = Region::read(state.clone(), Arc::clone(&outline.areas), progress).await?;
+            let region =
+                Region::read(state.clone(), Some(Arc::clone(&outline.areas)), progress).await?;
             // The reader takes another state if the wanted one was deleted meanwhile.
             if region.reader.state.span != state.span {
                 let detail = "cannot pass on the state: its snapshot is gone or damaged; hint: write a new one (geoclaim snapshot)";

@@ -87,7 +87,7 @@ impl RouterResync {
     ) -> Result<FeatureRoutes, Fault> {
         let progress = self.run.router.progress.clone();
         let span = source.span.clone();
-        let region = Region::read_within(source, self.areas_of(&targets), &progress).await?;
+        let region = Region::read(source, self.areas_of(&targets), &progress).await?;
         // The reader takes another state if the wanted one was deleted meanwhile.
         if region.reader.state.span != span {
             return Err(Fault::unavailable(

@@ -42,8 +42,7 @@ impl StateExtent {
             row.drop_envelope();
             Ok(true)
         };
-        let reader =
-            StateReader::open_with(state, BodyDigests::Skipped, |_| true, take_box, worker)?;
+        let reader = StateReader::open(state, BodyDigests::Skipped, |_| true, take_box, worker)?;
 
         let mut features = 0;
         for entry in reader.entries(worker)? {

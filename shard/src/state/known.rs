@@ -203,6 +203,7 @@ impl KnownFeatures {
             state,
             BodyDigests::Computed,
             |envelope| matches!(envelope.content, Content::Claim(_)),
+            |_| Ok(true),
             worker,
         )?;
 

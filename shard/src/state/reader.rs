@@ -50,18 +50,8 @@ type FeatureChanges = (Option<StateEntry>, Vec<StateEntry>);
 
 impl StateReader {
     /// Reads the tail. Keeps the envelopes that `keeps` accepts, and of the others only the entry.
+    /// `visit` can take the envelope from each change, and returns whether the reader keeps the change.
     pub(super) fn open(
-        state: CurrentState,
-        digests: BodyDigests,
-        keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
-        worker: &Worker,
-    ) -> Result<Self, Fault> {
-        Self::open_with(state, digests, keeps, |_| Ok(true), worker)
-    }
-
-    /// Does the same, and lets `visit` take the envelope from each change. It returns whether the
-    /// reader keeps the change.
-    pub(super) fn open_with(
         state: CurrentState,
         digests: BodyDigests,
         keeps: impl Fn(&Envelope) -> bool + Send + Sync + 'static,
@@ -94,12 +84,18 @@ impl StateReader {
     /// Reads the tail without its envelopes and their digests.
     #[cfg(feature = "kafka")]
     pub(crate) fn of_entries(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
-        Self::open(state, BodyDigests::Skipped, |_| false, worker)
+        Self::open(state, BodyDigests::Skipped, |_| false, |_| Ok(true), worker)
     }
 
     /// Reads the tail without its envelopes, for a job that compares their digests.
     pub fn of_digests(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
-        Self::open(state, BodyDigests::Computed, |_| false, worker)
+        Self::open(
+            state,
+            BodyDigests::Computed,
+            |_| false,
+            |_| Ok(true),
+            worker,
+        )
     }
 
     /// Returns whether the state is complete, and each record of the tail could be read.

@@ -43,17 +43,8 @@ pub struct Region {
 
 impl Region {
     /// Reads the parts near the areas, and folds the tail onto them. The rows can lack the earlier
-    /// events and versions of their features.
-    pub(crate) async fn read(
-        state: CurrentState,
-        areas: Arc<AreaSet>,
-        progress: &StateProgress,
-    ) -> Result<Self, Fault> {
-        Self::read_within(state, Some(areas), progress).await
-    }
-
-    /// Does the same. Without areas, takes all features, also those without a geometry.
-    pub async fn read_within(
+    /// events and versions of their features. Without areas, takes all features, also those without a geometry.
+    pub async fn read(
         state: CurrentState,
         areas: Option<Arc<AreaSet>>,
         progress: &StateProgress,
@@ -110,7 +101,7 @@ impl Region {
             is_near
         };
         let is_wanted = |row: &mut FeatureRow| Ok(scope.includes(row));
-        let reader = StateReader::open_with(state, BodyDigests::Skipped, keeps, is_wanted, worker)?;
+        let reader = StateReader::open(state, BodyDigests::Skipped, keeps, is_wanted, worker)?;
 
         let state = &reader.state;
         let mut old = RowSorter::new(worker);
@@ -362,7 +353,9 @@ mod tests {
         let areas = Arc::new("0,0,4,4".parse::<AreaSet>().unwrap());
         let progress = StateProgress::default();
         // Loads and comparisons read a region.
-        let region = Region::read(state.clone(), areas, &progress).await.unwrap();
+        let region = Region::read(state.clone(), Some(areas), &progress)
+            .await
+            .unwrap();
 
         let check = move |worker: &Worker| {
             let rows = region.rows()?.collect::<Result<Vec<_>, _>>()?;

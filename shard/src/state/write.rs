@@ -48,7 +48,7 @@ pub(super) fn write(
         row.drop_envelope();
         Ok(true)
     };
-    let reader = StateReader::open_with(
+    let reader = StateReader::open(
         state,
         BodyDigests::Computed,
         |_| true,

@@ -48,7 +48,7 @@ use group_bytes::SharedFile;
 pub(crate) use pandas::DASK_INDEX;
 use pandas::PandasMetadata;
 pub(crate) use remote::files_in_bucket;
-pub use remote::{RemoteFile, RemoteReader, remote_files};
+pub use remote::{RemoteFile, RemoteReader};
 
 use crate::{
     read::{InputNotes, NO_FEATURES, NoteKind},

@@ -2,10 +2,7 @@
 
 use std::{
     io::{self, Read},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
 };
 
 use bytes::{Buf as _, Bytes};
@@ -34,20 +31,14 @@ pub struct RemoteFile {
     path: Path,
     length: u64,
     runtime: Handle,
-    fetched: Arc<AtomicU64>,
 }
 
 /// Returns the files whose URL matches a pattern, such as `s3://bucket/release/*.parquet`. `*`
-/// stands for any text without a slash, and `**` or a final slash for any path.
+/// stands for any text without a slash, and `**` or a final slash for any path. Tries each client
+/// that `input_bucket` offers, until one succeeds.
 ///
 /// # Errors
 /// Returns the errors of the store, and an error if no file matches.
-pub async fn remote_files(pattern: &str) -> Result<Vec<RemoteFile>, Fault> {
-    files_in_bucket(pattern, &InputBucket::default()).await
-}
-
-/// Returns the files for a pattern like [`remote_files`]. Tries each client that `input_bucket`
-/// offers, until one succeeds.
 pub(crate) async fn files_in_bucket(
     pattern: &str,
     input_bucket: &InputBucket,
@@ -120,7 +111,6 @@ async fn readable_files(
     }
 
     let runtime = Handle::current();
-    let fetched = Arc::default();
     let mut files: Vec<_> = objects
         .into_iter()
         .map(|object| RemoteFile {
@@ -128,7 +118,6 @@ async fn readable_files(
             path: object.location,
             length: object.size,
             runtime: runtime.clone(),
-            fetched: Arc::clone(&fetched),
         })
         .collect();
     files.sort_by(|left, right| left.path.cmp(&right.path));
@@ -192,17 +181,10 @@ impl RemoteFile {
         self.path.as_ref()
     }
 
-    /// Returns the number of bytes that were fetched for all files of the same pattern.
-    pub fn fetched(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.fetched)
-    }
-
     fn part(&self, start: u64, length: u64) -> io::Result<Bytes> {
         let end = start.saturating_add(length).min(self.length);
         let request = self.store.get_range(&self.path, start..end);
-        let part = self.runtime.block_on(request).map_err(io::Error::other)?;
-        self.fetched.fetch_add(part.len() as u64, Ordering::Relaxed);
-        Ok(part)
+        self.runtime.block_on(request).map_err(io::Error::other)
     }
 }
 

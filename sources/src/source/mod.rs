@@ -42,7 +42,6 @@ use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
 use geoclaim_table::description::TableDescription;
 use parking_lot::Mutex;
 
-pub use crate::read::is_compressed;
 use crate::{
     identity::IdRule,
     path_columns::PathColumns,

@@ -5,7 +5,7 @@ use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_producer::{
     EventMetadata,
     event_time::{read_time, read_version},
-    publish::feed::plumbing::trace_headers,
+    plumbing::trace_headers,
 };
 use hyper::{
     HeaderMap, Method, StatusCode,

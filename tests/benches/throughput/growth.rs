@@ -75,7 +75,7 @@ fn publish(runtime: &Runtime, bytes: u64) -> f64 {
             ..PublishSettings::default()
         };
         let store = store::open(bodies.to_str().unwrap()).unwrap();
-        let publisher = Publisher::builder(store, MemoryTopic::default());
+        let publisher = Publisher::builder(store, Arc::new(MemoryTopic::default()));
         let publisher = publisher.settings(settings).build().unwrap();
         let (report, seconds) = timed(|| runtime.block_on(publisher.run([Source::file(&file)])));
         assert_eq!(report.unwrap().stored, 1);
@@ -106,7 +106,7 @@ fn discard(runtime: &Runtime, values: &Arc<Vec<Vec<u8>>>, count: usize) -> f64 {
     let values = Arc::clone(values);
     let source = move |prefilter: Arc<dyn Prefilter>| -> Result<PolledSource, Fault> {
         let (sender, events) = tokio::sync::mpsc::unbounded_channel();
-        PolledSource::start(events, move |_| {
+        PolledSource::start(Arc::default(), events, move |_| {
             show(&values, count, &*prefilter);
             // The consumer ends when the source closes this channel.
             drop(sender);

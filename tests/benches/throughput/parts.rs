@@ -112,7 +112,7 @@ async fn publish(store: Store, countries: &std::path::Path) -> Vec<OutgoingRecor
         zstd_level: Some(3),
         ..PublishSettings::default()
     };
-    let publisher = Publisher::builder(store, topic.clone()).settings(settings);
+    let publisher = Publisher::builder(store, Arc::new(topic.clone())).settings(settings);
     publisher
         .build()
         .unwrap()

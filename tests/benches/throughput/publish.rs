@@ -3,7 +3,7 @@
 //! The references are SHA-256 of the file, and a plain implementation with `geojson`, `geo` and
 //! `serde_json`. A second publication measures the case in which the store has every body.
 
-use std::{fs::File, io::Write as _, path::Path, process::Command};
+use std::{fs::File, io::Write as _, path::Path, process::Command, sync::Arc};
 
 use geo::BoundingRect as _;
 use geoclaim_common::{
@@ -135,7 +135,7 @@ async fn publish(
 ) -> PublishReport {
     let store = store::open(folder.to_str().unwrap()).unwrap();
     let sink = KafkaWriter::open(&broker.settings(), TOPIC, 1 << 20).unwrap();
-    Publisher::builder(store, sink)
+    Publisher::builder(store, Arc::new(sink))
         .settings(PublishSettings {
             id_rule: IdRule::Property("A3".into()),
             zstd_level,

@@ -40,7 +40,7 @@ fn feature_of(wkb: &[u8]) -> Result<Bytes, String> {
         value: Some(&event.to_string().into()),
         headers: &[],
     };
-    match convert(&record)?.change {
+    match convert(&record, &[], &Default::default())?.change {
         ForeignChange::Feature(feature) => Ok(feature.body),
         other => panic!("a new row is no feature: {other:?}"),
     }

@@ -8,10 +8,7 @@ use std::{
 };
 
 use geoclaim::kafka::KafkaSettings;
-use geoclaim_common::{
-    Envelope,
-    kafka::{group_progress, read_topic},
-};
+use geoclaim_common::{Envelope, kafka::read_topic};
 use geoclaim_tests::sample::{lines, point};
 use rdkafka::{
     producer::{BaseRecord, Producer as _},
@@ -22,6 +19,7 @@ use super::{producer, site_with_topic, write};
 use crate::support::{
     feature_ids,
     site::{CONSUME, Site, wait_until},
+    unread_records,
 };
 
 /// Time after which a command counts as endless.
@@ -161,8 +159,8 @@ fn the_marker_of_a_transaction_is_no_lost_record() {
     });
     let mut consumer = site.start(CONSUME.trim_end_matches(" -e"));
     let settings = KafkaSettings::new(kafka.bootstrap());
-    let progress = || group_progress(&settings, "ends-marker", "ends-marker").unwrap();
-    consumer.wait_until("it commits the end", || progress().unread == 0);
+    let unread = || unread_records(&settings, "ends-marker", "ends-marker");
+    consumer.wait_until("it commits the end", || unread() == 0);
     consumer.signal("TERM");
     consumer.wait();
     site.expire();

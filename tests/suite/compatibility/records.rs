@@ -10,6 +10,8 @@ use super::{
     fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE},
     rows,
 };
+#[cfg(feature = "servers")]
+use crate::support::writer_of;
 
 #[tokio::test]
 async fn records_of_both_forms_fill_a_new_sink() {
@@ -49,7 +51,7 @@ async fn a_named_run_continues_its_history() {
     let name = format!("continued-{PLAIN_RELEASE}");
     let folder = with_topic(kafka, &name);
     let topic = KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), name);
-    let writer = topic.writer().await.unwrap();
+    let writer = writer_of(&topic);
     folder.send("records.jsonl", &writer).await;
     // Of the first state, the spring has changed and the hut was deleted.
     for (state, changes) in [("second", 0), ("first", 2)] {
@@ -85,7 +87,7 @@ async fn a_first_push_continues_a_plain_topic_and_its_copy() {
         kafka.create_topic(&name, 1, &[]).unwrap();
         let folder = Folder::of(release).with_kafka(kafka, &name);
         let topic = KafkaTopic::new(KafkaSettings::new(kafka.bootstrap()), name);
-        let writer = topic.writer().await.unwrap();
+        let writer = writer_of(&topic);
         folder.send("records.jsonl", &writer).await;
         for state in ["third", "first"] {
             folder.push(state);

@@ -45,7 +45,8 @@ async fn publish_countries(store: &Store) -> Option<Vec<OutgoingRecord>> {
         zstd_level: Some(1),
         ..run_named("countries")
     };
-    let publisher = Publisher::builder(Arc::clone(store), topic.clone()).settings(settings);
+    let publisher =
+        Publisher::builder(Arc::clone(store), Arc::new(topic.clone())).settings(settings);
     let sources = [Source::file(countries)];
     let report = publisher.build().unwrap().run(sources).await.unwrap();
     assert_eq!(report.published, 250);

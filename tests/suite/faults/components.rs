@@ -267,7 +267,7 @@ async fn a_dead_letter_that_cannot_be_written_stops_the_consumer_before_its_offs
     let bench = ConsumerFixture::new();
     let consumer = bench
         .builder(bench.sink(), AREA, store)
-        .dead_letters(DeadLetters::new(DeadSink))
+        .dead_letters(DeadLetters::new(Arc::new(DeadSink)))
         .build()
         .unwrap();
     let counters = consumer.counters();

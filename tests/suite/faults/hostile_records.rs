@@ -218,11 +218,12 @@ async fn consume(
     };
     let consumer = Consumer::builder(store, Arc::clone(&timed) as Arc<dyn Sink>)
         .settings(ConsumeSettings {
+            topic: topic.name().to_owned(),
             retry,
             ..ConsumeSettings::default()
         })
         .live_areas(areas())
-        .dead_letters(DeadLetters::new(letters).of_consumer(name))
+        .dead_letters(DeadLetters::new(Arc::new(letters)).of_consumer(name))
         .build()
         .unwrap();
     let running = tokio::time::timeout(Duration::from_secs(900), consumer.run(topic)).await;

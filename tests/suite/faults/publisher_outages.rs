@@ -28,17 +28,19 @@ use geoclaim_tests::{
 #[cfg(feature = "servers")]
 use rdkafka::mocking::MockCluster;
 
-use crate::support::{Components, memory, run_named};
+use crate::support::{Components, history_of, memory, run_named};
 
 /// Publishes until the run fails. Returns the fault that ended the run, and the messages before it.
 async fn ended(
     settings: PublishSettings,
     store: Store,
-    sink: Arc<dyn EnvelopeWriter>,
+    sink: Arc<impl EnvelopeWriter + 'static>,
     text: String,
 ) -> (Fault, Vec<String>) {
     let told = Arc::new(Mutex::new(Vec::new()));
+    let history = history_of(&store, &settings).await;
     let publisher = Publisher::builder(store, sink)
+        .history(history)
         .settings(settings)
         .on_problem({
             let told = Arc::clone(&told);

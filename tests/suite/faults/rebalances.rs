@@ -80,7 +80,7 @@ impl Group {
         let area = Area::from_bbox("area", &Bbox::new(0.0, 0.0, 10.0, 10.0).unwrap());
         let consumer = Consumer::builder(self.stalling(seed), sink)
             .areas(AreaSet::new(vec![area]))
-            .dead_letters(DeadLetters::new(MemoryTopic::new()))
+            .dead_letters(DeadLetters::new(Arc::new(MemoryTopic::new())))
             .build()
             .unwrap();
         let (counters, (leave, left)) = (consumer.counters(), oneshot::channel());

@@ -2,10 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use geoclaim::{Compression, Connection, FaultKind, PublishSettings, Setting, Source, sink};
-use geoclaim_common::{store, stream::MemoryTopic};
-use geoclaim_consumer::Consumer;
-use geoclaim_producer::Publisher;
+use geoclaim::{Compression, Connection, FaultKind, PublishSettings, Setting, Source};
 use geoclaim_tests::sample::{large, point};
 
 use super::{copy, points, rows};
@@ -33,31 +30,6 @@ async fn a_feature_that_returns_to_an_earlier_state_is_applied_again() {
             assert_eq!(rows(&file), [format!("a@{x}")]);
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_bare_publisher_keeps_the_history_of_a_named_run() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("c.gpkg");
-    let (store, topic) = (store::open("memory://").unwrap(), MemoryTopic::new());
-    for x in [1, 2, 1, 1] {
-        let settings = PublishSettings {
-            run: "nightly".into(),
-            ..PublishSettings::default()
-        };
-        let publisher = Publisher::builder(store.clone(), topic.clone()).settings(settings);
-        publisher
-            .build()
-            .unwrap()
-            .run(points(&[("a", x)]))
-            .await
-            .unwrap();
-    }
-    let sink = sink::open(file.to_str().unwrap(), "c").await.unwrap();
-    let consumer = Consumer::builder(store, sink).build().unwrap();
-    let report = consumer.run(topic).await.unwrap();
-    assert_eq!((report.applied, report.duplicate), (3, 1));
-    assert_eq!(rows(&file), ["a@1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,7 @@ use geoclaim_tests::{
     sample::{large, lines, point},
 };
 
-use crate::support::{ConsumerFixture, memory, publish_to, published, run_named};
+use crate::support::{ConsumerFixture, history_of, memory, publish_to, published, run_named};
 
 /// Sink that records how many store calls preceded each record.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ async fn a_body_is_put_and_seen_before_its_envelope_is_sent() {
         sink: MemoryTopic::default(),
         at: Arc::clone(&at),
     };
-    let publisher = Publisher::builder(Arc::new(store.clone()), sink)
+    let publisher = Publisher::builder(Arc::new(store.clone()), Arc::new(sink))
         .settings(run_named("r"))
         .on_problem(|problem| panic!("{problem}"))
         .build()
@@ -226,8 +226,11 @@ const CHILD_STORE: &str = "GEOCLAIM_TEST_CHILD_STORE";
 
 /// Work of the child process of the next test.
 async fn stop_between_put_and_publish(url: &str) {
-    Publisher::builder(open(url).unwrap(), StuckSink)
-        .settings(run_named("nightly"))
+    let (store, settings) = (open(url).unwrap(), run_named("nightly"));
+    let history = history_of(&store, &settings).await;
+    Publisher::builder(store, Arc::new(StuckSink))
+        .history(history)
+        .settings(settings)
         .on_problem(|problem| panic!("{problem}"))
         .build()
         .unwrap()

@@ -48,7 +48,7 @@ fn counts(report: Option<PatchReport>) -> (u64, u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publisher_without_a_state_patches_its_own_last_body() {
     let topic = MemoryTopic::new();
-    let publisher = Publisher::builder(memory(), topic.clone()).patches();
+    let publisher = Publisher::builder(memory(), Arc::new(topic.clone())).patches();
     let publisher = publisher.build().unwrap();
     let texts = [0, 1, 0].map(|edit| {
         json!({"type": "Feature", "id": "coast", "geometry": null, "properties": properties(edit)})

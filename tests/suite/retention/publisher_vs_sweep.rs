@@ -182,13 +182,13 @@ async fn a_create_whose_answer_is_lost_does_not_make_an_old_body_young() {
     assert!(local.age(&body) < HOUR, "the old body must be rewritten");
 }
 
-fn publisher(store: Store, sink: Arc<dyn EnvelopeWriter>) -> Publisher {
+fn publisher(store: Store, sink: Arc<impl EnvelopeWriter + 'static>) -> Publisher {
     concurrent_publisher(store, sink, PublishSettings::default().concurrency)
 }
 
 fn concurrent_publisher(
     store: Store,
-    sink: Arc<dyn EnvelopeWriter>,
+    sink: Arc<impl EnvelopeWriter + 'static>,
     concurrency: usize,
 ) -> Publisher {
     let timing = ProtocolTiming {

@@ -21,7 +21,7 @@ use super::{
     local_cleaning::{key_of, sized, stored},
     maintenance_cli::SCALED,
 };
-use crate::support::{files_below, make_old, site::wait_until};
+use crate::support::{files_below, make_old, site::wait_until, writer_of};
 
 const TWO_DAYS: Duration = Duration::from_secs(2 * 86_400);
 
@@ -67,7 +67,7 @@ impl TopicWithState {
     async fn publish(&self, features: &[String]) {
         let topic = KafkaTopic::new(self.kafka.clone(), &self.topic);
         let store = self.connection().writable_store().await.unwrap();
-        let publisher = Publisher::builder(store, topic.writer().await.unwrap());
+        let publisher = Publisher::builder(store, Arc::new(writer_of(&topic)));
         let input = [Source::bytes("test", features.join("\n"))];
         let report = publisher.build().unwrap().run(input).await.unwrap();
         assert!(!report.is_incomplete());

@@ -12,7 +12,7 @@ use geoclaim_common::{
     Fault, FaultKind,
     stream::{
         Decision, EnvelopeSource as _, EnvelopeWriter, FileTopic, IntoSource, OutgoingRecord,
-        PositionKeeper, Prefilter, RecordView, ReplayFrom, SourceItem,
+        PositionKeeper, Prefilter, RecordView, ReplayFrom, SourceEnd, SourceItem, SourceSettings,
     },
 };
 #[cfg(feature = "servers")]
@@ -25,6 +25,9 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
     util::Timeout,
 };
+
+#[cfg(feature = "servers")]
+use crate::support::{unread_records, writer_of};
 
 /// Keeper that starts at a given offset, and lists what a source does.
 struct ListingKeeper {
@@ -118,14 +121,7 @@ async fn trimmed(name: &str) -> Option<(KafkaSettings, String)> {
     let topic = format!("{name}-{}", std::process::id());
     let forever = [("retention.ms", "-1")];
     broker.create_topic(&topic, 1, &forever).unwrap();
-    append(
-        KafkaTopic::new(kafka.clone(), &topic)
-            .writer()
-            .await
-            .unwrap(),
-        5,
-    )
-    .await;
+    append(writer_of(&KafkaTopic::new(kafka.clone(), &topic)), 5).await;
     kafka::delete_records(&kafka, &topic, &[(0, 2)].into()).unwrap();
     Some((kafka, topic))
 }
@@ -141,8 +137,7 @@ async fn a_kafka_source_starts_where_its_keeper_says_and_reports_what_it_misses(
         kafka::commit_offsets(&kafka, &topic, &group, &[(0, 2)].into()).unwrap();
         let source = KafkaTopic::new(kafka.clone(), &topic).group(&group);
         assert_eq!(calls_from(start, source.until_end()).await, wanted);
-        let progress = kafka::group_progress(&kafka, &topic, &group).unwrap();
-        assert_eq!(progress.unread, 0, "from {start}");
+        assert_eq!(unread_records(&kafka, &topic, &group), 0, "from {start}");
     };
     futures_util::future::join_all(STARTS.map(check)).await;
 }
@@ -156,9 +151,14 @@ async fn a_local_topic_behaves_as_kafka_after_trimming_and_keeps_its_end() {
     let at = topic.positions("new").unwrap()[&0];
     assert_eq!((at.start, at.next, at.end, at.missed), (2, 2, 5, 2));
     for (start, wanted) in STARTS {
-        let source = topic.clone().group(start.to_string()).until_end();
+        let source = topic.clone().source_settings(SourceSettings {
+            group: start.to_string(),
+            end: SourceEnd::EndOfTopic,
+            ..SourceSettings::default()
+        });
         assert_eq!(calls_from(start, source).await, wanted);
-        assert_eq!(topic.progress(&start.to_string()).unwrap().unread, 0);
+        let at = topic.positions(&start.to_string()).unwrap()[&0];
+        assert_eq!(at.next, at.end);
     }
     assert_eq!(topic.begin(&ReplayFrom::Start).unwrap(), 2);
     let fault = topic.begin(&ReplayFrom::Offsets([(0, 1)].into()));
@@ -235,11 +235,7 @@ async fn the_embedded_broker_reports_offsets_without_settings() {
     let broker = EmbeddedBroker::start().unwrap();
     broker.create_topic("t", 1).unwrap();
     let kafka = broker.settings();
-    append(
-        KafkaTopic::new(kafka.clone(), "t").writer().await.unwrap(),
-        2,
-    )
-    .await;
+    append(writer_of(&KafkaTopic::new(kafka.clone(), "t")), 2).await;
     let extent = kafka::topic_extent(&kafka, "t").unwrap();
     assert_eq!(extent.offsets, BTreeMap::from([(0, 0..2)]));
     assert!(!extent.is_kept_forever);

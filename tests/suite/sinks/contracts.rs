@@ -203,7 +203,12 @@ async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     let path = folder.path().join("t.topic");
     let fault = FileTopic::open(&path).unwrap_err();
     assert!(fault.detail.contains("no such file"), "{fault}");
-    let topic = FileTopic::create(&path).unwrap().until_end();
+    let topic = FileTopic::create(&path)
+        .unwrap()
+        .source_settings(SourceSettings {
+            end: SourceEnd::EndOfTopic,
+            ..SourceSettings::default()
+        });
     let sink = topic.writer().unwrap();
     for n in 0..3 {
         sink.send(record(n)).await.acknowledged().await.unwrap();

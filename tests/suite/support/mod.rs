@@ -26,11 +26,18 @@ use geoclaim_common::{
     store::{self, Store},
     stream::{MemorySource, MemoryTopic, OutgoingRecord},
 };
+#[cfg(feature = "servers")]
+use geoclaim_common::{
+    kafka::{GroupReader, KafkaSettings, KafkaTopic, KafkaWriter, facts_of_existing},
+    stream::GroupProgress,
+};
 use geoclaim_consumer::{
     ConsumeReport, ConsumeSettings, Consumer, ConsumerBuilder, DeadLetters,
     sink::{IntoSink, gpkg::GeoPackageSink},
 };
-use geoclaim_producer::{IdRule, PublishReport, PublishSettings, Publisher, Source};
+use geoclaim_producer::{
+    IdRule, PublishReport, PublishSettings, Publisher, RunHistory, Source, identity::is_named,
+};
 #[cfg(feature = "servers")]
 use geoclaim_tests::components::{
     Azurite, FakeGcs,
@@ -92,6 +99,31 @@ pub fn run_named(run: &str) -> PublishSettings {
     }
 }
 
+/// Returns the history that the store has of a named run; an empty one if the store does not answer.
+pub async fn history_of(store: &Store, settings: &PublishSettings) -> RunHistory {
+    let opening = RunHistory::open(store, &settings.run, THEN);
+    if is_named(&settings.run)
+        && let Ok(Ok((history, _))) = tokio::time::timeout(settings.put_timeout, opening).await
+    {
+        return history;
+    }
+    RunHistory::new(&settings.run)
+}
+
+/// Opens a writer for a topic that exists, with the limits that the broker reports.
+#[cfg(feature = "servers")]
+pub fn writer_of(topic: &KafkaTopic) -> KafkaWriter {
+    let facts = facts_of_existing(topic.kafka(), topic.name()).unwrap();
+    topic.writer_with(&facts).unwrap()
+}
+
+/// Returns how many records of a topic a group has not read.
+#[cfg(feature = "servers")]
+pub fn unread_records(kafka: &KafkaSettings, topic: &str, group: &str) -> u64 {
+    let reader = GroupReader::open(kafka, topic, group).unwrap();
+    GroupProgress::of(reader.positions().unwrap().values()).unread
+}
+
 /// Publishes GeoJSON text to a store and an in-memory sink.
 pub async fn publish_to(
     store: Store,
@@ -99,7 +131,9 @@ pub async fn publish_to(
     settings: PublishSettings,
     text: String,
 ) -> PublishReport {
-    Publisher::builder(store, sink)
+    let history = history_of(&store, &settings).await;
+    Publisher::builder(store, Arc::new(sink))
+        .history(history)
         .settings(settings)
         .clock(FixedClock(THEN))
         .on_problem(|problem| println!("{problem}"))
@@ -171,7 +205,7 @@ impl ConsumerFixture {
         Consumer::builder(store, sink)
             .settings(self.settings.clone())
             .areas(areas.parse().unwrap())
-            .dead_letters(DeadLetters::new(self.letters.clone()))
+            .dead_letters(DeadLetters::new(Arc::new(self.letters.clone())))
             .clock(self.clock.clone())
     }
 

@@ -11,7 +11,7 @@ use geoclaim_common::{
     kafka::{CommitReader, extent_without_settings, read_ranges},
     stream::GroupPosition,
 };
-use geoclaim_load::plumbing::{
+use geoclaim_load::{
     FollowedGroup, GroupResult, GroupTestReport, LoadPublisher, PositionReader, plot_lags,
     test_groups,
 };

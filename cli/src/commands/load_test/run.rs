@@ -5,7 +5,7 @@ use std::{process::ExitCode, sync::Arc};
 use geoclaim::{AreaSet, PublishSettings, input::MeasureOptions};
 use geoclaim_common::{limits, platform::usage};
 use geoclaim_load::{
-    LoadProgress, LoadReport, LoadSettings, LoadTarget, LoadTest, plot, plumbing::LoadPublisher,
+    LoadProgress, LoadPublisher, LoadReport, LoadSettings, LoadTarget, LoadTest, plot,
 };
 use geoclaim_producer::identity::new_run;
 use serde::Serialize;

@@ -37,10 +37,6 @@ use partitions::PartitionTable;
 impl IntoSource for KafkaTopic {
     type Source = PolledSource;
 
-    fn topic(&self) -> &str {
-        self.name()
-    }
-
     fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
         open(&self, prefilter)
     }
@@ -58,7 +54,7 @@ fn open(topic: &KafkaTopic, prefilter: Arc<dyn Prefilter>) -> Result<PolledSourc
     let mut client = join(topic, topic.kafka(), &prefilter, events, &stop)?;
 
     let topic = topic.clone();
-    PolledSource::start_with(Arc::clone(&stop), received, move |_| {
+    PolledSource::start(Arc::clone(&stop), received, move |_| {
         // Each round replaces a client that has failed in a way that a new one can cure.
         while let Some(kafka) = poll_loop::poll_until_ended(&client, &stop)
             && let Some(events) = client.context().close()

@@ -148,19 +148,14 @@ impl TransactionalWriter {
         Ok(self)
     }
 
-    /// Says whether no other process can have the transactional id. Each fence then follows from an
-    /// outage, such as one that has delayed a request of an earlier producer.
-    #[must_use]
-    pub(crate) fn with_unique_id(mut self, is_unique: bool) -> Self {
-        self.outlives_fences = is_unique;
-        self
-    }
-
     /// Lets the writer use the id `PREFIX` + `PARTITION` for one of its [partitions](Self::set_partitions).
     #[must_use]
-    pub fn with_ids_of_partitions(self, prefix: String) -> Self {
+    pub fn with_ids_of_partitions(mut self, prefix: String) -> Self {
         self.ids.lock().follow_partitions(prefix);
-        self.with_unique_id(true)
+        // No other process can have such an id. Each fence then follows from an outage, such as one
+        // that has delayed a request of an earlier producer.
+        self.outlives_fences = true;
+        self
     }
 
     /// Tells such a writer which partitions its member has now.

@@ -25,8 +25,8 @@ use std::{
 use rusqlite::Connection;
 
 use super::{
-    GroupPosition, GroupProgress, IntoSource, PolledSource, Prefilter, ReplayFrom, SourceEnd,
-    SourceSettings, StoredRecord, TailStart,
+    GroupPosition, IntoSource, PolledSource, Prefilter, ReplayFrom, SourceSettings, StoredRecord,
+    TailStart,
 };
 use crate::{
     Fault, FaultKind,
@@ -102,13 +102,6 @@ impl FileTopic {
         self
     }
 
-    /// Makes a consumer stop at the end of the topic. By default it waits for more records.
-    #[must_use]
-    pub fn until_end(mut self) -> Self {
-        self.source.end = SourceEnd::EndOfTopic;
-        self
-    }
-
     /// Sets all settings of the source, among them the group.
     #[must_use]
     pub fn source_settings(mut self, source: SourceSettings) -> Self {
@@ -147,14 +140,6 @@ impl FileTopic {
     /// Returns an error if the file cannot be read.
     pub fn end(&self) -> Result<i64, Fault> {
         self.with_connection(|connection| end(connection))
-    }
-
-    /// Returns how much of the topic a group has read.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read.
-    pub fn progress(&self, group: &str) -> Result<GroupProgress, Fault> {
-        Ok(GroupProgress::of(self.positions(group)?.values()))
     }
 
     /// Returns the position of a group in each partition.
@@ -350,10 +335,6 @@ impl FileTopic {
 
 impl IntoSource for FileTopic {
     type Source = PolledSource;
-
-    fn topic(&self) -> &str {
-        &self.name
-    }
 
     fn into_source(self, prefilter: Arc<dyn Prefilter>) -> Result<PolledSource, Fault> {
         source::open(&self, prefilter)

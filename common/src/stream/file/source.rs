@@ -105,7 +105,7 @@ pub(super) fn open(
         in_flight_records: 0,
         in_flight_bytes: 0,
     };
-    PolledSource::start(received, move |stop| poller.run(stop))
+    PolledSource::start(Arc::default(), received, move |stop| poller.run(stop))
 }
 
 impl Poller {

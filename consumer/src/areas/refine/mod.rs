@@ -21,7 +21,7 @@ use std::{
 use geo_types::{Coord, Line};
 use geoclaim_geometry::{
     Bbox,
-    extent::{EdgeTracker, MeasureOptions, measure_wkb, plumbing::bounds_of_positions, turns_of},
+    extent::{EdgeTracker, MeasureOptions, bounds_of_positions, measure_wkb, turns_of},
     geojson::{
         BodyCrs, GeometryType, LineGroup, MemberRanges, Position, ScanError, ScanOptions, Visitor,
     },

@@ -264,7 +264,7 @@ fn a_long_edge_in_a_run_that_is_far_from_the_areas_is_ambiguous_nevertheless() {
 #[test]
 #[cfg(debug_assertions)]
 fn a_usual_body_is_scanned_once() {
-    use geoclaim_geometry::{extent::plumbing::SCANS, geojson::Epsg};
+    use geoclaim_geometry::{extent::SCANS, geojson::Epsg};
 
     let polygons = country([10.0, 50.0], 500, Seam::Beyond);
     let in_degrees = text_of(&polygons, false);

@@ -106,7 +106,7 @@ impl PushJob {
             }
             None => tracing::info!(dataset, "found no release"),
         }
-        self.download_urls().await?;
+        self.download_urls(None).await?;
         self.keep_sources();
 
         let topic_location = self.connection.place();

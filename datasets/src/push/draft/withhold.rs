@@ -3,7 +3,7 @@
 //! The draft becomes the release right after the one that it is checked against, or none, because a commit creates its
 //! number conditionally.
 
-use geoclaim_common::{Fault, FaultKind, Setting, store::Store};
+use geoclaim_common::{Fault, FaultKind, Setting, fault::unless_refused, store::Store};
 
 use super::{
     column_changes::advice_to_release,
@@ -69,14 +69,6 @@ async fn releases_in(store: &Store) -> Result<Vec<(String, Release)>, Fault> {
         }
     }
     Ok(releases)
-}
-
-/// Returns the default in place of any error but an outage.
-fn unless_refused<T: Default>(result: Result<T, Fault>) -> Result<T, Fault> {
-    match result {
-        Err(fault) if fault.kind != FaultKind::Unavailable => Ok(T::default()),
-        result => result,
-    }
 }
 
 /// Returns the refusal of a first release that repeats what another dataset of its store withholds.

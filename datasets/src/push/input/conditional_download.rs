@@ -126,7 +126,7 @@ impl PushJob {
             _ => None,
         };
         let Some((release, validators)) = remembered_files else {
-            return self.download_urls().await;
+            return self.download_urls(None).await;
         };
 
         let requests: Vec<_> = self
@@ -142,21 +142,16 @@ impl PushJob {
                 .send(directory, validators.get(position).cloned())
                 .await?
             {
-                return self.download_others(Some((position, download))).await;
+                return self.download_urls(Some((position, download))).await;
             }
         }
         self.downloads.lock().unchanged_since = Some(release);
         Ok(())
     }
 
-    /// Replaces each source that is still a URL by its download.
-    pub(crate) async fn download_urls(&self) -> Result<(), Fault> {
-        self.download_others(None).await
-    }
-
     /// Replaces each source that is a URL by its download, and keeps the HTTP validators.
     /// `downloaded` is the index and the download of a source that was fetched already.
-    async fn download_others(
+    pub(crate) async fn download_urls(
         &self,
         mut downloaded: Option<(usize, WebDownload)>,
     ) -> Result<(), Fault> {

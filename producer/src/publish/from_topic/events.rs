@@ -23,7 +23,7 @@ use super::{TopicRun, earlier::RecordMeaning};
 use crate::{
     IdRule, Source,
     foreign::{
-        ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, columns_of_id, convert_with,
+        ForeignChange, ForeignEvent, ForeignFeature, ForeignRecord, columns_of_id, convert,
         pointer::Pointer,
     },
     publish::{
@@ -81,7 +81,7 @@ impl TopicRun {
         let converted = match (&record.defect, meaning) {
             (Some(defect), _) => Err(unreadable(&defect.fault)),
             (None, Some(change)) => change.map(ForeignEvent::from),
-            (None, None) => convert_with(
+            (None, None) => convert(
                 &foreign,
                 &self.input.geometry_columns,
                 &self.publisher.notes,

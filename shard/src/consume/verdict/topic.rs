@@ -84,7 +84,7 @@ impl TopicFeature {
         let search_areas = areas
             .clone()
             .unwrap_or_else(|| Arc::new(AreaSet::new(Vec::new())));
-        let region = Region::read(state, search_areas, &progress).await?;
+        let region = Region::read(state, Some(search_areas), &progress).await?;
         let undecodable = undecodable_record(&connection, id).await?;
 
         let id = id.to_owned();

@@ -8,7 +8,7 @@
 mod bare;
 mod sink;
 
-use std::{f64::consts::TAU, ops::ControlFlow};
+use std::{f64::consts::TAU, ops::ControlFlow, sync::Arc};
 
 use geoclaim_common::{
     kafka::{KafkaSettings, KafkaWriter, bounds, read_topic},
@@ -139,7 +139,7 @@ async fn fill(settings: &KafkaSettings, features: &Features) {
             one(&format!("f{n}"), [x, y], features.positions) + "\n"
         })
         .collect();
-    let publisher = Publisher::builder(store::open("memory://").unwrap(), sink);
+    let publisher = Publisher::builder(store::open("memory://").unwrap(), Arc::new(sink));
     let publisher = publisher
         .settings(PublishSettings::default())
         .build()
