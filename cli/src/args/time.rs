@@ -23,8 +23,9 @@ pub(crate) fn duration_in_seconds(text: &str) -> Result<Duration, String> {
 pub(crate) fn duration_or_milliseconds(text: &str) -> Result<Duration, String> {
     match text.strip_suffix("ms").map(str::parse) {
         Some(Ok(milliseconds)) => Ok(Duration::from_millis(milliseconds)),
-        _ => duration_in_seconds(text)
-            .map_err(|_| "expected a number with ms, s, m, h or d, such as 50ms or 5s".to_owned()),
+        _ => duration_in_seconds(text).map_err(|_| {
+            "expected an integer with ms, s, m, h or d, such as 50ms or 5s".to_owned()
+        }),
     }
 }
 

@@ -94,15 +94,21 @@ impl DeletionHold {
     /// Returns why the deletions wait.
     pub(super) fn refusal(&self, limit: DeleteLimit, topic: &str) -> Fault {
         let count = self.waiting.len();
-        let why = if self.is_within(limit) {
-            "the table may still be filling; hint: wait until no row has returned for a minute"
-                .to_owned()
+        let (cause, remedy) = if self.is_within(limit) {
+            (
+                "the table may still be filling".to_owned(),
+                "wait until no row has returned for a minute",
+            )
         } else {
-            format!("the limit is {limit}; hint: bring the rows back, or raise the limit")
+            (
+                format!("the limit is {limit}"),
+                "bring the rows back, or raise the limit",
+            )
         };
+        // The name of the option follows the last hint, and must not look like a part of the command.
         let detail = format!(
-            "cannot delete missing features: the table lacks {count} of {}, and {why}; \
-             hint: if you have deleted them on purpose, take the connection options of this job, and run geoclaim writer --topic {topic} --confirm-deletions",
+            "cannot delete missing features: the table lacks {count} of {}, and {cause}; hint: if you have deleted them on purpose, \
+             run geoclaim writer --topic {topic} --confirm-deletions with the connection options of this job; hint: otherwise {remedy}",
             self.existing
         );
         Fault::malformed(detail).about(Setting::MaxDelete)
