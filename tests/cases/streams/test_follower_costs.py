@@ -56,10 +56,11 @@ def test_an_edit_reads_one_geometry_and_an_idle_job_sends_and_opens_nothing(prog
         assert resident_kib(follower.run) < memory + 4_096
 
 
-def test_with_200_000_rows_an_idle_follower_and_an_edit_take_few_bytes(program):
+@pytest.mark.parametrize("rows", [20_000, 200_000], ids=["small", "at_full_size"])
+def test_an_idle_follower_and_an_edit_take_few_bytes(program, rows):
     topic = Stream(program)
     points = (
-        "INSERT INTO zones SELECT id, 'first', ST_SetSRID(ST_MakePoint(id / 1e4, 1), 4326) FROM generate_series(1, 200000) id"
+        f"INSERT INTO zones SELECT id, 'first', ST_SetSRID(ST_MakePoint(id / 1e4, 1), 4326) FROM generate_series(1, {rows}) id"
     )
     with own_zones() as zones, DatabaseLine(program, zones) as database, BrokerLine(topic.brokers) as broker:
         zones.execute(points)
@@ -80,8 +81,8 @@ def test_with_200_000_rows_an_idle_follower_and_an_edit_take_few_bytes(program):
 
             follower.wait_for_log(WHOLE_ROUND)
             figures = [idle_bytes_a_second(), bytes_for("UPDATE zones SET name = 'second' WHERE id = 7", 1)]
-            bytes_for("UPDATE zones SET name = 'bulk' WHERE id <= 45000", 45_000)
-            figures.append(bytes_for("UPDATE zones SET name = 'third' WHERE id = 150000", 1))
+            bytes_for(f"UPDATE zones SET name = 'bulk' WHERE id <= {rows // 5}", rows // 5)
+            figures.append(bytes_for(f"UPDATE zones SET name = 'third' WHERE id = {rows // 2}", 1))
             with other_commits(zones):
                 # The budget of a quiet time allows more rounds at first.
                 time.sleep(8)
