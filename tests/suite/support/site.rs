@@ -324,13 +324,17 @@ impl Site {
     }
 }
 
-/// Waits for a condition, for at most two minutes. Call it in a runtime only if that has threads.
+/// Waits for a condition, for at most two minutes. A runtime without threads stands still meanwhile.
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let since = Instant::now();
     while !holds() {
         let is_in_time = since.elapsed() < Duration::from_secs(120);
         assert!(is_in_time, "still waiting until {what}");
-        tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(50)));
+        let pause = || std::thread::sleep(Duration::from_millis(50));
+        match tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(pause),
+            _ => pause(),
+        }
     }
 }
