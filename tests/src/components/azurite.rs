@@ -7,6 +7,11 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Unavailable, cache, http, service::Emulator};
 
+/// Node closes a connection after five idle seconds, on a busy machine also with a request in its queue. Azurite
+/// ignores its own option for that.
+const LONG_KEEP_ALIVE: &str = "data:text/javascript,import http from 'node:http'; \
+    Object.defineProperty(http.Server.prototype, 'keepAliveTimeout', { get: () => 600000, set() {} })";
+
 /// The emulator's built-in account.
 pub const ACCOUNT: &str = "devstoreaccount1";
 /// Access key of [`ACCOUNT`]. It is public: the emulator's documentation states it.
@@ -38,6 +43,7 @@ impl Azurite {
             let (host, port) = address.split_once(':').unwrap_or_default();
             let mut command = Command::new("node");
             command
+                .args(["--import", LONG_KEEP_ALIVE])
                 .arg(&program)
                 .args(["--blobHost", host, "--blobPort", port, "--silent"]);
             command.args([
