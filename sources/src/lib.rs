@@ -24,7 +24,7 @@ pub mod plumbing {
     pub use crate::metadata::trace_headers;
     #[cfg(feature = "postgis")]
     pub use crate::source::postgis::followed::{
-        FollowSetback, FollowedTable, Listing, ReadRow, RowBatch, RowList,
+        FollowSetback, FollowedTable, KeyBatch, Listing, ReadRow, RowList,
     };
     pub use crate::source::{
         column_filter::ColumnFilter,

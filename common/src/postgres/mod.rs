@@ -20,7 +20,7 @@ use crate::{Fault, platform, telemetry};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, config::SslMode};
 
 pub use fault::{cannot, fault_of, has_code};
-pub use traffic::Traffic;
+pub use traffic::ConnectionTraffic;
 
 use servers::{DatabaseServer, ServerList, ServerRole};
 use tls::{DatabaseTls, TlsFailure};
@@ -57,7 +57,7 @@ pub struct Database {
     servers: ServerList,
     tls: DatabaseTls,
     password_file: Option<PathBuf>,
-    traffic: Traffic,
+    traffic: ConnectionTraffic,
 }
 
 impl Database {
@@ -78,13 +78,13 @@ impl Database {
             servers,
             tls,
             password_file: password_file.or_else(platform::postgres_passwords),
-            traffic: Traffic::default(),
+            traffic: ConnectionTraffic::default(),
         })
     }
 
     /// Returns the same settings, and the traffic of the connections that are made with these.
-    pub fn with_traffic(&self) -> (Self, Traffic) {
-        let traffic = Traffic::default();
+    pub fn with_traffic(&self) -> (Self, ConnectionTraffic) {
+        let traffic = ConnectionTraffic::default();
         let database = Self {
             traffic: traffic.clone(),
             ..self.clone()

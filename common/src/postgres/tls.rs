@@ -250,7 +250,10 @@ fn failure_of_certificate(
     if !is_valid {
         return Some(TlsFailure::Certificate(context.error()));
     }
-    let host = host.filter(|_| context.error_depth() == 0)?;
+    if context.error_depth() > 0 {
+        return None;
+    }
+    let host = host?;
     let is_for_host = context
         .current_cert()
         .is_some_and(|certificate| host_name::is_for(certificate, host));

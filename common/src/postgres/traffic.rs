@@ -11,9 +11,9 @@ use std::{
 
 /// Whether a connection has sent or received bytes. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Traffic(Arc<AtomicBool>);
+pub struct ConnectionTraffic(Arc<AtomicBool>);
 
-impl Traffic {
+impl ConnectionTraffic {
     /// Returns whether there was any since the last call.
     pub fn take(&self) -> bool {
         self.0.swap(false, Ordering::Relaxed)

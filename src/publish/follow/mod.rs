@@ -32,7 +32,7 @@ use tokio::sync::Mutex;
 use super::{PublishJob, deletions::Deletions};
 use crate::{JobFuture, Notice};
 use hold::DeletionHold;
-use pace::{RepeatPause, WorkBudget};
+use pace::{RepeatPause, ScanBudget};
 use rejected::RejectedRows;
 pub use status::Followed;
 use status::FollowerStatus;
@@ -70,7 +70,7 @@ pub struct TableFollower {
     comparison_pause: RepeatPause,
     /// Delays the next reading of the whole state.
     state_pause: RepeatPause,
-    budget: WorkBudget,
+    budget: ScanBudget,
     /// Time since a round has looked at the topic and at the deletions that wait.
     since_check: Stopwatch,
     rejected: RejectedRows,

@@ -13,7 +13,7 @@ use geoclaim_shard::{
     topics::blocking,
 };
 
-use super::{FollowerStatus, RejectedRows, RepeatPause, TableFollower, WorkBudget};
+use super::{FollowerStatus, RejectedRows, RepeatPause, ScanBudget, TableFollower};
 use crate::{
     JobFuture, StateProgress,
     publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
@@ -69,7 +69,7 @@ impl PublishJob {
                 comparison_cause: "the job has started",
                 comparison_pause: RepeatPause::new(),
                 state_pause: RepeatPause::new(),
-                budget: WorkBudget::new(),
+                budget: ScanBudget::new(),
                 since_check: Stopwatch::start(),
                 named_columns: Arc::default(),
                 hold: None,

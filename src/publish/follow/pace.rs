@@ -20,13 +20,13 @@ const PAUSE_PER_COST: u32 = 2;
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
 /// Keeps the rounds within a tenth of a core of the database, while an edit after a quiet time never waits.
-pub(super) struct WorkBudget {
+pub(super) struct ScanBudget {
     /// Time that had to pass for the work so far, when `since` started.
     debt: Duration,
     since: Stopwatch,
 }
 
-impl WorkBudget {
+impl ScanBudget {
     pub(super) fn new() -> Self {
         Self {
             debt: Duration::ZERO,
@@ -84,7 +84,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn steady_scans_take_a_tenth_of_the_time() {
-        let mut budget = WorkBudget::new();
+        let mut budget = ScanBudget::new();
         let started = Stopwatch::start();
 
         for _ in 0..105 {
@@ -98,7 +98,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_scan_after_a_quiet_time_does_not_wait() {
-        let mut budget = WorkBudget::new();
+        let mut budget = ScanBudget::new();
         budget.spend(20 * SCAN);
         assert!(budget.pause() > Duration::from_secs(20));
 

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use geoclaim_common::{ClaimCheck, Envelope, Fault, clock::Stopwatch, task::in_task};
 use geoclaim_producer::{
     Problem, ProblemKind, Publisher,
-    plumbing::{FollowSetback, ReadRow, RowBatch},
+    plumbing::{FollowSetback, KeyBatch, ReadRow},
     publish::PatchBases,
 };
 use geoclaim_shard::plumbing::InputSameness;
@@ -59,7 +59,7 @@ impl TableFollower {
     async fn publish_batch(
         &mut self,
         view: &mut TableView,
-        batch: &RowBatch,
+        batch: &KeyBatch,
     ) -> Result<(), FollowSetback> {
         let gate = self.gate_of(view).await?;
         let losses = GeometryLosses {

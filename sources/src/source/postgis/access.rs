@@ -11,7 +11,7 @@ use std::{
 
 use geoclaim_common::{
     Fault,
-    postgres::{Database, Traffic, fault_of},
+    postgres::{ConnectionTraffic, Database, fault_of},
 };
 use tokio::runtime::{Builder, Runtime};
 use tokio_postgres::Client;
@@ -38,7 +38,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct OpenTransaction {
     client: Client,
     runtime: DedicatedRuntime,
-    traffic: Traffic,
+    traffic: ConnectionTraffic,
     /// Time without traffic after which a step fails.
     patience: Option<Duration>,
     is_abandoned: AtomicBool,
@@ -174,7 +174,7 @@ impl OpenTransaction {
 /// any time.
 async fn watch<T>(
     work: impl Future<Output = Result<T, Fault>>,
-    traffic: &Traffic,
+    traffic: &ConnectionTraffic,
     patience: Option<Duration>,
 ) -> Result<T, Fault> {
     let Some(patience) = patience else {

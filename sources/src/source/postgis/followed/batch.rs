@@ -45,7 +45,7 @@ pub struct ReadRow {
 }
 
 /// The rows with some keys.
-pub struct RowBatch(Arc<BatchProgress>);
+pub struct KeyBatch(Arc<BatchProgress>);
 
 /// What a batch has read so far.
 pub(in super::super) struct BatchProgress {
@@ -65,7 +65,7 @@ struct BatchReading {
     is_delivered: bool,
 }
 
-impl RowBatch {
+impl KeyBatch {
     pub(super) fn new(described: &Arc<DescribedTable>, keys: Vec<Box<str>>) -> Self {
         Self(Arc::new(BatchProgress {
             described: Arc::clone(described),

@@ -12,7 +12,7 @@ use super::{
     },
     FollowSetback, FollowedTable,
     key::FollowedKey,
-    shape::{TableLayout, TableShape},
+    shape::{PageLayout, ShapeQuery},
 };
 
 pub(super) const OTHER_SHAPE: FollowSetback =
@@ -24,7 +24,7 @@ pub(super) struct DescribedTable {
     pub(super) query: TableQuery,
     pub(super) key: FollowedKey,
     pub(super) server_id: String,
-    shape: TableShape,
+    shape: ShapeQuery,
     shape_digest: i64,
 }
 
@@ -42,7 +42,7 @@ impl DescribedTable {
                 let (query, key) =
                     DatabaseAccess::Shared(Arc::clone(transaction)).run(async |client| {
                         // First, because its refusals say more than that of a missing key.
-                        TableShape::new(name, &[], None).read(client).await?;
+                        ShapeQuery::new(name, &[], None).read(client).await?;
                         let is_for_push = false;
                         let relation = relations::choose(client, Some(name), is_for_push).await?;
                         let query = relation.query(client, &address.geometry_columns).await?;
@@ -50,7 +50,7 @@ impl DescribedTable {
                         let key = FollowedKey::find(client, name, &query, &table.id_rule).await?;
                         Ok((query, key))
                     })?;
-                let shape = TableShape::new(name, &key.names, Some(&query));
+                let shape = ShapeQuery::new(name, &key.names, Some(&query));
                 let (shape_digest, _) = transaction.run(async |client| shape.read(client).await)?;
                 Ok(Self {
                     table: Arc::clone(table),
@@ -68,7 +68,7 @@ impl DescribedTable {
     pub(super) fn in_transaction<T>(
         &self,
         connection: Arc<OpenTransaction>,
-        work: impl FnOnce(&Arc<OpenTransaction>, TableLayout) -> Result<T, FollowSetback>,
+        work: impl FnOnce(&Arc<OpenTransaction>, PageLayout) -> Result<T, FollowSetback>,
     ) -> Result<T, FollowSetback> {
         let name = &self.table.address.quoted_name;
         let session = &self.table.session;

@@ -11,7 +11,7 @@ use geoclaim_common::{Fault, FaultKind};
 use super::{
     super::FAILING_ROWS,
     FollowSetback, FollowedTable,
-    batch::{BatchEnd, RowBatch},
+    batch::{BatchEnd, KeyBatch},
     described::DescribedTable,
     ranges::{RowChanges, RowRanges, keys_of},
     session::{SILENCE, ServerState},
@@ -141,7 +141,10 @@ impl RowList {
     /// # Errors
     /// Returns an error with the id of one that they have not.
     pub fn check_missed(&self) -> Result<(), FollowSetback> {
-        let (true, Some(key)) = (self.retries_missed, self.missed.last()) else {
+        if !self.retries_missed {
+            return Ok(());
+        }
+        let Some(key) = self.missed.last() else {
             return Ok(());
         };
         let id = self.described.key.id_of_key(key);
@@ -154,16 +157,16 @@ impl RowList {
     }
 
     /// Returns the next rows that are due. They stay so until [`Self::end_batch`].
-    pub fn next_batch(&self) -> RowBatch {
+    pub fn next_batch(&self) -> KeyBatch {
         let keys = self.due.iter().take(self.batch_rows).cloned();
-        RowBatch::new(&self.described, keys.collect())
+        KeyBatch::new(&self.described, keys.collect())
     }
 
     /// Makes the next batch smaller, after this one was not published.
     ///
     /// # Errors
     /// Returns what has ended its reading, if anything has.
-    pub fn retry_batch(&mut self, batch: &RowBatch) -> Result<(), FollowSetback> {
+    pub fn retry_batch(&mut self, batch: &KeyBatch) -> Result<(), FollowSetback> {
         self.batch_rows = batch.keys().len().div_ceil(2).max(1);
         match batch.end() {
             BatchEnd::Failed(setback) => Err(self.described.table.cannot_follow(setback)),
@@ -175,7 +178,7 @@ impl RowList {
     ///
     /// # Errors
     /// Returns what has kept it from reading the others.
-    pub fn end_batch(&mut self, batch: &RowBatch) -> Result<(), FollowSetback> {
+    pub fn end_batch(&mut self, batch: &KeyBatch) -> Result<(), FollowSetback> {
         let end = batch.end();
         let read = batch.read_indices();
         let passed = match end {

@@ -21,7 +21,7 @@ use tokio_postgres::error::SqlState;
 
 use crate::{identity::IdRule, source::Source};
 pub(super) use batch::BatchProgress;
-pub use batch::{ReadRow, RowBatch};
+pub use batch::{KeyBatch, ReadRow};
 pub use list::{Listing, RowList};
 use session::TableSession;
 

@@ -10,7 +10,7 @@ use futures_util::{TryStreamExt as _, future::try_join};
 use geoclaim_common::{Fault, postgres::fault_of};
 use tokio_postgres::{Client, types::Type};
 
-use super::{super::WITHOUT_POLICIES, described::DescribedTable, shape::TableLayout};
+use super::{super::WITHOUT_POLICIES, described::DescribedTable, shape::PageLayout};
 use crate::table::quoted;
 
 /// An edit lists two ranges, and each range costs a scan a few microseconds.
@@ -24,7 +24,7 @@ const HASH_RANGES: i64 = 1024;
 const DIGEST: &str = "sum(hashint8((age(xmin)::int8 - (SELECT age('3'::xid))) & 4294967295))";
 
 /// The rows of one range.
-struct RowRange {
+struct MarkedRows {
     /// `None` after the rows may have moved.
     digest: Option<i64>,
     /// A line for each row, with its mark, a tab and its key.
@@ -49,9 +49,9 @@ pub(super) struct RowChanges {
 #[derive(Default)]
 pub(super) struct RowRanges {
     /// The upper bits of an id are the partition, and the lower 28 the number of the range.
-    ranges: HashMap<i64, RowRange>,
+    ranges: HashMap<i64, MarkedRows>,
     /// The ranges that a failed listing has received. The next one takes those that are still current.
-    received: HashMap<i64, RowRange>,
+    received: HashMap<i64, MarkedRows>,
     /// Digest of the digests of all `ranges`.
     total: Option<i64>,
     files: i64,
@@ -75,7 +75,7 @@ impl RowRanges {
         &mut self,
         client: &Client,
         table: &DescribedTable,
-        layout: TableLayout,
+        layout: PageLayout,
     ) -> Result<(RowChanges, Duration), Fault> {
         if std::mem::replace(&mut self.files, layout.files) != layout.files {
             self.total = None;
@@ -121,10 +121,10 @@ impl RowRanges {
         &mut self,
         client: &Client,
         table: &DescribedTable,
-        layout: TableLayout,
+        layout: PageLayout,
         digests: &HashMap<i64, i64>,
     ) -> Result<(), Fault> {
-        let is_current = |ranges: &HashMap<i64, RowRange>, id: &i64| {
+        let is_current = |ranges: &HashMap<i64, MarkedRows>, id: &i64| {
             ranges.get(id).and_then(|range| range.digest) == digests.get(id).copied()
         };
         self.received.retain(|id, range| {
@@ -156,7 +156,7 @@ impl RowRanges {
         let mut rows = pin!(rows.map_err(fault_of)?);
         while let Some(row) = rows.try_next().await.map_err(fault_of)? {
             let id = row.get(0);
-            let range = RowRange {
+            let range = MarkedRows {
                 digest: digests.get(&id).copied(),
                 lines: row.get::<_, &str>(1).into(),
             };
@@ -205,7 +205,7 @@ impl RowRanges {
 /// is a function that returns the numbers of the wanted ranges, unless all are.
 fn select(
     table: &DescribedTable,
-    layout: TableLayout,
+    layout: PageLayout,
     numbers: Option<&str>,
     aggregate: &str,
 ) -> String {
@@ -255,7 +255,7 @@ mod tests {
     /// not listed again. Returns the changed keys and those that are gone.
     fn list(ranges: &mut RowRanges, listing: &[(i64, i64, &str)]) -> [Vec<String>; 2] {
         for (id, digest, lines) in listing.iter().filter(|range| !range.2.is_empty()) {
-            let range = RowRange {
+            let range = MarkedRows {
                 digest: Some(*digest),
                 lines: (*lines).into(),
             };

@@ -25,7 +25,7 @@ const DEFINITION: &str = "c.oid,
   ARRAY(SELECT adbin::text FROM pg_attrdef JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
     WHERE adrelid = c.oid AND attgenerated <> '' ORDER BY adnum)";
 
-/// The members of [`TableLayout`], the number of the first refusal of [`TableShape::read`] that applies, and the
+/// The members of [`PageLayout`], the number of the first refusal of [`ShapeQuery::read`] that applies, and the
 /// role. PostgreSQL can scan a range of pages from version 14 on.
 ///
 /// Names and partitions are resolved by the latest catalogue, but the rows of `pg_class` and `pg_inherits` are
@@ -48,7 +48,7 @@ const FACTS: &str = "(SELECT hashtextextended(array_agg((id, pg_relation_filenod
 
 /// Where the rows of a table lie.
 #[derive(Clone, Copy)]
-pub(super) struct TableLayout {
+pub(super) struct PageLayout {
     /// Digest of its partitions and their files. With another one, rows can have moved and kept their marks.
     pub(super) files: i64,
     /// Number of pages of its largest partition.
@@ -59,13 +59,13 @@ pub(super) struct TableLayout {
 }
 
 /// The statement for the shape of one table.
-pub(super) struct TableShape {
+pub(super) struct ShapeQuery {
     statement: String,
     quoted_name: String,
     key_names: Vec<String>,
 }
 
-impl TableShape {
+impl ShapeQuery {
     /// Takes the key and the query of the table, if these are known already.
     pub(super) fn new(quoted_name: &str, key_names: &[String], query: Option<&TableQuery>) -> Self {
         let marks = "(SELECT sum(xmin::text::int8) FROM spatial_ref_sys";
@@ -87,7 +87,7 @@ impl TableShape {
     }
 
     /// Returns the digest of the shape of the locked table. Refuses one whose marks do not show all of its changes.
-    pub(super) async fn read(&self, client: &Client) -> Result<(i64, TableLayout), Fault> {
+    pub(super) async fn read(&self, client: &Client) -> Result<(i64, PageLayout), Fault> {
         let name = &self.quoted_name;
         let row = client
             .query_typed_opt(
@@ -113,7 +113,7 @@ impl TableShape {
             return Err(Fault::configuration(refusals[number as usize - 1]));
         }
 
-        let layout = TableLayout {
+        let layout = PageLayout {
             files: row.get(1),
             pages: row.get(2),
             has_page_ranges: row.get(3),
