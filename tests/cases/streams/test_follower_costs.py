@@ -7,7 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from followed_table import CountingLine, DatabaseLine, Zones, command, disc, following, handling, other_commits, own_zones
+from followed_table import (
+    CountingLine,
+    DatabaseLine,
+    Zones,
+    command,
+    disc,
+    following,
+    handling,
+    other_commits,
+    own_zones,
+    repeating,
+)
 from listener import BrokerLine, Stream
 from program import wait_until
 from regional import RoutedTopic
@@ -83,9 +94,7 @@ def test_an_idle_follower_and_an_edit_take_few_bytes(program, rows):
             figures = [idle_bytes_a_second(), bytes_for("UPDATE zones SET name = 'second' WHERE id = 7", 1)]
             bytes_for(f"UPDATE zones SET name = 'bulk' WHERE id <= {rows // 5}", rows // 5)
             figures.append(bytes_for(f"UPDATE zones SET name = 'third' WHERE id = {rows // 2}", 1))
-            with other_commits(zones):
-                # The budget of a quiet time allows more rounds at first.
-                time.sleep(8)
+            with repeating(lambda: zones.execute("SELECT txid_current()"), 0.25):
                 beside_other_commits = idle_bytes_a_second()
             print(figures, beside_other_commits)
 
