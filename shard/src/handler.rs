@@ -161,6 +161,8 @@ pub(super) async fn convert<T: Send + 'static>(
 pub(crate) struct HandlerSink {
     pub(crate) handler: Arc<dyn ChangeCall>,
     pub(crate) spool: Spool,
+    /// Only the handler of an HTTP service notes its doubts there.
+    #[cfg_attr(not(feature = "http"), allow(dead_code))]
     pub(crate) calls: Arc<HandlerCalls>,
 }
 
