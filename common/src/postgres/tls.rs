@@ -380,7 +380,7 @@ mod tests {
             ("host=a%00b&hostaddr=127.0.0.1", "NUL"),
         ] {
             let fault =
-                crate::postgres::Database::parse(&format!("postgres://b?{query}")).unwrap_err();
+                crate::postgres::Database::parse(&format!("postgres://?{query}")).unwrap_err();
             assert!(fault.detail.contains(words), "{fault}");
         }
     }
