@@ -22,6 +22,7 @@ use crate::{
     base::{area_reader::AreaReader, areas_file::GEOJSON_AND_WKT, boxed::BoxedJob, variables},
     datasets::{ReleaseReader, is_dataset},
     notice::{Notice, NoticeHandler, log},
+    template::{TABLE_PLACEHOLDER, TopicTemplate},
     topics::{TopicPlace, default_dead_letters},
 };
 
@@ -38,6 +39,8 @@ pub struct Connection {
     place: TopicPlace,
     topic: String,
     dead_letter_topic: Option<String>,
+    /// Table for which the topic was made from a template.
+    table: Option<Arc<str>>,
     /// URL of the store. It is not printed, because a wrong one can contain a password.
     store: String,
     /// Store of `memory://`, which all jobs of the connection share.
@@ -130,6 +133,7 @@ impl Connection {
             place,
             topic: topic.into(),
             dead_letter_topic: None,
+            table: None,
             store: store.into(),
             memory: Arc::default(),
             client: None,
@@ -201,6 +205,30 @@ impl Connection {
     /// Returns the name of the topic of the envelopes.
     pub fn topic_name(&self) -> &str {
         &self.topic
+    }
+
+    /// Returns the template, if the name of the topic is one.
+    #[doc(hidden)]
+    pub fn template(&self) -> Result<Option<TopicTemplate>, Fault> {
+        TopicTemplate::of(&self.topic)
+    }
+
+    /// Returns the connection of one table: its name replaces `{table}` in both topics.
+    #[doc(hidden)]
+    pub fn for_table(&self, table: &str) -> Self {
+        let filled = |topic: &String| topic.replace(TABLE_PLACEHOLDER, table);
+        Self {
+            topic: filled(&self.topic),
+            dead_letter_topic: self.dead_letter_topic.as_ref().map(filled),
+            table: Some(table.into()),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the table of a connection that was made [for one](Self::for_table).
+    #[doc(hidden)]
+    pub fn table(&self) -> Option<&Arc<str>> {
+        self.table.as_ref()
     }
 
     /// Returns the name of the topic for dead letters.

@@ -101,6 +101,7 @@ pub mod plumbing;
 mod publishers;
 pub mod sink;
 mod state;
+mod template;
 pub mod topics;
 
 // The jobs.

@@ -62,6 +62,7 @@ pub use crate::{
         sender::{RowSender, apply_rows},
         topic::{CurrentState, SnapshotRule, span},
     },
+    template::{TABLE_PLACEHOLDER, TopicTemplate, is_table_name},
     topics::log::LogSpan,
     writers::{HeldDeletions, WriterEntry, WriterFile},
 };

@@ -244,6 +244,7 @@ const SHARD_LAYERS: &[&[&str]] = &[
         "notice",
         "sink",
         "stored_json",
+        "template",
         "topics",
         "writers",
     ],

@@ -20,7 +20,8 @@ pub use log_retention::{LogRetention, boundary, readable_for};
 pub use published::PublishedRetention;
 pub use timing::ProtocolTiming;
 pub use topics::{
-    add_topic, bar_old_sweeps, listed_name, output_status, remove_topic, states, topics, writer_key,
+    add_topic, bar_old_sweeps, listed_name, output_status, remove_topic, states, topics,
+    topics_with_writers, writer_key,
 };
 pub use topics::{bar_sweeps_without_releases, portable_key, without_colon};
 

@@ -34,10 +34,24 @@ pub fn output_status(consumer: crate::Digest) -> Path {
 
 /// Returns the key of the file that names the writer of a topic. Sweeps of earlier versions pass over its folder.
 pub fn writer_key(topic: &str) -> Path {
-    STATE_ENTRIES
-        .into_iter()
-        .chain(["writers", topic])
-        .collect()
+    writers_folder().join(topic)
+}
+
+fn writers_folder() -> Path {
+    STATE_ENTRIES.into_iter().chain(["writers"]).collect()
+}
+
+/// Returns the names of the topics that have a [writer's file](writer_key).
+///
+/// # Errors
+/// Returns the errors of the store.
+pub async fn topics_with_writers(store: &Store) -> Result<BTreeSet<String>, Fault> {
+    let files = store.list_with_delimiter(Some(&writers_folder())).await?;
+    let names = files
+        .objects
+        .iter()
+        .filter_map(|file| file.location.filename());
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Returns the key with a colon if the store has it, or else its spelling for all operating systems.
