@@ -45,6 +45,8 @@ pub struct Connection {
     store: String,
     /// Store of `memory://`, which all jobs of the connection share.
     memory: Arc<OnceLock<Store>>,
+    /// Client of the store that the jobs of several tables share, once one has opened it.
+    shared_client: Option<Arc<OnceLock<Store>>>,
     /// Client of the caller, which is used instead of opening the URL.
     client: Option<Store>,
     on_notice: NoticeHandler,
@@ -136,6 +138,7 @@ impl Connection {
             table: None,
             store: store.into(),
             memory: Arc::default(),
+            shared_client: None,
             client: None,
             on_notice: Arc::new(log),
             area_reader: GEOJSON_AND_WKT,
@@ -211,6 +214,18 @@ impl Connection {
     #[doc(hidden)]
     pub fn template(&self) -> Result<Option<TopicTemplate>, Fault> {
         TopicTemplate::of(&self.topic)
+    }
+
+    /// Returns the connection for the job of a template. The jobs of its tables share their clients.
+    #[doc(hidden)]
+    pub fn for_tables(&self) -> Self {
+        let mut connection = self.clone();
+        connection.shared_client.get_or_insert_default();
+        #[cfg(feature = "kafka")]
+        if let TopicPlace::Kafka(kafka) = &mut connection.place {
+            *kafka = kafka.for_topics();
+        }
+        connection
     }
 
     /// Returns the connection of one table: its name replaces `{table}` in both topics.
@@ -329,12 +344,19 @@ impl Connection {
             return Err(Fault::configuration(detail).about(Setting::Store));
         }
 
-        let store = open(&self.store)?;
-        Ok(if self.store.starts_with("memory://") {
-            Arc::clone(self.memory.get_or_init(|| store))
+        let shared = if self.store.starts_with("memory://") {
+            Some(&self.memory)
         } else {
-            store
-        })
+            self.shared_client.as_ref()
+        };
+        let Some(shared) = shared else {
+            return open(&self.store);
+        };
+        if let Some(store) = shared.get() {
+            return Ok(Arc::clone(store));
+        }
+        let store = open(&self.store)?;
+        Ok(Arc::clone(shared.get_or_init(|| store)))
     }
 
     /// Returns the store if its URL does not open it: that of the caller, or of `memory://`.

@@ -1,5 +1,8 @@
 //! Passes a numbered record to a producer, which reports its delivery under that number.
 
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
 use rdkafka::{
     ClientContext, Statistics,
     error::KafkaError,
@@ -11,6 +14,7 @@ use tokio::sync::mpsc;
 use super::{
     iam::signs_tokens,
     polled_producer::PolledProducer,
+    pool::PooledClient,
     reach::{BrokerReach, notes_errors},
     statistics::ClientMetrics,
 };
@@ -19,11 +23,17 @@ use crate::stream::{Header, OutgoingRecord};
 /// Producer that reports its deliveries, and whose statistics are exported as metrics.
 pub(super) type MeasuredProducer = PolledProducer<WriterContext>;
 
+impl PooledClient for MeasuredProducer {}
+
 /// Number of a record, and the result of its delivery.
 pub(super) type DeliveryReport = (usize, Result<(), KafkaError>);
 
+/// Number of a record, and where its report goes.
+pub(super) type DeliveryAddress = (usize, mpsc::UnboundedSender<DeliveryReport>);
+
 pub(super) struct WriterContext {
-    pub(super) reports: mpsc::UnboundedSender<DeliveryReport>,
+    /// Id that each topic had when the client first looked at it.
+    pub(super) topic_ids: Mutex<HashMap<String, u128>>,
     pub(super) metrics: ClientMetrics,
     pub(super) reach: BrokerReach,
 }
@@ -45,14 +55,15 @@ impl ClientContext for WriterContext {
 }
 
 impl ProducerContext for WriterContext {
-    type DeliveryOpaque = usize;
+    type DeliveryOpaque = Box<DeliveryAddress>;
 
-    fn delivery(&self, result: &DeliveryResult<'_>, number: usize) {
+    fn delivery(&self, result: &DeliveryResult<'_>, address: Box<DeliveryAddress>) {
+        let (number, reports) = *address;
         let result = match result {
             Ok(_) => Ok(()),
             Err((error, _)) => Err(error.clone()),
         };
-        let _ = self.reports.send((number, result));
+        let _ = reports.send((number, result));
     }
 }
 
@@ -60,10 +71,10 @@ impl ProducerContext for WriterContext {
 pub(super) fn enqueue(
     producer: &MeasuredProducer,
     topic: &str,
-    number: usize,
+    address: DeliveryAddress,
     record: &OutgoingRecord,
 ) -> Result<(), KafkaError> {
-    let mut outgoing = BaseRecord::<[u8], [u8], _>::with_opaque_to(topic, number);
+    let mut outgoing = BaseRecord::<[u8], [u8], _>::with_opaque_to(topic, Box::new(address));
     outgoing.key = record.key.as_deref();
     outgoing.payload = record.value.as_deref();
     if !record.headers.is_empty() {

@@ -52,6 +52,8 @@ pub struct KafkaSettings {
     pub properties: KafkaProperties,
     /// The clients of the job that has these settings; `None` outside a job.
     pool: Option<Arc<ClientPool>>,
+    /// Whether the writers of all topics use one client of that pool.
+    pub(super) shares_producers: bool,
 }
 
 impl<S: AsRef<str>> From<S> for KafkaSettings {
@@ -167,6 +169,16 @@ impl KafkaSettings {
         let mut settings = self.clone();
         settings.pool = Some(self.pool().cloned().unwrap_or_else(ClientPool::new));
         settings
+    }
+
+    /// Returns the settings for a job with many topics, whose writers also share their client.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_topics(&self) -> Self {
+        Self {
+            shares_producers: true,
+            ..self.for_job()
+        }
     }
 
     /// Returns the settings as a job has them before its start, with the brokers that it knows now.

@@ -8,6 +8,9 @@
 //! a new client. It also does that if the topic was recreated. It sends the undelivered records again,
 //! in the same order and with the same bytes, so that every event keeps its identity.
 //!
+//! The writers of a job with many topics share their client. Each still has its own task, so a topic that
+//! is stuck holds up no other.
+//!
 //! A record that has timed out keeps the client. librdkafka then raises the epoch of the producer, so
 //! the broker refuses that record if it arrives after a later one of its partition.
 
@@ -121,9 +124,15 @@ impl KafkaWriter {
         settings: &KafkaSettings,
         topic: &str,
         message_bytes: usize,
-        config: rdkafka::ClientConfig,
+        mut config: rdkafka::ClientConfig,
     ) -> Result<Self, Fault> {
         settings.validate()?;
+        if settings.shares_producers {
+            // The records of one topic must not fill the queue. Each task limits its own.
+            config
+                .set("queue.buffering.max.messages", i32::MAX.to_string())
+                .set("queue.buffering.max.kbytes", i32::MAX.to_string());
+        }
 
         let (report_sender, reports) = mpsc::unbounded_channel();
         let factory = ProducerFactory {
@@ -234,16 +243,23 @@ struct ProducerFactory {
 }
 
 impl ProducerFactory {
+    /// Returns the client that the writers of the job share, or else a new one.
     fn build(&self) -> Result<Arc<MeasuredProducer>, Fault> {
+        if !self.settings.shares_producers {
+            return self.create().map(Arc::new);
+        }
+        let limits = ["message.max.bytes", "batch.size"].map(|name| self.config.get(name));
+        let purpose = format!("records {limits:?}");
+        self.settings.pooled_client(&purpose, || self.create())
+    }
+
+    fn create(&self) -> Result<MeasuredProducer, Fault> {
         let context = WriterContext {
-            reports: self.reports.clone(),
+            topic_ids: Default::default(),
             metrics: ClientMetrics::default(),
             reach: BrokerReach::of(&self.settings),
         };
-        self.config
-            .create_with_context(context)
-            .map(Arc::new)
-            .map_err(Fault::from)
+        Ok(self.config.create_with_context(context)?)
     }
 
     fn fault(&self, error: &KafkaError) -> Fault {
@@ -347,6 +363,14 @@ impl ProducerTask {
 
     /// Looks for added partitions, and replaces the client if the topic was recreated.
     async fn check_topic(&mut self) {
+        // The writer of another topic may have replaced the shared client.
+        if self.factory.settings.shares_producers
+            && self.in_flight.is_empty()
+            && let Ok(current) = self.factory.build()
+        {
+            self.use_client(current);
+        }
+
         let before = self.check;
         let producer = Arc::clone(&self.producer);
         let topic = self.factory.topic.clone();
@@ -355,10 +379,29 @@ impl ProducerTask {
         });
         self.check = checking.await.unwrap_or(before);
 
-        if self.check.is_recreated_since(&before) {
+        if self.is_recreated() {
             self.rebuilds = 0;
             // If this fails, `rebuild` gives the error to the records in flight.
             let _ = self.rebuild(&"the topic was recreated").await;
+        }
+    }
+
+    /// Returns whether the client has known the topic under another id, and so [must be
+    /// replaced](PartitionCheck::is_recreated_since).
+    fn is_recreated(&self) -> bool {
+        let mut known_ids = self.producer.context().topic_ids.lock();
+        let topic = self.factory.topic.clone();
+        self.check
+            .topic_id
+            .is_some_and(|id| *known_ids.entry(topic).or_insert(id) != id)
+    }
+
+    fn use_client(&mut self, producer: Arc<MeasuredProducer>) {
+        if !Arc::ptr_eq(&producer, &self.producer) {
+            let old = std::mem::replace(&mut self.producer, producer);
+            tokio::task::spawn_blocking(move || drop(old));
+            // Without a known id, the next check does not report a recreated topic for the new client.
+            self.check.topic_id = None;
         }
     }
 
@@ -404,12 +447,8 @@ impl ProducerTask {
     /// Gives a record to the client, and returns its number.
     fn enqueue(&mut self, record: &OutgoingRecord) -> Result<usize, KafkaError> {
         self.last_number += 1;
-        enqueue(
-            &self.producer,
-            &self.factory.topic,
-            self.last_number,
-            record,
-        )?;
+        let address = (self.last_number, self.factory.reports.clone());
+        enqueue(&self.producer, &self.factory.topic, address, record)?;
         Ok(self.last_number)
     }
 
@@ -499,17 +538,18 @@ impl ProducerTask {
         telemetry::producer_rebuilt(cause, self.in_flight.len() + self.undelivered.len());
         self.purge().await;
         tokio::time::sleep(Duration::from_millis(100 << self.rebuilds)).await;
-        let old = std::mem::replace(&mut self.producer, self.factory.build()?);
-        tokio::task::spawn_blocking(move || drop(old));
-        // Without a known id, the next check does not report a recreated topic for the new client.
-        self.check.topic_id = None;
+        self.factory.settings.discard(&self.producer);
+        self.use_client(self.factory.build()?);
         Ok(())
     }
 
     /// Takes all records back from the client. Completes those that were delivered or have timed out.
     async fn purge(&mut self) {
-        self.producer
-            .purge(PurgeConfig::default().queue().inflight());
+        // A purge would take the records of all topics. Without it, each one is delivered or fails in time.
+        if !self.factory.settings.shares_producers {
+            self.producer
+                .purge(PurgeConfig::default().queue().inflight());
+        }
         while !self.in_flight.is_empty()
             && let Some((number, result)) = self.reports.recv().await
         {
