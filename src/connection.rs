@@ -21,8 +21,12 @@ use geoclaim_shard::{
 use crate::{
     ChangeBatches, ConsumeJob, DatasetCheck, DatasetStatus, FaultKind, FeedSender, JobFuture,
     Notice, PublishJob, PullJob, PushJob, ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep,
-    SendHandler, SnapshotJob, StoreStatus, WriterEntry, base::areas_file::ALL_FORMATS,
-    publish::writer, sink::SinkUrl, status::status_of, topics::TopicPlace,
+    SendHandler, SnapshotJob, StoreStatus, WriterEntry,
+    base::areas_file::ALL_FORMATS,
+    publish::writer,
+    sink::SinkUrl,
+    status::{status_of, tables_of},
+    topics::TopicPlace,
 };
 #[cfg(feature = "kafka")]
 use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
@@ -369,6 +373,19 @@ impl Connection {
         status_of(&self.0.for_job()).await
     }
 
+    /// Returns each table of a topic such as `agency.{table}`, with a connection to its own topic. These are the
+    /// tables that a consumer of the template finds in the store.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be listed, or has no such table.
+    pub async fn tables(&self) -> Result<Vec<(String, Self)>, Fault> {
+        let shared = self.0.for_job();
+        let tables = tables_of(&shared).await?.into_iter();
+        Ok(tables
+            .map(|table| (table.clone(), Self(shared.for_table(&table))))
+            .collect())
+    }
+
     /// Returns the name of the topic's one [writer](PublishJob::writer), and the deletions that it holds back.
     pub fn writer(&self) -> JobFuture<WriterEntry> {
         Box::pin(writer::writer_of(self.0.for_job()))
@@ -393,7 +410,8 @@ impl Connection {
     }
 
     /// Prepares a sweep of the store, which reads the topic, its dead letters and all `referrers`,
-    /// with their snapshots. Start it with [`OpenSweep::run`].
+    /// with their snapshots. A topic with `{table}` stands for those of all tables. Start it with
+    /// [`OpenSweep::run`].
     ///
     /// # Errors
     /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) for a local directory or a

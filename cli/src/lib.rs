@@ -170,7 +170,7 @@ fn apply(changes: &VariableChanges, set_variable: SetVariable<'_>) -> Result<(),
 }
 
 fn parse_and_run(args: Vec<OsString>, names: clap::Command) -> Result<ExitCode, Failure> {
-    let cli = parse(args);
+    let cli = parse(args)?;
     match cli.command {
         Command::Push(_) | Command::Pull(_) | Command::Export(_) => {
             allocator::return_large_blocks(allocator::LARGE_BYTES_IN_TABLES);
@@ -198,8 +198,8 @@ fn parse_and_run(args: Vec<OsString>, names: clap::Command) -> Result<ExitCode, 
     run(cli).map_err(with_advice_for_address)
 }
 
-/// Parses the arguments. Exits after the help, and after a mistake.
-fn parse(args: Vec<OsString>) -> Cli {
+/// Parses the arguments. Exits after the help, and after a mistake that the parser finds.
+fn parse(args: Vec<OsString>) -> Result<Cli, Failure> {
     if args.len() == 1 || args.iter().any(|arg| arg == "-h") {
         // If `-h` is the value of an option, this returns.
         commands::brief::shortened(Cli::command())
@@ -209,8 +209,9 @@ fn parse(args: Vec<OsString>) -> Cli {
     let mut matches = commands::groups::grouped(Cli::command())
         .try_get_matches_from(args)
         .unwrap_or_else(|error| exit(&error));
-    Cli::from_arg_matches_mut(&mut matches)
-        .unwrap_or_else(|error| exit(&error.format(&mut Cli::command())))
+    commands::templates::refuse_unless_taken(&matches)?;
+    let cli = Cli::from_arg_matches_mut(&mut matches);
+    Ok(cli.unwrap_or_else(|error| exit(&error.format(&mut Cli::command()))))
 }
 
 /// Prints the help or a mistake in the arguments, and exits.

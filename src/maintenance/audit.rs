@@ -44,7 +44,18 @@ impl OpenAudit {
         let connection = connection.for_job();
         let kafka = connection.place().kafka_to("audit")?;
         let store = connection.readable_store().await?;
-        let (topics, dead_letters) = referrers.topics(&connection, kafka, &store).await?;
+        let topics = referrers.topics(&connection, kafka, &store).await?;
+        let own = match connection.template()? {
+            Some(template) => topics
+                .iter()
+                .filter_map(|topic| Some(connection.for_table(template.table_of(topic)?)))
+                .collect(),
+            None => vec![connection.clone()],
+        };
+        let dead_letters = own
+            .iter()
+            .map(|own| (own.topic_name().to_owned(), own.dead_letter_topic_name()))
+            .collect();
         let audit = Audit {
             settings: AuditSettings {
                 dead_letters,
@@ -83,8 +94,10 @@ impl OpenAudit {
     /// Returns no finding if none of its topics has used the store yet.
     async fn check_topics(&self, states: BTreeSet<String>) -> Result<Option<Finding>, Fault> {
         let settings = &self.audit.settings;
-        let Some(facts) = describe_topic(&settings.kafka, self.connection.topic_name()).await?
-        else {
+        let Some(first) = settings.topics.first() else {
+            return Ok(None);
+        };
+        let Some(facts) = describe_topic(&settings.kafka, first).await? else {
             return Ok(None);
         };
 

@@ -12,6 +12,8 @@ mod referrers;
 mod state_log;
 #[cfg(feature = "kafka")]
 mod sweep;
+#[cfg(feature = "kafka")]
+mod templates;
 
 #[cfg(feature = "gpkg")]
 pub(crate) use local::boxed_clean;

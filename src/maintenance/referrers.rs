@@ -13,9 +13,10 @@ use geoclaim_shard::{
     plumbing::{RouteRecord, Snapshots, WriterFile, is_dataset},
 };
 
-use super::kept::delete_folder;
+use super::{kept::delete_folder, templates::expand};
 use crate::{
     Notice,
+    status::no_tables,
     topics::{blocking, default_dead_letters},
 };
 
@@ -27,7 +28,7 @@ const LOAD_TOPIC: &str = "geoclaim-load";
 #[non_exhaustive]
 pub struct Referrers {
     /// Other topics with envelopes of the store. Their dead letters in `TOPIC.dead-letters` are
-    /// read, too. Default: none.
+    /// read, too. A name with `{table}` stands for the topics of all tables. Default: none.
     pub also_topics: Vec<String>,
     /// Files with envelopes that may be sent again, one JSON object per line. Default: none.
     pub archives: Vec<PathBuf>,
@@ -49,27 +50,30 @@ pub struct Referrers {
 }
 
 impl Referrers {
-    /// Returns all topics that can refer to bodies, that of the connection first. The second value is its
-    /// dead-letter topic, if that exists.
+    /// Returns all topics that can refer to bodies, those of the connection first.
     pub(super) async fn topics(
         &self,
         connection: &Connection,
         kafka: &KafkaSettings,
         store: &Store,
-    ) -> Result<(Vec<String>, Option<String>), Fault> {
-        let topic = connection.dead_letter_topic_name();
-        // A dead-letter topic that the user has named counts without asking the brokers.
-        let exists =
-            connection.names_dead_letters() || describe_topic(kafka, &topic).await?.is_some();
-        let dead_letters = exists.then(|| topic.clone());
-        if !exists {
-            connection.notice_handler()(&Notice::NoDeadLetterTopic { topic });
+    ) -> Result<Vec<String>, Fault> {
+        let mut topics = own_topics(connection, kafka, store).await?;
+        if connection.template()?.is_none() {
+            let topic = connection.dead_letter_topic_name();
+            // A dead-letter topic that the user has named counts without asking the brokers.
+            if connection.names_dead_letters() || describe_topic(kafka, &topic).await?.is_some() {
+                topics.push(topic);
+            } else {
+                connection.notice_handler()(&Notice::NoDeadLetterTopic { topic });
+            }
         }
 
-        let mut topics = vec![connection.topic_name().to_owned()];
-        topics.extend(dead_letters.clone());
-        let mut others = self.also_topics.clone();
-        others.extend(regional_topics(kafka, store, connection.topic_name(), &others).await?);
+        let mut others = Vec::new();
+        for topic in &self.also_topics {
+            others.extend(expand(kafka, store, topic, &default_dead_letters(topic)).await?);
+        }
+        let sources = [&others[..], &topics].concat();
+        others.extend(regional_topics(kafka, store, sources).await?);
         for topic in &others {
             let dead_letters = default_dead_letters(topic);
             topics.push(topic.clone());
@@ -81,7 +85,7 @@ impl Referrers {
 
         let mut seen = BTreeSet::new();
         topics.retain(|topic| seen.insert(topic.clone()));
-        Ok((topics, dead_letters))
+        Ok(topics)
     }
 
     /// Returns when the bucket deletes bodies: what the bucket reports or what the caller says,
@@ -106,11 +110,11 @@ impl Referrers {
         kafka: &KafkaSettings,
         store: &Store,
     ) -> Result<(), Fault> {
-        let topic = connection.topic_name();
         if self.forgotten_topics.is_empty() {
             return Ok(());
         }
 
+        let topic = &own_topics(connection, kafka, store).await?[0];
         let facts = describe_topic(kafka, topic).await?.ok_or_else(|| {
             Fault::configuration(format!("cannot forget topics: topic {topic} does not exist at {}; hint: name an existing one", kafka.brokers)).about(Setting::Topic)
         })?;
@@ -151,18 +155,29 @@ impl Referrers {
     }
 }
 
-/// Returns the existing topics that routers fill or have filled from the named ones, also through further routers.
+/// Returns the topic of the connection, or those for which its template stands. Never returns none.
+async fn own_topics(
+    connection: &Connection,
+    kafka: &KafkaSettings,
+    store: &Store,
+) -> Result<Vec<String>, Fault> {
+    let topic = connection.topic_name();
+    let topics = expand(kafka, store, topic, &connection.dead_letter_topic_name()).await?;
+    if topics.is_empty() {
+        return Err(no_tables(topic));
+    }
+    Ok(topics)
+}
+
+/// Returns the existing topics that routers fill or have filled from the `sources`, also through further routers.
 /// Also returns the dead letters that a deleted one has left.
 async fn regional_topics(
     kafka: &KafkaSettings,
     store: &Store,
-    topic: &str,
-    others: &[String],
+    mut sources: Vec<String>,
 ) -> Result<Vec<String>, Fault> {
     // After an error, a sweep refuses, because it does not read a registered topic.
     let mut routed = RouteRecord::all(store).await.unwrap_or_default();
-    let mut sources = others.to_vec();
-    sources.push(topic.to_owned());
 
     let mut regional = Vec::new();
     while let Some(source) = sources.pop() {

@@ -153,7 +153,7 @@ impl OpenSweep {
         referrers.forget(connection, kafka, &store).await?;
         let lifecycle = referrers.lifecycle(connection).await?;
         let store_topics = StoreTopics::read(&store).await?;
-        let (topics, _) = referrers.topics(connection, kafka, &store).await?;
+        let topics = referrers.topics(connection, kafka, &store).await?;
 
         let status = SweepStatus {
             started: Stopwatch::start(),

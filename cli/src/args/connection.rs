@@ -15,6 +15,7 @@ use geoclaim::{
 };
 use geoclaim_datasets::DatasetAddress;
 pub(crate) use geoclaim_shard::plumbing::KAFKA_PROPERTIES;
+use geoclaim_shard::plumbing::TABLE_PLACEHOLDER;
 #[cfg(feature = "kafka")]
 use geoclaim_shard::plumbing::kafka_settings;
 
@@ -200,6 +201,12 @@ impl ConnectionArgs {
     /// Returns the topic, if the user has named one.
     pub(crate) fn given_topic(&self) -> Option<&str> {
         self.topic.as_deref()
+    }
+
+    /// Returns whether the topic is a template, which stands for the topics of several tables.
+    pub(crate) fn names_tables(&self) -> bool {
+        self.given_topic()
+            .is_some_and(|topic| topic.contains(TABLE_PLACEHOLDER))
     }
 
     /// Returns the connection for a command that works only with Kafka.

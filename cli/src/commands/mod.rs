@@ -26,6 +26,7 @@ mod shell;
 mod snapshot;
 mod status;
 mod sweep;
+pub(crate) mod templates;
 mod url;
 mod watch;
 mod writer;

@@ -4,11 +4,13 @@ use std::process::ExitCode;
 
 use clap::Args;
 use geoclaim::{
-    ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus, sink::SinkUrl,
+    Connection, ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus,
+    sink::SinkUrl,
 };
 use geoclaim_common::message::unmarked;
 use serde_json::json;
 
+use super::templates::for_each_table;
 use crate::{
     args::{ConnectionArgs, Given as _, ReportArgs},
     failure::Failure,
@@ -39,17 +41,25 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let is_json = args.report.is_json();
     if let Some(copy) = args.copy.or(args.sink) {
         describe_copy(copy, args.layer, &args.connection, is_json).await?;
-    } else if args.connection.given_topic().is_some() && !names_whole_store() {
-        let dataset = args.connection.connect_to_dataset()?.status().await?;
-        if is_json {
-            output::json(&dataset)?;
-        } else {
-            print_dataset(&dataset);
-        }
-    } else {
+    } else if args.connection.given_topic().is_none() || names_whole_store() {
         describe_store(&args.connection, is_json).await?;
+    } else if args.connection.names_tables() {
+        let tables = args.connection.connect()?.tables().await?;
+        let describe = async |_: &str, table: &Connection| describe_topic(table, is_json).await;
+        for_each_table(tables, is_json, describe).await?;
+    } else {
+        describe_topic(&args.connection.connect_to_dataset()?, is_json).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn describe_topic(connection: &Connection, is_json: bool) -> Result<(), Failure> {
+    let dataset = connection.status().await?;
+    if is_json {
+        return output::json(&dataset);
+    }
+    print_dataset(&dataset);
+    Ok(())
 }
 
 async fn describe_copy(

@@ -82,8 +82,18 @@ impl LayerFailures {
         failure: Failure,
         is_json: bool,
     ) -> Result<(), Failure> {
+        self.add_about(&serde_json::json!({ "layer": layer }), failure, is_json)
+    }
+
+    /// Takes a failure whose JSON begins with the members of `subject`.
+    pub(crate) fn add_about(
+        &mut self,
+        subject: &serde_json::Value,
+        failure: Failure,
+        is_json: bool,
+    ) -> Result<(), Failure> {
         if is_json {
-            print_json(Some(&serde_json::json!({ "layer": layer })), &failure)?;
+            print_json(Some(subject), &failure)?;
         }
         if let Some(earlier) = self.last.replace(failure) {
             super::refusal::print(&earlier);

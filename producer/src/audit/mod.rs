@@ -91,9 +91,9 @@ pub struct AuditSettings {
     /// Topics to check. The first one is the topic of the envelopes. The others are all further
     /// topics whose records refer to bodies in this store.
     pub topics: Vec<String>,
-    /// Name of the topic with the dead letters of the first topic. `topics` must contain it, too.
-    /// Default: none.
-    pub dead_letters: Option<String>,
+    /// Topics, each with the topic of its dead letters. A pair is checked only if `topics` has
+    /// both. Default: none.
+    pub dead_letters: Vec<(String, String)>,
     /// Files with envelopes that may be sent again. Default: none.
     pub archives: Vec<PathBuf>,
     /// The publishers' inline limit: maximum size of a record that contains its body, in bytes.
@@ -119,7 +119,7 @@ impl AuditSettings {
         Self {
             kafka,
             topics,
-            dead_letters: None,
+            dead_letters: Vec::new(),
             archives: Vec::new(),
             inline_limit_bytes: limits::INLINE_RECORD_BYTES,
             ledger_retention: None,
@@ -182,8 +182,8 @@ impl Audit {
         for topic in &topics {
             findings.extend(topics::findings(topic, &self.settings));
         }
-        if let Some(letters) = &self.settings.dead_letters {
-            findings.extend(topics::dead_letters(&topics, letters));
+        for (name, letters) in &self.settings.dead_letters {
+            findings.extend(topics::dead_letters(&topics, name, letters));
         }
 
         let now = clock.now().await.ok();

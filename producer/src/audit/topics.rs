@@ -197,10 +197,12 @@ fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
     }
 }
 
-/// Checks that the topic `letters` keeps dead letters at least as long as the first topic keeps its
+/// Checks that the topic `letters` keeps dead letters at least as long as the topic `name` keeps its
 /// envelopes. A topic that the sweep trims has no retention to compare.
-pub(super) fn dead_letters(topics: &[Topic], letters: &str) -> Option<Finding> {
-    let Topic { name, facts, .. } = topics.first().filter(|topic| !topic.is_trimmed())?;
+pub(super) fn dead_letters(topics: &[Topic], name: &str, letters: &str) -> Option<Finding> {
+    let Topic { facts, .. } = topics
+        .iter()
+        .find(|topic| topic.name == name && !topic.is_trimmed())?;
     let letter_topic = topics.iter().find(|topic| topic.name == letters)?;
     let envelopes_ms = retention_ms(facts.as_ref().ok()?);
     let letters_ms = retention_ms(letter_topic.facts.as_ref().ok()?);
