@@ -6,7 +6,7 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tracing::{Instrument as _, instrument::WithSubscriber as _};
 
-use crate::Fault;
+use crate::{Fault, telemetry::TopicScope};
 
 type BoxedResult = Box<dyn Any + Send>;
 
@@ -31,7 +31,8 @@ pub fn spawn_blocking<T: Send + 'static>(
 
 #[inline(never)]
 fn spawn_boxed(work: Box<dyn FnOnce() -> BoxedResult + Send>) -> JoinHandle<BoxedResult> {
-    tokio::task::spawn_blocking(work)
+    let scope = TopicScope::current();
+    tokio::task::spawn_blocking(|| scope.run(work))
 }
 
 fn unbox<T: 'static>(joined: Result<BoxedResult, JoinError>) -> Result<T, JoinError> {
@@ -45,7 +46,8 @@ pub fn spawned<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> BoxFuture<'static, Result<T, JoinError>> {
     let mut task = JoinSet::new();
-    task.spawn(work.in_current_span().with_current_subscriber());
+    let work = TopicScope::current().around(work.in_current_span());
+    task.spawn(work.with_current_subscriber());
     Box::pin(async move {
         let joined = task.join_next().await;
         joined.unwrap_or_else(|| unreachable!("the set has one task"))

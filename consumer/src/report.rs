@@ -7,7 +7,10 @@ use std::sync::{
 };
 
 use ::metrics::{Counter, counter};
-use geoclaim_common::{Fault, telemetry::metrics};
+use geoclaim_common::{
+    Fault,
+    telemetry::{metrics, topic_labels},
+};
 use serde::Serialize;
 
 use crate::{
@@ -112,14 +115,19 @@ struct ExportedCounters {
 
 impl ExportedCounters {
     fn register() -> Self {
+        let of_topic = |name: &'static str| counter!(name, topic_labels(&[]));
         Self {
-            outcomes: Outcome::ALL
-                .map(|outcome| counter!(metrics::EVENTS, "outcome" => outcome.name())),
-            fetched_bodies: counter!(metrics::FETCHED_BODIES),
-            fetched_bytes: counter!(metrics::FETCHED_BYTES),
-            saved_bytes: counter!(metrics::SAVED_BYTES),
-            partly_fetched_bodies: counter!(metrics::PARTLY_FETCHED_BODIES),
-            chunk_failures: counter!(metrics::CHUNK_FAILURES),
+            outcomes: Outcome::ALL.map(|outcome| {
+                counter!(
+                    metrics::EVENTS,
+                    topic_labels(&[("outcome", outcome.name())])
+                )
+            }),
+            fetched_bodies: of_topic(metrics::FETCHED_BODIES),
+            fetched_bytes: of_topic(metrics::FETCHED_BYTES),
+            saved_bytes: of_topic(metrics::SAVED_BYTES),
+            partly_fetched_bodies: of_topic(metrics::PARTLY_FETCHED_BODIES),
+            chunk_failures: of_topic(metrics::CHUNK_FAILURES),
         }
     }
 }
@@ -231,7 +239,7 @@ impl ConsumeCounters {
         for outcome in Outcome::ALL {
             self.count_all(outcome, 0);
         }
-        counter!(metrics::EXPIRED).increment(0);
+        counter!(metrics::EXPIRED, topic_labels(&[])).increment(0);
         PatchCounter::announce();
     }
 

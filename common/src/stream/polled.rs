@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{EnvelopeSource, SourceItem};
-use crate::Fault;
+use crate::{Fault, telemetry::TopicScope};
 
 /// Source whose records come from a polling thread. Dropping it stops the thread.
 #[derive(Debug)]
@@ -44,10 +44,11 @@ impl PolledSource {
     ) -> Result<Self, Fault> {
         let (closing, closed) = oneshot::channel();
         let stopping = Arc::clone(&stop);
+        let scope = TopicScope::current();
         std::thread::Builder::new()
             .name("geoclaim-source".into())
             .spawn(move || {
-                poll(&stopping);
+                scope.run(|| poll(&stopping));
                 let _ = closing.send(());
             })
             .map_err(|error| {

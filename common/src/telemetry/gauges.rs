@@ -12,6 +12,8 @@ use std::{
 use ::metrics::{Label, gauge};
 use parking_lot::Mutex;
 
+use super::scope::topic_labels;
+
 /// Name and labels of a gauge.
 type GaugeName = (&'static str, Vec<Label>);
 
@@ -31,25 +33,33 @@ impl GaugeParts {
 }
 
 /// The part of one job in the gauges of its process. Dropping it withdraws its values.
+///
+/// If it is made in the [scope](super::TopicScope) of a topic, its sums and maxima are those of that topic.
 #[derive(Debug)]
-pub struct JobGauges(u64);
+pub struct JobGauges {
+    id: u64,
+    labels: Vec<Label>,
+}
 
 impl Default for JobGauges {
     fn default() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+        Self {
+            id: NEXT.fetch_add(1, Ordering::Relaxed),
+            labels: topic_labels(&[]),
+        }
     }
 }
 
 impl JobGauges {
     /// Sets the value of this job in a gauge that shows the sum of all jobs.
     pub fn set_in_sum(&self, name: &'static str, value: f64) {
-        self.set((name, Vec::new()), value, |a, b| a + b);
+        self.set((name, self.labels.clone()), value, |a, b| a + b);
     }
 
     /// Sets the value of this job in a gauge that shows the greatest value of all jobs.
     pub fn set_in_max(&self, name: &'static str, value: f64) {
-        self.set((name, Vec::new()), value, f64::max);
+        self.set((name, self.labels.clone()), value, f64::max);
     }
 
     pub(crate) fn set(&self, name: GaugeName, value: f64, combine: fn(f64, f64) -> f64) {
@@ -58,14 +68,14 @@ impl JobGauges {
             combine,
             values: BTreeMap::new(),
         });
-        parts.values.insert(self.0, value);
+        parts.values.insert(self.id, value);
         parts.export(&name);
     }
 
     /// Withdraws the values of this job. A gauge of no other job becomes 0.
     pub fn withdraw(&self) {
         GAUGES.lock().retain(|name, parts| {
-            if parts.values.remove(&self.0).is_some() {
+            if parts.values.remove(&self.id).is_some() {
                 parts.export(name);
             }
             !parts.values.is_empty()

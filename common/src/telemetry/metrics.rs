@@ -5,6 +5,8 @@
 //! program, `PrometheusMetrics`. An application with a recorder of its own calls [`describe`] after
 //! it has installed that.
 //!
+//! A job for a template of topics adds the label `topic` to most of them: see [`TopicScope`](super::TopicScope).
+//!
 //! A gauge holds until it is set again, so a recorder must not drop idle gauges. The gauges of an
 //! ended job, a closed client and a lost partition are 0.
 

@@ -11,6 +11,7 @@
 mod gauges;
 mod log_limit;
 pub mod metrics;
+mod scope;
 pub mod trace;
 
 use std::{fmt::Display, time::Duration};
@@ -24,6 +25,7 @@ use crate::{
 };
 pub use gauges::JobGauges;
 pub use log_limit::LogLimit;
+pub use scope::{TopicScope, topic_labels};
 
 /// Logs that an operation is retried. The level is WARN only from the fourth failure on, because
 /// most outages are short.
@@ -35,7 +37,8 @@ pub fn retried(what: &'static str, fault: &Fault, failures: u32) {
 pub fn retried_for(what: &'static str, feature_id: Option<&str>, fault: &Fault, failures: u32) {
     let reason = fault.kind.reason();
     let detail = fault.one_line();
-    counter!(metrics::RETRIES, "operation" => what, "reason" => reason).increment(1);
+    let labels = topic_labels(&[("operation", what), ("reason", reason)]);
+    counter!(metrics::RETRIES, labels).increment(1);
 
     if failures > 3 {
         tracing::warn!(
@@ -308,7 +311,7 @@ pub fn offsets_not_committed(error: &impl Display) {
 
 /// Logs that retention has deleted records of a partition before the consumer read them.
 pub fn records_expired(detail: &str) {
-    counter!(metrics::EXPIRED).increment(1);
+    counter!(metrics::EXPIRED, topic_labels(&[])).increment(1);
     tracing::error!(
         detail,
         "records were deleted before this consumer read them; continuing with the oldest remaining record"
@@ -317,7 +320,7 @@ pub fn records_expired(detail: &str) {
 
 /// Logs that partitions were assigned to this consumer or revoked.
 pub fn rebalanced(change: &'static str, partitions: &[i32]) {
-    counter!(metrics::REBALANCES, "change" => change).increment(1);
+    counter!(metrics::REBALANCES, topic_labels(&[("change", change)])).increment(1);
     tracing::info!(change, ?partitions, "rebalance");
 }
 

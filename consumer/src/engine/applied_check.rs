@@ -48,7 +48,8 @@ impl AppliedCheck {
         let (questions, receiver) = mpsc::unbounded_channel();
         let new_events = Arc::default();
         let mut task = JoinSet::new();
-        task.spawn(answer(sink, receiver, Arc::clone(&new_events)));
+        let answering = answer(sink, receiver, Arc::clone(&new_events));
+        task.spawn(telemetry::TopicScope::current().around(answering));
         Self {
             questions,
             new_events,

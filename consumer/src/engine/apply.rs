@@ -441,7 +441,7 @@ fn end(context: &EngineContext, change: &Change, in_flight: InFlightRecord, effe
     let outcome = effect.outcome();
     if outcome == Outcome::Applied {
         let delay = context.clock.now().since(in_flight.ticket.since());
-        histogram!(metrics::EVENT_DELAY).record(delay);
+        histogram!(metrics::EVENT_DELAY, telemetry::topic_labels(&[])).record(delay);
         if let ChangeKind::Upsert(state) = &change.kind {
             context.area_labels.count(&state.areas);
             if context.sink.replica().is_some() {

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use geoclaim_common::{
     Fault,
     stream::IncomingRecord,
-    telemetry::{JobGauges, metrics},
+    telemetry::{JobGauges, TopicScope, metrics},
 };
 use tokio::{sync::mpsc, task::JoinSet};
 
@@ -93,12 +93,12 @@ impl ConsumerTasks {
         let concurrency = settings.concurrency;
         let mut tasks = JoinSet::new();
         let shared = Arc::clone(&context);
-        tasks.spawn(async move {
+        tasks.spawn(TopicScope::current().around(async move {
             match shared.calls.as_deref() {
                 Some(calls) => calls::run(&shared, calls, changes, &settings).await,
                 None => apply::run(shared, changes, settings).await,
             }
-        });
+        }));
 
         Self {
             context,
@@ -135,13 +135,14 @@ impl ConsumerTasks {
             let context = Arc::clone(&self.context);
             let ready = ready.clone();
             let slots = PartitionSlots::new(self.concurrency);
+            let scope = TopicScope::current();
             match context.order {
                 ConsumeOrder::Partition => self
                     .tasks
-                    .spawn(partition::run(context, records, ready, slots)),
+                    .spawn(scope.around(partition::run(context, records, ready, slots))),
                 ConsumeOrder::Feature => self
                     .tasks
-                    .spawn(by_feature::run(context, records, ready, slots)),
+                    .spawn(scope.around(by_feature::run(context, records, ready, slots))),
             };
             sender
         });

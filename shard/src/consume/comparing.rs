@@ -86,7 +86,7 @@ impl<'a> LiveComparisons<'a> {
         let has_new_id = state.span.id != self.start.state.span.id;
         let state = state.clone();
 
-        self.running.spawn(async move {
+        let comparing = async move {
             let mut identity = state.identity();
             let end = Box::pin(async {
                 if has_new_id {
@@ -111,7 +111,9 @@ impl<'a> LiveComparisons<'a> {
                 identity,
                 end,
             }
-        });
+        };
+        self.running
+            .spawn(telemetry::TopicScope::current().around(comparing));
     }
 
     fn is_backing_off(&self) -> bool {
