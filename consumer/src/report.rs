@@ -309,3 +309,42 @@ pub struct ConsumeReport {
     /// Running time in seconds.
     pub seconds: f64,
 }
+
+impl ConsumeReport {
+    /// Adds the counts of another run, but not its time.
+    #[doc(hidden)]
+    pub fn add(&mut self, other: &Self) {
+        macro_rules! add {
+            ($($($field:ident).+),*) => { $(self.$($field).+ += other.$($field).+;)* };
+        }
+        add!(
+            consumed,
+            discarded,
+            applied,
+            duplicate,
+            stale,
+            rejected,
+            left,
+            dead_lettered
+        );
+        add!(
+            fetched,
+            bytes_fetched,
+            bytes_not_fetched,
+            partly_fetched,
+            chunk_failures
+        );
+        add!(
+            omissions.without_geometry,
+            omissions.measures,
+            omissions.nul_characters,
+            omissions.closed_rings
+        );
+        add!(
+            patches.applied,
+            patches.bytes_saved,
+            patches.without_base,
+            patches.failed
+        );
+    }
+}

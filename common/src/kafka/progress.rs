@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::{Offset, TopicPartitionList, consumer::Consumer, error::KafkaResult};
+use rdkafka::{
+    Offset, TopicPartitionList,
+    consumer::Consumer,
+    error::{KafkaError, KafkaResult},
+};
 
 use super::{
     KafkaSettings,
     client::{BareClient, REQUEST_TIMEOUT, retry_request, serve_events, with_client},
     fault::TopicAccess,
+    native,
     offsets::{offset_ranges, partition_count, partition_ids, partition_list},
     reader::readable_partitions,
 };
@@ -40,10 +45,34 @@ impl GroupReader {
     /// # Errors
     /// Returns an error if no broker answers.
     pub fn positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+        if self.settings.prefetch_bytes.is_some() {
+            return with_client(&self.settings, &[], |client| self.list_positions(client));
+        }
         let properties = [("group.id", self.group.as_str())];
         with_client(&self.settings, &properties, |client| {
             self.fetch_positions(client)
         })
+    }
+
+    /// Returns the positions with a client that serves all groups. Unlike a client of the group, it does not
+    /// wait for offsets in open transactions.
+    fn list_positions(&self, client: &BareClient) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+        let ids = partition_ids(partition_count(client, &self.topic)?);
+        let access = TopicAccess::to("Describe", &self.topic).in_group(&self.group);
+        let offsets = retry_request(client, access, || {
+            native::group_offsets(client.client(), &self.group, REQUEST_TIMEOUT)
+                .map_err(KafkaError::AdminOp)
+        })?;
+
+        let mut positions = BTreeMap::new();
+        for (id, range) in offset_ranges(client, &self.topic, ids)? {
+            let committed = offsets
+                .iter()
+                .find(|(topic, partition, _)| *topic == self.topic && *partition == id);
+            let next = committed.map_or(0, |(.., next)| *next);
+            positions.insert(id, GroupPosition::of(next, &range));
+        }
+        Ok(positions)
     }
 
     /// Returns the committed offset of the group in each partition, with the partition's bounds.

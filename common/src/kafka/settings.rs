@@ -43,6 +43,9 @@ const MAX_MESSAGE_BYTES: usize = 1_000_000_000;
 /// with the default number of partitions, so it needs no more memory than they do.
 const RANGE_FETCH_BYTES: usize = 6 << 20;
 
+/// Smallest size of a fetch, in bytes. The broker sends a larger batch nevertheless.
+const MIN_FETCH_BYTES: usize = 64 << 10;
+
 /// Connection settings for Kafka.
 #[derive(Clone, Debug, Default)]
 pub struct KafkaSettings {
@@ -54,6 +57,8 @@ pub struct KafkaSettings {
     pool: Option<Arc<ClientPool>>,
     /// Whether the writers of all topics use one client of that pool.
     pub(super) shares_producers: bool,
+    /// Size of what a member fetches ahead, in bytes, if its job is one of many in the process.
+    pub(super) prefetch_bytes: Option<usize>,
 }
 
 impl<S: AsRef<str>> From<S> for KafkaSettings {
@@ -178,6 +183,17 @@ impl KafkaSettings {
         Self {
             shares_producers: true,
             ..self.for_job()
+        }
+    }
+
+    /// Returns the settings for one of many consumers that share their clients. Its member fetches this
+    /// number of bytes ahead, and it has no other client of its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_one_of_many(&self, prefetch_bytes: usize) -> Self {
+        Self {
+            prefetch_bytes: Some(prefetch_bytes),
+            ..self.clone()
         }
     }
 
@@ -321,7 +337,18 @@ impl KafkaSettings {
             .properties
             .iter()
             .any(|(name, _)| name.contains("fetch"));
-        if !tunes_fetches {
+        if let Some(bytes) = self.prefetch_bytes {
+            // One half is for the queue, and one for the fetch that fills it. The client refuses a
+            // fetch size below its maximum size of a message, which limits only what it sends.
+            let half = (bytes / 2).clamp(MIN_FETCH_BYTES, RANGE_FETCH_BYTES);
+            let fetch_bytes = half.max(self.bytes("message.max.bytes").unwrap_or(0));
+            config
+                .set("queued.max.messages.kbytes", (half >> 10).to_string())
+                .set("message.max.bytes", half.to_string())
+                .set("fetch.max.bytes", fetch_bytes.to_string())
+                // Most tables are idle. So a fetch waits long, and ends with the first record.
+                .set("fetch.wait.max.ms", "500");
+        } else if !tunes_fetches {
             config
                 .set("fetch.min.bytes", "262144")
                 .set("fetch.wait.max.ms", "50");

@@ -11,6 +11,8 @@ pub struct BodyBudgets {
     memory: Budget,
     spool: Spool,
     files: Budget,
+    /// What one of several consumers may hold of the memory.
+    share: Option<Budget>,
 }
 
 /// Memory and disk space reserved for one body. Dropping it releases both.
@@ -20,6 +22,8 @@ pub struct BodyReservation {
     memory: Reservation,
     #[allow(dead_code, reason = "held for its drop")]
     files: Option<Reservation>,
+    #[allow(dead_code, reason = "held for its drop")]
+    share: Option<Reservation>,
 }
 
 impl BodyBudgets {
@@ -37,6 +41,17 @@ impl BodyBudgets {
             memory: Budget::new(memory_bytes),
             files: Budget::new(spool.max_bytes),
             spool,
+            share: None,
+        }
+    }
+
+    /// Returns the same budgets for one of several consumers. It can hold a quarter of the memory, or one
+    /// larger body, so that a consumer whose sink is stuck leaves room for the others.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self {
+            share: Some(Budget::new(self.memory_bytes() / 4)),
+            ..self.clone()
         }
     }
 
@@ -83,14 +98,6 @@ impl BodyBudgets {
         }
 
         let is_spooled = self.spool.takes(claim.length);
-        // Always disk space before memory. A holder of memory then waits for nothing, which rules
-        // out a deadlock.
-        let files = if is_spooled {
-            Some(self.files.take(claim.length).await)
-        } else {
-            None
-        };
-
         let decoder_bytes = if claim.encoded.is_some() {
             claim.length.min(encoding::DECODER_BYTES)
         } else {
@@ -104,8 +111,24 @@ impl BodyBudgets {
         let needed_bytes = (decoder_bytes + body_bytes)
             .saturating_add(sink_bytes)
             .max(least_bytes);
+
+        // Always the share, then disk space, then memory. A holder of memory then waits for nothing,
+        // which rules out a deadlock.
+        let share = match &self.share {
+            Some(share) => Some(share.take(needed_bytes.max(claim.length)).await),
+            None => None,
+        };
+        let files = if is_spooled {
+            Some(self.files.take(claim.length).await)
+        } else {
+            None
+        };
         let memory = self.memory.take(needed_bytes).await;
-        Ok(BodyReservation { memory, files })
+        Ok(BodyReservation {
+            memory,
+            files,
+            share,
+        })
     }
 
     /// Returns the memory for all bodies, in bytes.
@@ -115,7 +138,8 @@ impl BodyBudgets {
 
     /// Returns the memory that is reserved for bodies, in bytes.
     pub(crate) fn reserved_bytes(&self) -> u64 {
-        self.memory.all_bytes() - self.memory.free_bytes()
+        let budget = self.share.as_ref().unwrap_or(&self.memory);
+        budget.all_bytes() - budget.free_bytes()
     }
 
     /// Returns the spool if the body is stored on disk, or `None` if it stays in memory.

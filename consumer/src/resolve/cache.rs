@@ -40,7 +40,7 @@ const REPLACED_AGE: Duration = Duration::from_secs(10 * 365 * 86_400);
 ///
 /// When it is full, it deletes the bases of applied patches, and then the bodies that were not used
 /// for the longest time. Each process can exceed the maximum size by a sixteenth.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BodyCache {
     folder: PathBuf,
     files: Arc<LocalFileSystem>,
@@ -48,7 +48,7 @@ pub struct BodyCache {
     store: Store,
     max_bytes: u64,
     /// Number of bytes that were added since the cache was measured.
-    unmeasured: AtomicU64,
+    unmeasured: Arc<AtomicU64>,
 }
 
 impl BodyCache {
@@ -80,7 +80,7 @@ impl BodyCache {
             files,
             max_bytes,
             // The first body measures the cache.
-            unmeasured: AtomicU64::new(max_bytes),
+            unmeasured: Arc::new(AtomicU64::new(max_bytes)),
         })
     }
 

@@ -19,6 +19,13 @@ use crate::resolve::BodyBytes;
 /// Size of a write buffer, in bytes.
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
 
+/// What ends each line. Further members can go before it.
+pub(super) const LINE_END: &[u8] = b"}\n";
+
+pub(super) fn without_end(line: &[u8]) -> &[u8] {
+    line.strip_suffix(LINE_END).unwrap_or(line)
+}
+
 /// How a feature is written as one line of GeoJSON.
 #[derive(Clone, Debug, Default)]
 pub struct LineForm {
@@ -43,10 +50,11 @@ impl LineForm {
 
         let mut text = self.buffer_for(state);
         write_line(&mut text, feature_id, state)?;
+        text.write_all(LINE_END)?;
         text.0.finish()
     }
 
-    /// Writes the line of a feature, or nothing if the feature cannot be transformed.
+    /// Writes the line of a feature without its [end](LINE_END), or nothing if the feature cannot be transformed.
     pub(super) fn write(
         &self,
         out: &mut impl Write,
@@ -54,7 +62,7 @@ impl LineForm {
         state: &FeatureState,
     ) -> io::Result<()> {
         if self.needs_transformation(state)? {
-            out.write_all(&self.transformed_line(feature_id, state)?)
+            out.write_all(without_end(&self.transformed_line(feature_id, state)?))
         } else {
             write_line(out, feature_id, state)
         }
@@ -211,7 +219,7 @@ fn trimmed_body(state: &FeatureState) -> &[u8] {
         .trim_ascii()
 }
 
-/// Writes the feature as one line. Its id becomes `feature_id`. A bare geometry is wrapped in a feature.
+/// Writes the feature as one line, without its end. Its id becomes `feature_id`. A bare geometry is wrapped in a feature.
 /// If the coordinates are not in WGS 84, the line has a member `crs`. Everything else is written
 /// unchanged, except for line breaks.
 fn write_line(out: &mut impl Write, feature_id: &str, state: &FeatureState) -> io::Result<()> {
@@ -224,8 +232,7 @@ fn write_line(out: &mut impl Write, feature_id: &str, state: &FeatureState) -> i
             out,
             r#"{{{crs}"type":"Feature","id":{id},"properties":null,"geometry":"#
         )?;
-        write_unbroken(out, bytes)?;
-        return out.write_all(b"}\n");
+        return write_unbroken(out, bytes);
     }
 
     write!(out, "{{{crs}")?;
@@ -241,8 +248,7 @@ fn write_line(out: &mut impl Write, feature_id: &str, state: &FeatureState) -> i
             None => write!(out, r#""id":{id},"#)?,
         }
     }
-    write_unbroken(out, rest)?;
-    out.write_all(b"\n")
+    write_unbroken(out, rest.strip_suffix(b"}").unwrap_or(rest))
 }
 
 /// Returns whether the body has this id as a text, spelled as in the line of a removal.
@@ -308,6 +314,7 @@ mod tests {
         };
         let mut line = Vec::new();
         form.write(&mut line, "f\"1", &state).unwrap();
+        line.extend(LINE_END);
         assert_eq!(
             form.text("f\"1", &state).unwrap().trim_ascii(),
             line.trim_ascii()

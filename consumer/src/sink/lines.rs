@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use super::{
     Change, ChangeKind, Effect, Features, Sink,
-    line_form::{BUFFER_BYTES, LineForm, exit_line},
+    line_form::{BUFFER_BYTES, LINE_END, LineForm, exit_line, without_end},
     order::{LastChange, effect_of},
 };
 use crate::feature_index::{event_key, hash};
@@ -39,8 +39,17 @@ pub struct LineSink {
     state: Arc<Mutex<LineState>>,
 }
 
+/// The writer, which the sinks of several tables share.
+struct LineOutput {
+    writer: BufWriter<Box<dyn Write + Send>>,
+    /// Whether a write has failed, so that the output can end within a line.
+    has_failed: bool,
+}
+
 struct LineState {
-    out: BufWriter<Box<dyn Write + Send>>,
+    out: Arc<Mutex<LineOutput>>,
+    /// The end of each line, with the member that names the table.
+    line_end: Vec<u8>,
     form: LineForm,
     /// Hashes of the remembered events, and the same in the order of their arrival.
     seen: HashSet<u64>,
@@ -112,9 +121,31 @@ impl LineSink {
 
     /// Creates a sink that writes to `out`.
     pub fn new(out: impl Write + Send + 'static) -> Self {
+        let out = LineOutput {
+            writer: BufWriter::with_capacity(BUFFER_BYTES, Box::new(out)),
+            has_failed: false,
+        };
+        Self::sharing(Arc::new(Mutex::new(out)), LINE_END.to_vec())
+    }
+
+    /// Returns a new sink for the same writer, whose lines end with the member `table`. That overrules
+    /// a member of this name in a body. The name must need no escapes.
+    #[must_use]
+    pub fn for_table(&self, table: &str) -> Self {
+        let line_end = format!(",\"table\":\"{table}\"}}\n");
+        Self::sharing(Arc::clone(&self.state.lock().out), line_end.into())
+    }
+
+    /// Returns whether the writer has failed, also for another table.
+    pub fn has_failed(&self) -> bool {
+        self.state.lock().out.lock().has_failed
+    }
+
+    fn sharing(out: Arc<Mutex<LineOutput>>, line_end: Vec<u8>) -> Self {
         Self {
             state: Arc::new(Mutex::new(LineState {
-                out: BufWriter::with_capacity(BUFFER_BYTES, Box::new(out)),
+                out,
+                line_end,
                 form: LineForm::default(),
                 seen: HashSet::new(),
                 events: VecDeque::new(),
@@ -168,7 +199,9 @@ impl Sink for LineSink {
     async fn apply(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
         let state = Arc::clone(&self.state);
         blocking(move || {
-            state.lock().apply_batch(&batch).map_err(|error| {
+            let mut state = state.lock();
+            state.apply_batch(&batch).map_err(|error| {
+                state.out.lock().has_failed = true;
                 let detail = format!("cannot write features to the output: {error}");
                 // Also a full disk stops the job, because the output can end within a line.
                 Fault::configuration(detail)
@@ -203,7 +236,7 @@ impl LineState {
                 effect => effect,
             })
             .collect::<io::Result<_>>()?;
-        self.out.flush()?;
+        self.out.lock().writer.flush()?;
         Ok(effects)
     }
 
@@ -240,13 +273,15 @@ impl LineState {
         Ok(effect)
     }
 
-    fn write(&mut self, change: &Change) -> io::Result<()> {
+    fn write(&self, change: &Change) -> io::Result<()> {
         let id = &change.feature_id;
+        let out = &mut self.out.lock().writer;
         match &change.kind {
-            ChangeKind::Upsert(state) => self.form.write(&mut self.out, id, state),
-            ChangeKind::Leave => self.out.write_all(&exit_line(id, "left")),
-            ChangeKind::Delete => self.out.write_all(&exit_line(id, "deleted")),
+            ChangeKind::Upsert(state) => self.form.write(out, id, state)?,
+            ChangeKind::Leave => out.write_all(without_end(&exit_line(id, "left")))?,
+            ChangeKind::Delete => out.write_all(without_end(&exit_line(id, "deleted")))?,
         }
+        out.write_all(&self.line_end)
     }
 
     /// Stores an event and the last change of its feature. Forgets the oldest ones to limit memory.
