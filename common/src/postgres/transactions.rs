@@ -31,6 +31,8 @@ pub struct TransactionClient {
     beginning: String,
     /// Whether the caller has added some, whose error it must see.
     has_own_beginning: bool,
+    /// Statement that limits the waits of each later transaction for locks. Default: none.
+    pub lock_limit: &'static str,
 }
 
 impl TransactionClient {
@@ -51,6 +53,7 @@ impl TransactionClient {
             client,
             beginning,
             has_own_beginning: false,
+            lock_limit: "",
         })
     }
 
@@ -72,7 +75,8 @@ impl TransactionClient {
             .isolation_level(IsolationLevel::ReadCommitted)
             .start()
             .await?;
-        let beginning = transaction.batch_execute(&self.beginning);
+        let statements = format!("{}; {}", self.beginning, self.lock_limit);
+        let beginning = transaction.batch_execute(&statements);
         if self.has_own_beginning {
             beginning.await?;
         } else {

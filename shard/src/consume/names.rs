@@ -127,11 +127,12 @@ impl ConsumeJob {
 
         let earlier_name = async {
             let url = self.url().filter(|url| url.keeps_state())?;
+            let context = SinkContext {
+                is_shared: self.connection.table().is_some(),
+                ..SinkContext::quiet(&name)
+            };
             // Opening the sink for the job reports its errors.
-            let sink = url
-                .open(&self.options, SinkContext::quiet(&name))
-                .await
-                .ok()?;
+            let sink = url.open(&self.options, context).await.ok()?;
             let names =
                 names_of_copies(sink.replica()?.bookkeeping()?, &self.connection, topic_id?).await;
             let _ = sink.close().await;

@@ -342,6 +342,7 @@ impl ConsumeJob {
             store: self.connection.store_url(),
             clip_bytes,
             spool: self.settings.spool.clone(),
+            is_shared: input.is_some() && self.connection.table().is_some(),
             #[cfg(feature = "kafka")]
             input: input.and_then(|(input, group)| Some((input.kafka.as_ref()?, group))),
             #[cfg(feature = "kafka")]

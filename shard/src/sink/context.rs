@@ -27,6 +27,8 @@ pub(crate) struct SinkContext<'a> {
     pub(crate) clip_bytes: u64,
     /// Temporary files of large geometries.
     pub(crate) spool: Spool,
+    /// Whether the job is that of one table among several, which share their connections to the sink.
+    pub(crate) is_shared: bool,
     /// Topic that the consumer reads, and its consumer group.
     #[cfg(feature = "kafka")]
     pub(crate) input: Option<(&'a geoclaim_common::kafka::KafkaTopic, &'a str)>,
@@ -44,6 +46,7 @@ impl<'a> SinkContext<'a> {
             store: "",
             clip_bytes: limits::CONSUME_IN_FLIGHT_BYTES / 2,
             spool: Spool::default(),
+            is_shared: false,
             #[cfg(feature = "kafka")]
             input: None,
             #[cfg(feature = "kafka")]

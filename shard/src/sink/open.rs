@@ -113,6 +113,14 @@ impl SinkUrl {
                 check_file(file.as_ref())?;
                 let sink = if options.is_read_only {
                     GeoPackageSink::open_to_read(file.as_ref(), layer, context.consumer)?
+                } else if context.is_shared {
+                    GeoPackageSink::open_shared(
+                        file.as_ref(),
+                        layer,
+                        context.consumer.into(),
+                        &context.spool,
+                    )
+                    .await?
                 } else {
                     GeoPackageSink::open_layer(
                         file.as_ref(),
@@ -127,6 +135,8 @@ impl SinkUrl {
             Self::Postgis(url) => {
                 let sink = if options.is_read_only {
                     PostgisSink::open_to_read(url, layer, context.consumer).await?
+                } else if context.is_shared {
+                    PostgisSink::open_shared(url, layer, context.consumer).await?
                 } else {
                     PostgisSink::open_layer(url, layer, context.consumer).await?
                 };

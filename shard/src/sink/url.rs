@@ -148,6 +148,10 @@ impl SinkUrl {
             return None;
         };
         let path = std::path::PathBuf::from(file);
+        // The job that ends last looks at the log.
+        if super::gpkg::GeoPackageSink::is_open(&path).await {
+            return None;
+        }
         let cause =
             crate::topics::blocking(move || Ok(geoclaim_common::sqlite::make_whole(&path).err()))
                 .await

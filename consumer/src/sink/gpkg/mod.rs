@@ -31,6 +31,7 @@ mod replica;
 pub(crate) mod row;
 pub(crate) mod schema;
 mod settings;
+mod shared;
 mod status;
 mod table;
 mod values;
@@ -45,11 +46,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{
-    Fault, Spool,
-    sqlite::{SqliteFile, end_logging},
-    telemetry,
-};
+use geoclaim_common::{Fault, Spool, sqlite::SqliteFile, telemetry};
 use parking_lot::Mutex;
 pub use rusqlite;
 use rusqlite::Transaction;
@@ -66,6 +63,7 @@ use super::{
 use crate::feature_index::note_sizes::NoteSizes;
 use connection::LayerConnection;
 use settings::WriteSettings;
+use shared::{GeoPackageTurns, OpenGeoPackage};
 
 pub(crate) use connection::layer_names;
 
@@ -94,6 +92,9 @@ pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
 #[derive(Debug)]
 pub struct GeoPackageSink {
     file: SqliteFile,
+    turns: Arc<GeoPackageTurns>,
+    /// `None` when the sink is closed.
+    open: Mutex<Option<Arc<OpenGeoPackage>>>,
     tables: Arc<LayerTables>,
     settings: WriteSettings,
     binding: Mutex<Option<Binding>>,
@@ -132,7 +133,41 @@ impl GeoPackageSink {
             tables.set(schema::prepare(file, layer, spool)?);
             Ok(())
         })?;
-        Ok(Self::new(file, tables.into_inner()?, consumer).spool(spool.clone()))
+        Ok(
+            Self::new(OpenGeoPackage::of(file), tables.into_inner()?, consumer)
+                .spool(spool.clone()),
+        )
+    }
+
+    /// Opens a layer like [`Self::open_layer`]. All sinks of the process that are opened in this way with
+    /// one path share a connection.
+    #[doc(hidden)]
+    pub async fn open_shared(
+        path: &Path,
+        layer: &str,
+        consumer: Arc<str>,
+        spool: &Spool,
+    ) -> Result<Self, Fault> {
+        // Checks the name before the file is created.
+        LayerTables::of_gpkg(layer, &[])?;
+        let open = OpenGeoPackage::shared(path).await?;
+
+        let turn = open.turns.connection.lock().await;
+        let (layer, spool, sinks) = (layer.to_owned(), spool.clone(), Arc::strong_count(&open));
+        let prepared = open.file.with(move |file| {
+            let prepared = schema::prepare(file, &layer, &spool);
+            file.set_prepared_statement_cache_capacity(sinks * schema::CACHED_STATEMENTS);
+            prepared
+        });
+        let tables = prepared.await??;
+        drop(turn);
+        Ok(Self::new(open, tables, consumer))
+    }
+
+    /// Returns whether a sink of [`Self::open_shared`] has a file open.
+    #[doc(hidden)]
+    pub async fn is_open(path: &Path) -> bool {
+        OpenGeoPackage::is_shared(path).await
     }
 
     /// Opens an existing layer only to compare it. No byte of the file changes.
@@ -143,7 +178,7 @@ impl GeoPackageSink {
         let (file, tables) = SqliteFile::open_to_read(path, |file| reading::prepare(file, layer))?;
         Ok(Self {
             is_read_only: true,
-            ..Self::new(file, tables?, consumer.into())
+            ..Self::new(OpenGeoPackage::of(file), tables?, consumer.into())
         })
     }
 
@@ -174,9 +209,11 @@ impl GeoPackageSink {
         }
     }
 
-    fn new(file: SqliteFile, tables: LayerTables, consumer: Arc<str>) -> Self {
+    fn new(open: Arc<OpenGeoPackage>, tables: LayerTables, consumer: Arc<str>) -> Self {
         Self {
-            file,
+            file: open.file.clone(),
+            turns: Arc::clone(&open.turns),
+            open: Mutex::new(Some(open)),
             tables: Arc::new(tables),
             is_read_only: false,
             note_sizes: Arc::default(),
@@ -222,6 +259,7 @@ impl GeoPackageSink {
         work: impl FnOnce(LayerConnection<'_>) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, Fault> {
         let tables = Arc::clone(&self.tables);
+        let _turn = self.turns.connection.lock().await;
         self.file
             .with(move |file| {
                 work(LayerConnection {
@@ -352,11 +390,10 @@ impl Sink for GeoPackageSink {
                 telemetry::minor_failure("update the bounds of the layer", &fault);
             }
         }
-        if !self.is_read_only
-            && let Err(fault) = self.file.with(|file| end_logging(file)).await
-        {
-            telemetry::minor_failure("end write-ahead logging", &fault);
+        let open = self.open.lock().take();
+        match open {
+            Some(open) => open.close(self.is_read_only).await,
+            None => Ok(()),
         }
-        self.file.close().await
     }
 }

@@ -138,8 +138,12 @@ pub(super) async fn write(
     mode: WriteMode,
 ) -> Result<Vec<Effect>, Box<dyn std::error::Error + Send + Sync>> {
     // `COPY` does not keep the order of the usual locks. It times out before the server sees a deadlock.
-    const START: &str = "SELECT (extract(epoch FROM now()) * 1000)::int8, set_config('lock_timeout', '200ms', true)";
-    let now = transaction.query_one(START, &[]).await?.try_get(0)?;
+    const START: &str =
+        "SELECT (extract(epoch FROM now()) * 1000)::int8, current_setting('lock_timeout'),
+      set_config('lock_timeout', '200ms', true)";
+    let start = transaction.query_one(START, &[]).await?;
+    let now = start.try_get(0)?;
+    let lock_timeout: &str = start.try_get(1)?;
 
     // A load can omit the ledger entries of applied events: `loaded_at` of the last change stands
     // for them. Layers of earlier releases lack that column.
@@ -187,7 +191,7 @@ pub(super) async fn write(
     }
 
     transaction
-        .batch_execute("SET LOCAL lock_timeout TO DEFAULT")
+        .batch_execute(&format!("SET LOCAL lock_timeout = '{lock_timeout}'"))
         .await?;
     Ok(rows.effects)
 }

@@ -11,6 +11,7 @@ use super::{
     columns::{self, literal, type_of},
     dependents::{BlockedChange, change_type},
     index,
+    pool::PoolWork,
     refill::{count_of_gaps, unfilled_columns},
     rows::storable_properties,
 };
@@ -37,9 +38,11 @@ impl LayerCheck for PostgisSink {
           JOIN pg_class ON pg_class.oid = indexrelid JOIN pg_am ON pg_am.oid = relam
           JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
           WHERE indrelid = {features_name}::regclass AND amname = 'gist' AND attname = 'geom' AND indpred IS NULL";
-        let client = &mut self.lock_connected().await?.client;
-        let row = client.query_one(&self.tables.sql(IS_VALID), &[]).await;
-        let is_valid = row.and_then(|row| row.try_get(0)).map_err(fault_of)?;
+        let sql = self.tables.sql(IS_VALID);
+        let is_valid = self
+            .access
+            .run(async |mut client| client.query_one(&sql, &[]).await?.try_get(0))
+            .await?;
         Ok(match is_valid {
             Some(true) => None,
             Some(false) => Some("it is marked as invalid".to_owned()),
@@ -48,60 +51,57 @@ impl LayerCheck for PostgisSink {
     }
 
     async fn rebuild_index(&self) -> Result<(), Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        let statements = format!(
-            "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
-            index::rebuilding(&self.tables)
-        );
-        client
-            .batch_execute(&statements)
+        self.repair_table("build the spatial index", &index::rebuilding(&self.tables))
             .await
-            .map_err(|error| cannot("build the spatial index", &error))
     }
 
     async fn restore_system(&self) -> Result<(), Fault> {
         const RESTORE: &str = "SELECT UpdateGeometrySRID(nspname::varchar, relname::varchar, 'geom', 4326)
           FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_namespace ON pg_namespace.oid = relnamespace
           WHERE attrelid = {features_name}::regclass AND attname = 'geom' AND postgis_typmod_srid(atttypmod) NOT IN (0, 4326)";
-        let client = &mut self.lock_connected().await?.client;
-        let statements = format!(
-            "{WHOLE_TABLE}; {LOCK_TIMEOUT}; {}",
-            self.tables.sql(RESTORE)
-        );
-        client
-            .batch_execute(&statements)
+        self.repair_table("restore the SRID of the layer", &self.tables.sql(RESTORE))
             .await
-            .map_err(|error| cannot("restore the SRID of the layer", &error))
     }
 
     async fn has_unfilled_column(&self) -> Result<bool, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        if count_of_gaps(client, &self.tables)
+        self.access
+            .run(async |mut client| {
+                if count_of_gaps(&mut client, &self.tables).await? == 0 {
+                    return Ok(false);
+                }
+                let unfilled = unfilled_columns(&mut client, &self.tables).await?;
+                Ok(!unfilled.is_empty())
+            })
             .await
-            .map_err(fault_of)?
-            == 0
-        {
-            return Ok(false);
-        }
-        let unfilled = unfilled_columns(client, &self.tables)
-            .await
-            .map_err(fault_of)?;
-        Ok(!unfilled.is_empty())
     }
 
     async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        let mut flaws = self.needlessly_wide_columns(client, repairs).await?;
-        flaws.extend(
-            unfilled_columns(client, &self.tables)
-                .await
-                .map_err(fault_of)?,
-        );
-        Ok(flaws)
+        self.access
+            .with_client(PoolWork::Long, async |mut client| {
+                let mut flaws = self.needlessly_wide_columns(&mut client, repairs).await?;
+                flaws.extend(
+                    unfilled_columns(&mut client, &self.tables)
+                        .await
+                        .map_err(fault_of)?,
+                );
+                Ok(flaws)
+            })
+            .await
     }
 }
 
 impl PostgisSink {
+    /// Runs statements on the whole table. `action` names them in an error.
+    async fn repair_table(&self, action: &str, statements: &str) -> Result<(), Fault> {
+        let sql = format!("{WHOLE_TABLE}; {LOCK_TIMEOUT}; {statements}");
+        self.access
+            .with_client(PoolWork::Long, async |mut client| {
+                let repaired = client.batch_execute(&sql).await;
+                repaired.map_err(|error| cannot(action, &error))
+            })
+            .await
+    }
+
     /// Returns the columns that have their type or their name from rows that are gone. With `repairs`, changes
     /// them, and returns only those that the server refuses.
     async fn needlessly_wide_columns(

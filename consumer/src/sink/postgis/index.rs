@@ -6,7 +6,7 @@
 //! order, and adding a primary key would have to wait for all readers.
 
 use geoclaim_common::{Fault, plumbing::TransactionClient, telemetry};
-use tokio_postgres::Error;
+use tokio_postgres::{Error, error::SqlState};
 
 use crate::{
     postgres::{WHOLE_TABLE, fault_of},
@@ -28,13 +28,14 @@ fn qualified_name(tables: &LayerTables, index: &'static str) -> String {
 }
 
 /// Runs statements that build an index, in one transaction. With the time limits of the role, a large
-/// table would never get it.
+/// table would never get it. `lock_limit` is overruled by that of a shared connection.
 pub(super) async fn build(
     client: &mut TransactionClient,
     tables: &LayerTables,
+    lock_limit: &str,
     statements: &[&'static str],
 ) -> Result<(), Error> {
-    let mut sql = WHOLE_TABLE.to_owned();
+    let mut sql = format!("{WHOLE_TABLE}; {lock_limit}; {}", client.lock_limit);
     for statement in statements {
         sql += &format!("; {}", tables.sql(statement));
     }
@@ -104,6 +105,8 @@ pub(super) async fn complete(
     tables: &LayerTables,
 ) -> Result<(), Fault> {
     match build_if_lacking(client, tables).await {
+        // On a shared connection, the caller tries again.
+        Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => Err(fault_of(error)),
         // The features are right without it, and the next consumer tries again.
         Err(error) if error.code().is_some() => {
             telemetry::index_not_built(&fault_of(error));
@@ -123,11 +126,11 @@ async fn build_if_lacking(
     }
 
     // In a transaction of its own, because writers take the two tables in either order.
-    if let Err(error) = build(client, tables, &[CREATE_ENTERED]).await {
-        build(client, tables, &[CREATE]).await?;
+    if let Err(error) = build(client, tables, "", &[CREATE_ENTERED]).await {
+        build(client, tables, "", &[CREATE]).await?;
         return Err(error);
     }
-    build(client, tables, &[IS_BUILT, CREATE]).await
+    build(client, tables, "", &[IS_BUILT, CREATE]).await
 }
 
 /// Creates the dropped indexes, unless a load is running or has been killed.

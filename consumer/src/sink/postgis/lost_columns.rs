@@ -1,7 +1,7 @@
 //! Finds the column of a property whose entry in `geoclaim_columns` is lost.
 
 use geoclaim_common::{Fault, plumbing::TransactionClient};
-use tokio_postgres::Error;
+use tokio_postgres::{Error, error::SqlState};
 
 use crate::{
     postgres::fault_of,
@@ -21,7 +21,9 @@ pub(super) async fn adopt(
     for lost in candidates {
         match try_column(client, tables, lost).await {
             Ok(true) => return Ok(true),
-            Err(error) if error.code().is_none() => return Err(fault_of(error)),
+            Err(error) if matches!(error.code(), None | Some(&SqlState::LOCK_NOT_AVAILABLE)) => {
+                return Err(fault_of(error));
+            }
             // The column of a user can have values that cannot be compared.
             _ => {}
         }

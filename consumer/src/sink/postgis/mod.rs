@@ -19,7 +19,8 @@
 //! `roads`, `geoclaim_roads_ledger` and so on. They are in the schema of the layer, or else in the
 //! first schema of the search path.
 //!
-//! Each statement runs in a transaction that brings its own settings, so the sink works behind a pooler.
+//! Each statement runs in a transaction that brings its own settings. So the sink works behind a pooler,
+//! and the sinks of several layers can share a `pool` of connections.
 //!
 //! A batch is one transaction at READ COMMITTED. Serialisation failures, deadlocks and lost
 //! connections are [`geoclaim_common::FaultKind::Unavailable`]: the consumer retries the whole
@@ -35,6 +36,7 @@
 //!
 //! New features of a load or a large batch take `bulk` instead of locks and arrays.
 
+mod access;
 mod binary_rows;
 mod bookmarks;
 mod bulk;
@@ -50,6 +52,7 @@ mod lost_columns;
 mod notes;
 mod owners;
 mod pipeline;
+mod pool;
 mod reading;
 mod refill;
 mod replica;
@@ -63,8 +66,7 @@ mod write;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind, Spool, plumbing::TransactionClient};
-use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
+use geoclaim_common::{Fault, FaultKind, Spool};
 pub use tokio_postgres;
 use tokio_postgres::Transaction;
 
@@ -76,7 +78,9 @@ use crate::{
     feature_index::note_sizes::NoteSizes,
     postgres::{Database, fault_of},
 };
+use access::LayerAccess;
 use notes::ConsumerBookkeeping;
+use pool::{PoolWork, PostgisPool, TakenClient};
 use refill::RefillTask;
 use settings::BatchSettings;
 use statements::PreparedConnection;
@@ -104,7 +108,7 @@ pub trait PostgisHook: Send + Sync + std::fmt::Debug {
 /// Sink that writes to a PostgreSQL database with PostGIS.
 #[derive(Debug)]
 pub struct PostgisSink {
-    database: Database,
+    access: LayerAccess,
     tables: Arc<LayerTables>,
     consumer: String,
     on_left: OnLeft,
@@ -117,10 +121,6 @@ pub struct PostgisSink {
     has_state: parking_lot::Mutex<bool>,
     /// Properties for which a comparison has seen a decimal number with an exponent.
     decimals: parking_lot::Mutex<BTreeSet<String>>,
-    /// The tables with their schema, if the sink only reads.
-    read_only: Option<LayerTables>,
-    /// `None` after the connection is lost, until the next use.
-    connection: Mutex<Option<PreparedConnection>>,
 }
 
 impl PostgisSink {
@@ -145,21 +145,45 @@ impl PostgisSink {
         layer: &str,
         consumer: impl Into<String>,
     ) -> Result<Self, Fault> {
-        let tables = Arc::new(LayerTables::of_postgis(layer)?);
-        let consumer = consumer.into();
-        let database = Database::parse(url)?;
+        let tables = LayerTables::of_postgis(layer)?;
+        let pool = PostgisPool::single(Database::parse(url)?);
+        Self::open_in(pool, tables, consumer.into()).await
+    }
 
-        let mut client = TransactionClient::connect(&database).await?;
-        schema::prepare(&mut client, &tables, &consumer).await?;
-        schema::hide_heights(&mut client, &tables).await?;
-        let refill = RefillTask::start(&mut client, &database, &tables).await?;
+    /// Opens a table like [`Self::open_layer`]. All sinks of the process that are opened in this way with
+    /// one URL share a few connections.
+    #[doc(hidden)]
+    pub async fn open_shared(url: &str, layer: &str, consumer: &str) -> Result<Self, Fault> {
+        let tables = LayerTables::of_postgis(layer)?;
+        Self::open_in(PostgisPool::shared(url)?, tables, consumer.to_owned()).await
+    }
 
-        let mut connection = PreparedConnection::new(client, &tables).await?;
-        index::complete_if_idle(&mut connection.client, &tables).await?;
-        Ok(Self {
-            refill,
-            ..Self::new(database, connection, consumer)
-        })
+    async fn open_in(
+        pool: Arc<PostgisPool>,
+        tables: LayerTables,
+        consumer: String,
+    ) -> Result<Self, Fault> {
+        let sink = Self::new(Arc::clone(&pool), tables, consumer);
+        let (pool, access, tables, consumer) = (&pool, &sink.access, &sink.tables, &sink.consumer);
+
+        access
+            .with_client(PoolWork::Opening, async |mut client| {
+                schema::prepare(&mut client, tables, consumer).await?;
+                schema::hide_heights(&mut client, tables).await
+            })
+            .await?;
+        let refill = access
+            .with_client(PoolWork::Short, async |mut client| {
+                RefillTask::start(&mut client, pool, tables).await
+            })
+            .await?;
+        // Preparing the statements shows whether the tables can be used.
+        access
+            .with_statements(PoolWork::Short, async |mut connection| {
+                index::complete_if_idle(&mut connection.client, tables).await
+            })
+            .await?;
+        Ok(Self { refill, ..sink })
     }
 
     /// Opens an existing table only to compare it. The role needs only `SELECT`.
@@ -171,11 +195,13 @@ impl PostgisSink {
         let database = Database::parse(url)?;
         let layers = reading::list_layers(&database).await?;
         let tables = reading::find_layer(layers, &requested)?;
-        let connection = reading::connect(&database, &tables).await?;
-        Ok(Self {
-            read_only: Some(tables),
-            ..Self::new(database, connection, consumer.to_owned())
-        })
+
+        let bare = tables.clone().in_schema(None);
+        let mut sink = Self::new(PostgisPool::single(database), bare, consumer.to_owned());
+        sink.access.read_only = Some(tables);
+        // Connecting shows whether the tables can be read.
+        sink.access.run(async |_| Ok(())).await?;
+        Ok(sink)
     }
 
     /// Checks that a database has this table, or none of geoclaim. Changes nothing.
@@ -201,10 +227,11 @@ impl PostgisSink {
         reading::layer_names(&Database::parse(url)?, only).await
     }
 
-    fn new(database: Database, connection: PreparedConnection, consumer: String) -> Self {
+    fn new(pool: Arc<PostgisPool>, tables: LayerTables, consumer: String) -> Self {
+        let tables = Arc::new(tables);
         Self {
-            database,
-            tables: Arc::clone(&connection.prepared.tables),
+            access: LayerAccess::new(pool, Arc::clone(&tables)),
+            tables,
             consumer,
             on_left: OnLeft::default(),
             hook: None,
@@ -213,9 +240,7 @@ impl PostgisSink {
             binding: parking_lot::Mutex::default(),
             has_state: parking_lot::Mutex::default(),
             decimals: parking_lot::Mutex::default(),
-            read_only: None,
             note_sizes: NoteSizes::default(),
-            connection: Mutex::new(Some(connection)),
         }
     }
 
@@ -255,8 +280,17 @@ impl PostgisSink {
     /// Writes a batch. If PostgreSQL refuses it, writes its halves, until the refused change is alone.
     /// That change is recorded as rejected, with PostgreSQL's message.
     async fn write(&self, batch: &[Change], mode: WriteMode) -> Result<Vec<Effect>, Fault> {
+        let kind = match mode {
+            WriteMode::Apply => PoolWork::Short,
+            WriteMode::Overrule => PoolWork::Long,
+        };
         in_halves(batch, |part, refused| async move {
-            self.apply_once(part, mode, refused.as_deref()).await
+            let refused = refused.as_deref();
+            self.access
+                .with_statements(kind, |connection| {
+                    self.apply_once(connection, part, mode, refused)
+                })
+                .await
         })
         .await
     }
@@ -265,16 +299,15 @@ impl PostgisSink {
     /// without the bulk path if that has failed.
     async fn apply_once(
         &self,
+        mut connection: PreparedConnection,
         batch: &[Change],
         mode: WriteMode,
         refused: Option<&str>,
     ) -> Result<Vec<Effect>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
         let mut candidates = mode.bulk_candidates(batch, bulk::BODY_BYTES);
 
         // Ends, because consumers only add and widen a limited number of columns.
-        let applied = loop {
+        loop {
             let refused_columns = connection.fit(batch).await?;
             let (client, prepared) = (&mut connection.client, &connection.prepared);
             let settings = self.settings(refused);
@@ -301,57 +334,16 @@ impl PostgisSink {
             if !is_stale {
                 break Err(fault);
             }
-        };
-
-        // After a failover, the old server still responds, but is read-only. The next attempt
-        // connects again.
-        if matches!(&applied, Err(fault) if fault.kind == FaultKind::Unavailable) {
-            *slot = None;
-        }
-        applied
-    }
-
-    /// Returns the open connection, or connects again.
-    async fn connected<'a>(
-        &self,
-        slot: &'a mut Option<PreparedConnection>,
-    ) -> Result<&'a mut PreparedConnection, Fault> {
-        let connection = self.open_or_new(slot.take()).await?;
-        Ok(slot.insert(connection))
-    }
-
-    /// Returns the last connection if it is still open, or else a new one.
-    async fn open_or_new(
-        &self,
-        last: Option<PreparedConnection>,
-    ) -> Result<PreparedConnection, Fault> {
-        if let Some(connection) = last.filter(PreparedConnection::is_open) {
-            return Ok(connection);
-        }
-        match &self.read_only {
-            Some(tables) => reading::connect(&self.database, tables).await,
-            None => {
-                let client = TransactionClient::connect(&self.database).await?;
-                PreparedConnection::new(client, &self.tables).await
-            }
         }
     }
 
-    /// Waits for the connection, and opens it again if it has closed. It stays locked as long as the result lives.
-    async fn lock_connected(&self) -> Result<MappedMutexGuard<'_, PreparedConnection>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.open_or_new(slot.take()).await?;
-        Ok(MutexGuard::map(slot, |slot| slot.insert(connection)))
-    }
-
-    async fn consumer_bookkeeping(&self) -> Result<ConsumerBookkeeping<'_>, Fault> {
-        let connection = self.lock_connected().await?;
-        Ok(ConsumerBookkeeping {
-            client: MappedMutexGuard::map(connection, |connection| &mut connection.client),
+    fn consumer_bookkeeping(&self, client: TakenClient) -> ConsumerBookkeeping<'_> {
+        ConsumerBookkeeping {
+            client,
             tables: &self.tables,
             consumer: &self.consumer,
             note_sizes: &self.note_sizes,
-        })
+        }
     }
 }
 
@@ -398,46 +390,55 @@ impl Sink for PostgisSink {
     }
 
     async fn has_applied(&self, events: Arc<Vec<MatchedEnvelope>>) -> Result<Vec<bool>, Fault> {
-        let connection = &mut self.lock_connected().await?;
-        let binding = *self.binding.lock();
-        write::has_applied(connection, &self.consumer, binding, &events)
+        self.access
+            .with_statements(PoolWork::Short, async |mut connection| {
+                let binding = *self.binding.lock();
+                write::has_applied(&mut connection, &self.consumer, binding, &events)
+                    .await
+                    .map_err(fault_of)
+            })
             .await
-            .map_err(fault_of)
     }
 
     async fn features(&self, cursor: u64) -> Result<Features, Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.features(cursor).await.map_err(fault_of)
+        self.access
+            .run(|client| self.consumer_bookkeeping(client).features(cursor))
+            .await
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping
-            .store_discarded(&note, max_bytes)
+        self.access
+            .run(|client| {
+                self.consumer_bookkeeping(client)
+                    .store_discarded(&note, max_bytes)
+            })
             .await
-            .map_err(fault_of)
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.load_discarded().await.map_err(fault_of)
+        self.access
+            .run(|client| self.consumer_bookkeeping(client).load_discarded())
+            .await
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
-        let connection = &mut self.lock_connected().await?;
-        bookmarks::read(&mut connection.client, &self.tables, &self.consumer, topic)
+        self.access
+            .run(async |mut client| {
+                bookmarks::read(&mut client, &self.tables, &self.consumer, topic).await
+            })
             .await
             .map(Some)
-            .map_err(fault_of)
     }
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        let binding = *self.binding.lock();
-        let stored = bookmarks::store(connection, &self.consumer, binding, topic, &moves).await;
-        // As after a failed batch, the next attempt connects again.
-        stored.map_err(fault_of).inspect_err(|_| *slot = None)
+        self.access
+            .with_statements(PoolWork::Short, async |mut connection| {
+                let binding = *self.binding.lock();
+                bookmarks::store(&mut connection, &self.consumer, binding, topic, &moves)
+                    .await
+                    .map_err(fault_of)
+            })
+            .await
     }
 
     fn replica(&self) -> Option<&dyn Replica> {
@@ -445,12 +446,13 @@ impl Sink for PostgisSink {
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.forget(older_than, most).await.map_err(fault_of)
+        self.access
+            .run(|client| self.consumer_bookkeeping(client).forget(older_than, most))
+            .await
     }
 
     async fn close(&self) -> Result<(), Fault> {
-        drop(self.connection.lock().await.take());
+        self.access.close().await;
         self.refill.finish().await;
         Ok(())
     }

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use geoclaim_common::plumbing::TransactionClient;
-use tokio::sync::MappedMutexGuard;
 use tokio_postgres::Error;
 
-use super::index;
+use super::{index, pool::TakenClient};
 use crate::{
     areas::{bytes_of, digests_of},
     feature_index::note_sizes::NoteSizes,
@@ -16,7 +14,7 @@ use crate::{
 
 /// The bookkeeping of one consumer, on an open connection.
 pub(super) struct ConsumerBookkeeping<'a> {
-    pub(super) client: MappedMutexGuard<'a, TransactionClient>,
+    pub(super) client: TakenClient,
     pub(super) tables: &'a LayerTables,
     pub(super) consumer: &'a str,
     pub(super) note_sizes: &'a NoteSizes,
@@ -118,7 +116,7 @@ impl ConsumerBookkeeping<'_> {
         let index = self.tables.name_of("geoclaim_ledger_ages");
         let existing = self.client.query(HAS_INDEX, &[&ledger, &index]).await?;
         if existing.is_empty() {
-            index::build(&mut self.client, self.tables, &[LOCK_TIMEOUT, CREATE]).await?;
+            index::build(&mut self.client, self.tables, LOCK_TIMEOUT, &[CREATE]).await?;
         }
 
         self.client

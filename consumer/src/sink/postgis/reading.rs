@@ -9,10 +9,7 @@ use std::sync::Arc;
 use geoclaim_common::{Fault, FaultKind, plumbing::TransactionClient, postgres::has_code};
 use tokio_postgres::{Error, Transaction, error::SqlState};
 
-use super::{
-    schema,
-    statements::{PreparedConnection, PreparedStatements},
-};
+use super::{schema, statements::PreparedStatements};
 use crate::{
     postgres::{Database, FIND_POSTGIS_LOCALLY, cannot, fault_of},
     sink::{attributes::quoted, tables::LayerTables},
@@ -95,7 +92,7 @@ pub(super) fn find_layer(
 pub(super) async fn connect(
     database: &Database,
     tables: &LayerTables,
-) -> Result<PreparedConnection, Fault> {
+) -> Result<(TransactionClient, PreparedStatements), Fault> {
     let bare = Arc::new(tables.clone().in_schema(None));
     let mut client = connect_to_schema(database, tables).await?;
     let version = format!("SELECT version FROM {}", tables.table("geoclaim_schema"));
@@ -110,15 +107,14 @@ pub(super) async fn connect(
         .map_err(fault_of)?;
     transaction.commit().await.map_err(fault_of)?;
     if schema::first_lacking_step(&present).is_none() {
-        match PreparedConnection::new(client, &bare).await {
+        match PreparedStatements::new(&mut client, &bare).await {
             Err(fault) if fault.kind == FaultKind::Configuration => {}
-            connection => return connection,
+            prepared => return Ok((client, prepared?)),
         }
     }
 
     // The layer lacks a table or a column. The statements are prepared on a temporary model, which is
     // rolled back. Views stand in for it from then on, so that the layer stays unchanged.
-    let mut client = connect_to_schema(database, tables).await?;
     let prepare = async {
         let transaction = client.transaction().await?;
         let Some(stand_ins) = create_model(&transaction, tables, &bare).await? else {
@@ -133,7 +129,7 @@ pub(super) async fn connect(
     match prepare.await {
         Ok(Some((prepared, stand_ins))) => {
             client.begin_with(&stand_ins);
-            Ok(PreparedConnection { client, prepared })
+            Ok((client, prepared))
         }
         Ok(None) => Err(tables.outdated("its table lacks a column")),
         Err(error) => {

@@ -11,9 +11,12 @@ use parking_lot::Mutex;
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_postgres::Error;
 
-use super::columns::{self, ColumnAttempt, MAX_COLUMNS, RefusedChanges};
+use super::{
+    columns::{self, ColumnAttempt, MAX_COLUMNS, RefusedChanges},
+    pool::{PoolWork, PostgisPool},
+};
 use crate::{
-    postgres::{Database, fault_of},
+    postgres::fault_of,
     sink::{
         ColumnFlaw,
         attributes::{AttributeColumn, AttributeColumns, AttributeType, attributes, quoted},
@@ -46,7 +49,7 @@ impl RefillTask {
     /// Fills the gaps that earlier runs have left, and starts the task.
     pub(super) async fn start(
         client: &mut TransactionClient,
-        database: &Database,
+        pool: &Arc<PostgisPool>,
         tables: &Arc<LayerTables>,
     ) -> Result<Self, Fault> {
         let transaction = client.transaction().await.map_err(fault_of)?;
@@ -68,7 +71,7 @@ impl RefillTask {
         };
 
         let (sender, receiver) = mpsc::unbounded_channel();
-        let handle = tokio::spawn(run(database.clone(), Arc::clone(tables), receiver));
+        let handle = tokio::spawn(run(Arc::clone(pool), Arc::clone(tables), receiver));
         let task = Self(Mutex::new(Some((sender, handle))));
         if is_due {
             task.wake(attempt.refused);
@@ -94,7 +97,7 @@ impl RefillTask {
 
 /// After each wake-up, repeats the refill until no change is refused, or until the sink closes.
 async fn run(
-    database: Database,
+    pool: Arc<PostgisPool>,
     tables: Arc<LayerTables>,
     mut wakes: mpsc::UnboundedReceiver<RefusedChanges>,
 ) {
@@ -113,12 +116,22 @@ async fn run(
                 closed.get_or_insert_with(Stopwatch::start);
             }
 
+            // A sink with a single connection keeps that for its batches.
+            let pool = if pool.is_shared() {
+                Arc::clone(&pool)
+            } else {
+                PostgisPool::single(pool.database.clone())
+            };
+            let _turn = pool.wait_for_turn(PoolWork::Long).await;
+
             let started = Stopwatch::start();
             let mut attempt = ColumnAttempt::repeating(refused, closed.is_some());
             let refilled = async {
-                let mut client = TransactionClient::connect(&database).await?;
-                // A user's open transaction must not keep the sink from closing.
-                client.begin_with("SET LOCAL lock_timeout = '5s'");
+                let (mut client, _) = pool.take(None, pool.connect()).await?;
+                if !pool.is_shared() {
+                    // A user's open transaction must not keep the sink from closing.
+                    client.lock_limit = "SET LOCAL lock_timeout = '5s'";
+                }
                 refill(&mut client, &tables, &mut attempt).await
             };
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, FaultKind, Timestamp, order::FeatureHistory};
+use futures_util::TryFutureExt as _;
+use geoclaim_common::{Fault, Timestamp, order::FeatureHistory};
 use tokio_postgres::{Error, Row, types::ToSql};
 
 use super::{
-    PostgisSink, compare, fence, in_halves, index, owners, statements::PreparedConnection,
-    write::history_in,
+    PostgisSink, compare, fence, in_halves, index, owners, pool::PoolWork,
+    statements::PreparedConnection, write::history_in,
 };
 use crate::{
     postgres::fault_of,
@@ -27,13 +28,14 @@ const BY_INDEX: &str = "SET LOCAL enable_sort = off";
 #[async_trait]
 impl Replica for PostgisSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        let read = async {
-            let transaction = client.transaction().await?;
-            let status = fence::status(&transaction, &self.tables, &self.consumer, dataset).await?;
-            transaction.commit().await.map(|()| status)
-        };
-        read.await.map_err(fault_of)
+        self.access
+            .run(async |mut client| {
+                let transaction = client.transaction().await?;
+                let status =
+                    fence::status(&transaction, &self.tables, &self.consumer, dataset).await?;
+                transaction.commit().await.map(|()| status)
+            })
+            .await
     }
 
     async fn replace_status(
@@ -43,20 +45,21 @@ impl Replica for PostgisSink {
         new: CopyStatus,
         forgets: Option<String>,
     ) -> Result<bool, Fault> {
-        let mut slot = self.connection.lock().await;
-        let client = &mut self.connected(&mut slot).await?.client;
-        let replaced = fence::replace_status(
-            client,
-            &self.tables,
-            &self.consumer,
-            dataset,
-            old,
-            new,
-            forgets,
-        )
-        .await;
-        // As after a failed batch, the next attempt connects again.
-        replaced.map_err(fault_of).inspect_err(|_| *slot = None)
+        self.access
+            .run(async |mut client| {
+                let (old, new, forgets) = (old.clone(), new.clone(), forgets.clone());
+                fence::replace_status(
+                    &mut client,
+                    &self.tables,
+                    &self.consumer,
+                    dataset,
+                    old,
+                    new,
+                    forgets,
+                )
+                .await
+            })
+            .await
     }
 
     fn bind(&self, dataset: i64, token: i64) {
@@ -71,8 +74,10 @@ impl Replica for PostgisSink {
         let sql = self
             .tables
             .sql("SELECT consumer, dataset FROM {geoclaim_copies}");
-        let client = &mut self.lock_connected().await?.client;
-        let rows = client.query(&sql, &[]).await.map_err(fault_of)?;
+        let rows = self
+            .access
+            .run(async |mut client| client.query(&sql, &[]).await)
+            .await?;
         rows.iter()
             .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
             .collect::<Result<_, _>>()
@@ -87,11 +92,20 @@ impl Replica for PostgisSink {
     }
 
     async fn entries(&self, after: Option<String>, most: u32) -> Result<Vec<CopyEntry>, Fault> {
-        let connection = &mut self.lock_connected().await?;
-        let binding = *self.binding.lock();
-        entries(connection, &self.consumer, binding, after.as_deref(), most)
+        self.access
+            .with_statements(PoolWork::Short, async |mut connection| {
+                let binding = *self.binding.lock();
+                entries(
+                    &mut connection,
+                    &self.consumer,
+                    binding,
+                    after.as_deref(),
+                    most,
+                )
+                .await
+                .map_err(fault_of)
+            })
             .await
-            .map_err(fault_of)
     }
 
     async fn differences(
@@ -100,7 +114,12 @@ impl Replica for PostgisSink {
     ) -> Result<Vec<Option<RowDifference>>, Fault> {
         // If PostgreSQL refuses a value, no row can have it.
         in_halves(&batch, |part, refused| async move {
-            self.compare(part, refused.as_deref()).await
+            let refused = refused.as_deref();
+            self.access
+                .with_statements(PoolWork::Long, |connection| {
+                    self.compare(connection, part, refused)
+                })
+                .await
         })
         .await
     }
@@ -110,8 +129,11 @@ impl Replica for PostgisSink {
     }
 
     async fn build_indexes(&self) -> Result<(), Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        index::complete(client, &self.tables).await
+        self.access
+            .with_client(PoolWork::Long, async |mut client| {
+                index::complete(&mut client, &self.tables).await
+            })
+            .await
     }
 
     fn bookkeeping(&self) -> Option<&dyn Bookkeeping> {
@@ -194,38 +216,40 @@ impl Bookkeeping for PostgisSink {
     /// A restored table has another oid, and a truncated one another file.
     async fn table_identity(&self) -> Result<String, Fault> {
         const READ: &str = "SELECT concat(oid, '/', relfilenode) FROM pg_class WHERE oid = {features_name}::regclass";
-        let client = &mut self.lock_connected().await?.client;
-        let row = client.query_one(&self.tables.sql(READ), &[]).await;
-        row.and_then(|row| row.try_get(0)).map_err(fault_of)
+        let sql = self.tables.sql(READ);
+        self.access
+            .run(async |mut client| client.query_one(&sql, &[]).await?.try_get(0))
+            .await
     }
 
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.areas().await.map_err(fault_of)
+        self.access
+            .run(|client| self.consumer_bookkeeping(client).areas())
+            .await
     }
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        let bookkeeping = self.consumer_bookkeeping().await?;
-        bookkeeping.store_areas(&digests).await.map_err(fault_of)
+        self.access
+            .run(|client| self.consumer_bookkeeping(client).store_areas(&digests))
+            .await
     }
 
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        owners::list(client, &self.tables).await.map_err(fault_of)
+        self.access
+            .run(async |mut client| owners::list(&mut client, &self.tables).await)
+            .await
     }
 
     async fn rows_of(&self, owner: OwnerKey) -> Result<u64, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        owners::rows_of(client, &self.tables, &owner)
+        self.access
+            .run(async |mut client| owners::rows_of(&mut client, &self.tables, &owner).await)
             .await
-            .map_err(fault_of)
     }
 
     async fn remove_owner(&self, owner: OwnerKey) -> Result<u64, Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        owners::remove(client, &self.tables, &owner)
+        self.access
+            .run(async |mut client| owners::remove(&mut client, &self.tables, &owner).await)
             .await
-            .map_err(fault_of)
     }
 
     fn has_one_row_per_feature(&self) -> bool {
@@ -233,10 +257,12 @@ impl Bookkeeping for PostgisSink {
     }
 
     async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault> {
-        let client = &mut self.lock_connected().await?.client;
-        owners::take_over(client, &self.tables, &self.consumer, dataset, &retired)
+        self.access
+            .run(async |mut client| {
+                owners::take_over(&mut client, &self.tables, &self.consumer, dataset, &retired)
+                    .await
+            })
             .await
-            .map_err(fault_of)
     }
 }
 
@@ -252,11 +278,8 @@ impl PostgisSink {
         sql: &'static str,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
-        let binding = *self.binding.lock();
-
-        let write = async {
+        let write = |mut connection: PreparedConnection| async move {
+            let binding = *self.binding.lock();
             let transaction = connection.client.transaction().await?;
             let fence = &connection.prepared.fence;
             if !fence.pass(&transaction, &self.consumer, binding).await? {
@@ -267,36 +290,28 @@ impl PostgisSink {
             transaction.commit().await.map(|()| Some(rows))
         };
 
-        match write.await {
-            Ok(Some(rows)) => Ok(rows),
-            Ok(None) => Err(fenced()),
-            Err(error) => {
-                // As after a failed batch, the next attempt connects again.
-                *slot = None;
-                Err(fault_of(error))
-            }
-        }
+        self.access
+            .with_statements(PoolWork::Short, |connection| {
+                write(connection).map_err(fault_of)
+            })
+            .await?
+            .ok_or_else(fenced)
     }
 
     async fn compare(
         &self,
+        mut connection: PreparedConnection,
         batch: &[Change],
         refused: Option<&str>,
     ) -> Result<Vec<Option<RowDifference>>, Fault> {
-        let mut slot = self.connection.lock().await;
-        let connection = self.connected(&mut slot).await?;
         super::check::note_decimals(
             &mut self.decimals.lock(),
             &connection.prepared.columns,
             batch,
         );
 
-        let compared = compare::differences(connection, &self.settings(refused), batch).await;
-        if matches!(&compared, Err(fault) if fault.kind == FaultKind::Unavailable) {
-            *slot = None;
-        }
-        match compared {
-            Err(fault) if self.read_only.is_some() && super::reading::is_read_only(&fault) => {
+        match compare::differences(&mut connection, &self.settings(refused), batch).await {
+            Err(fault) if self.access.read_only.is_some() && super::reading::is_read_only(&fault) => {
                 Err(Fault::configuration(format!(
                     "cannot compare a large geometry: {}; hint: use a server and a role that allow temporary tables",
                     fault.detail

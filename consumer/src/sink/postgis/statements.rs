@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, plumbing::TransactionClient};
+use tokio::sync::OwnedMappedMutexGuard;
 use tokio_postgres::{Error, Statement, Transaction};
 
 use super::{
     columns::{self, RefusedChanges},
     fence::Fence,
-    loaded, schema, upload,
+    loaded,
+    pool::TakenClient,
+    schema, upload,
 };
 use crate::{
     postgres::fault_of,
@@ -22,25 +25,11 @@ use crate::{
 /// Connection with its prepared statements.
 #[derive(Debug)]
 pub(super) struct PreparedConnection {
-    pub(super) client: TransactionClient,
-    pub(super) prepared: PreparedStatements,
+    pub(super) client: TakenClient,
+    pub(super) prepared: OwnedMappedMutexGuard<Option<PreparedStatements>, PreparedStatements>,
 }
 
 impl PreparedConnection {
-    /// Prepares the statements. The tables must exist.
-    pub(super) async fn new(
-        mut client: TransactionClient,
-        tables: &Arc<LayerTables>,
-    ) -> Result<Self, Fault> {
-        let unusable = |error| schema::unusable(tables, &error);
-        let transaction = client.transaction().await.map_err(unusable)?;
-        let prepared = PreparedStatements::prepare(&transaction, tables)
-            .await
-            .map_err(unusable)?;
-        transaction.commit().await.map_err(unusable)?;
-        Ok(Self { client, prepared })
-    }
-
     /// Adds the columns that the properties of a batch need. Returns the changes that the server
     /// refuses; `None` if the columns were right.
     pub(super) async fn fit(&mut self, batch: &[Change]) -> Result<Option<RefusedChanges>, Fault> {
@@ -58,10 +47,6 @@ impl PreparedConnection {
         self.prepared.columns = columns;
         self.prepared.leaves_gaps = !refused.is_empty();
         Ok((has_changed || self.prepared.leaves_gaps).then_some(refused))
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        !self.client.is_closed()
     }
 }
 
@@ -252,6 +237,20 @@ const OUTCOME: &str = "INSERT INTO {geoclaim_ledger} (consumer, event_id, featur
   ON CONFLICT (consumer, event_id, feature_id) DO UPDATE SET outcome = excluded.outcome";
 
 impl PreparedStatements {
+    /// Prepares the statements in a transaction of their own. The tables must exist.
+    pub(super) async fn new(
+        client: &mut TransactionClient,
+        tables: &Arc<LayerTables>,
+    ) -> Result<Self, Fault> {
+        let unusable = |error| schema::unusable(tables, &error);
+        let transaction = client.transaction().await.map_err(unusable)?;
+        let prepared = Self::prepare(&transaction, tables)
+            .await
+            .map_err(unusable)?;
+        transaction.commit().await.map_err(unusable)?;
+        Ok(prepared)
+    }
+
     pub(super) async fn prepare(
         transaction: &Transaction<'_>,
         tables: &Arc<LayerTables>,
