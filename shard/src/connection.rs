@@ -86,7 +86,7 @@ impl Connection {
     /// | Variable | Names |
     /// | --- | --- |
     /// | `GEOCLAIM_BROKERS` or `GEOCLAIM_LOCAL` | Kafka, or a local directory; with neither, a dataset has only its store |
-    /// | `GEOCLAIM_TOPIC`, `GEOCLAIM_STORE` | the topic and the store; a local directory has defaults for both |
+    /// | `GEOCLAIM_TOPIC`, `GEOCLAIM_STORE` | the topic and the store; a local directory has defaults for both; [`topic`](Self::topic) can name the topic later |
     /// | `GEOCLAIM_DEAD_LETTER_TOPIC` | the [topic for dead letters](Self::dead_letter_topic) |
     /// | `GEOCLAIM_KAFKA_CONFIG` | a file with properties of librdkafka, one `NAME=VALUE` in each line |
     /// | `GEOCLAIM_KAFKA_PROPERTIES` | further such lines, as for a password; they replace those of the file |
@@ -120,12 +120,11 @@ impl Connection {
                 ));
             }
         };
-        let topic = topic.ok_or_else(|| refused("no topic; hint: set GEOCLAIM_TOPIC"))?;
         let store = store.ok_or_else(|| refused("no store; hint: set GEOCLAIM_STORE"))?;
 
         Ok(Self {
             dead_letter_topic: variables::text("GEOCLAIM_DEAD_LETTER_TOPIC")?,
-            ..Self::new(place, topic, store)
+            ..Self::new(place, topic.unwrap_or_default(), store)
         })
     }
 
@@ -147,7 +146,8 @@ impl Connection {
         }
     }
 
-    /// Sets the topic of the envelopes.
+    /// Sets the topic of the envelopes. With `{table}` in it, the name is a *template*, which stands for a topic
+    /// for each table.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topic = topic.into();
         self
@@ -228,16 +228,45 @@ impl Connection {
         connection
     }
 
-    /// Returns the connection of one table: its name replaces `{table}` in both topics.
+    /// Returns the connection of one table: its name replaces `{table}` in both topics. Its notices name
+    /// the topic.
     #[doc(hidden)]
     pub fn for_table(&self, table: &str) -> Self {
         let filled = |topic: &String| topic.replace(TABLE_PLACEHOLDER, table);
+        let topic = filled(&self.topic);
+        let on_notice = self.notice_handler();
         Self {
-            topic: filled(&self.topic),
+            topic: topic.clone(),
+            on_notice: Arc::new(move |notice: &Notice| {
+                on_notice(&Notice::OfTopic {
+                    topic: topic.clone(),
+                    notice: Box::new(notice.clone()),
+                });
+            }),
             dead_letter_topic: self.dead_letter_topic.as_ref().map(filled),
             table: Some(table.into()),
             ..self.clone()
         }
+    }
+
+    /// Returns the connection for one of many consumers, which fetches this number of bytes ahead from Kafka.
+    #[cfg_attr(not(feature = "kafka"), allow(unused_variables, unused_mut))]
+    pub(crate) fn fetching_ahead(mut self, bytes: usize) -> Self {
+        #[cfg(feature = "kafka")]
+        if let TopicPlace::Kafka(kafka) = &mut self.place {
+            *kafka = kafka.for_one_of_many(bytes);
+        }
+        self
+    }
+
+    /// Checks that the connection has a topic, and valid settings for the brokers. Sends no request.
+    #[doc(hidden)]
+    pub fn validate(&self) -> Result<(), Fault> {
+        if self.topic.is_empty() {
+            let detail = "cannot connect: no topic; hint: set GEOCLAIM_TOPIC, or name one";
+            return Err(Fault::configuration(detail).about(Setting::Topic));
+        }
+        self.place.validate()
     }
 
     /// Returns the table of a connection that was made [for one](Self::for_table).
@@ -335,6 +364,10 @@ impl Connection {
 
     #[doc(hidden)]
     pub fn open_store(&self, open: fn(&str) -> Result<Store, Fault>) -> Result<Store, Fault> {
+        // Some jobs work on a whole store.
+        if self.topic.is_empty() && !self.place.is_nowhere() {
+            self.validate()?;
+        }
         if let Some(client) = &self.client {
             return Ok(Arc::clone(client));
         }

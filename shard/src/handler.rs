@@ -40,6 +40,8 @@ pub struct RegionEvent {
     pub occurred_at: Option<Timestamp>,
     /// Ids of the areas that the feature meets; none for a removal.
     pub areas: Vec<Arc<str>>,
+    /// Table of the feature, if the topic of the job is a template. Each table has its own ids.
+    pub table: Option<Arc<str>>,
 }
 
 impl RegionEvent {
@@ -85,6 +87,7 @@ impl RegionEvent {
             version: None,
             occurred_at: None,
             areas: Vec::new(),
+            table: None,
         }
     }
 
@@ -98,6 +101,7 @@ impl RegionEvent {
                 .state()
                 .map(|state| state.areas.clone())
                 .unwrap_or_default(),
+            table: None,
         })
     }
 }
@@ -135,7 +139,8 @@ impl fmt::Debug for dyn ChangeCall {
 #[async_trait]
 impl ChangeCall for Mutex<Box<dyn SendHandler>> {
     async fn call(&self, change: &Change, sink: &HandlerSink) -> Result<(), Fault> {
-        let event = convert(change, &sink.spool, RegionEvent::of).await?;
+        let mut event = convert(change, &sink.spool, RegionEvent::of).await?;
+        event.table.clone_from(&sink.table);
         // The lock must end before the call is awaited.
         let handling = self.lock().start(event);
         handling.await
@@ -161,6 +166,7 @@ pub(super) async fn convert<T: Send + 'static>(
 pub(crate) struct HandlerSink {
     pub(crate) handler: Arc<dyn ChangeCall>,
     pub(crate) spool: Spool,
+    pub(crate) table: Option<Arc<str>>,
     /// Only the handler of an HTTP service notes its doubts there.
     #[cfg_attr(not(feature = "http"), allow(dead_code))]
     pub(crate) calls: Arc<HandlerCalls>,

@@ -399,7 +399,7 @@ impl PublishJob {
 
     /// Checks that the settings fit together, before any request.
     pub(super) fn check(&self) -> Result<(), Fault> {
-        self.connection.place().validate()?;
+        self.connection.validate()?;
         if let Some(name) = &self.writer {
             check_name(name).map_err(|fault| fault.about(Setting::Writer))?;
         }

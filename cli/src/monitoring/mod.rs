@@ -91,9 +91,12 @@ impl Health {
         }
         // The cause stays in the log, because this port has no authentication.
         if let Some(Some(status)) = self.started.get()
-            && let Some(stall) = status.stalled_for()
+            && let Some((time, _, topic)) = status.stall()
         {
-            return Err(format!("no progress for {} s", stall.as_secs()));
+            let place = topic
+                .map(|topic| format!(" in {topic}"))
+                .unwrap_or_default();
+            return Err(format!("no progress for {} s{place}", time.as_secs()));
         }
 
         match self.started.get() {

@@ -14,17 +14,27 @@ static NEEDS_JSON: AtomicBool = AtomicBool::new(false);
 
 /// The member `error` of a report.
 #[derive(Serialize)]
-struct ErrorMember<'a> {
-    message: &'a str,
+pub(crate) struct ErrorMember {
+    message: String,
     cause: FailureCause,
     can_retry: bool,
+}
+
+impl ErrorMember {
+    pub(crate) fn of(failure: &Failure) -> Self {
+        Self {
+            message: failure.message.clone(),
+            cause: failure.cause,
+            can_retry: failure.cause.can_retry(),
+        }
+    }
 }
 
 #[derive(Serialize)]
 struct FailedReport<'a, T> {
     #[serde(flatten)]
     report: Option<&'a T>,
-    error: ErrorMember<'a>,
+    error: ErrorMember,
 }
 
 /// Notes whether some arguments ask for JSON. It does not parse them, because they can be wrong.
@@ -40,11 +50,7 @@ pub(crate) fn note_format(args: &[OsString]) {
 
 fn print_json<T: Serialize>(report: Option<&T>, failure: &Failure) -> Result<(), Failure> {
     NEEDS_JSON.store(false, Relaxed);
-    let error = ErrorMember {
-        message: &failure.message,
-        cause: failure.cause,
-        can_retry: failure.cause.can_retry(),
-    };
+    let error = ErrorMember::of(failure);
     super::json(&FailedReport { report, error })
 }
 

@@ -80,7 +80,7 @@ pub(crate) fn notice(notice: &Notice) {
 
 fn print_notice(notice: &Notice) {
     let text = with_all_options(&notice.to_string());
-    match notice {
+    match notice.without_topic() {
         Notice::AreasKept { .. } => error(&text),
         // These are usual in a first run.
         Notice::NewDataset { .. }

@@ -46,7 +46,7 @@ pub(crate) fn release() {
 /// Returns whether a notice needs no action, and tells of no value that is changed, lost or
 /// exposed, and of no type.
 pub(super) fn is_routine(notice: &Notice) -> bool {
-    match notice {
+    match notice.without_topic() {
         Notice::Input(note) => matches!(
             note.kind,
             NoteKind::ListOfProperties

@@ -385,7 +385,7 @@ impl ReadJob {
         if let StateOrigin::Topic(connection) = &self.origin
             && !connection.place().is_nowhere()
         {
-            connection.place().validate()?;
+            connection.validate()?;
             connection.topic_name().clone_into(&mut self.settings.topic);
             // First, because a missing topic explains a missing store.
             span(connection).await?;

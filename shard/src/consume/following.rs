@@ -56,7 +56,7 @@ impl<'a> EngineRun<'a> {
             parts,
             start,
             control,
-            budgets: parts.job.settings.budgets(),
+            budgets: parts.job.budgets(),
         }
     }
 

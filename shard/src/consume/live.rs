@@ -95,7 +95,8 @@ impl LiveSelection {
         }
     }
 
-    async fn follow_file(&self, notices: &NoticeList) -> Infallible {
+    /// Keeps the handle up to date with the file of areas.
+    pub(super) async fn follow_file(&self, notices: &NoticeList) -> Infallible {
         let Some((file, area_filter)) = &self.file else {
             pending().await
         };

@@ -4,6 +4,8 @@
 //!
 //! The job then repeats three things: `facts.rs` reads the log, the manifest, the group and the sink; `plan.rs`
 //! decides the next step from them; and `run.rs` takes that step, with `following.rs` and `steps.rs`.
+//!
+//! For a template, `tables.rs` runs such a job for each table, with the settings from `of_table.rs`.
 
 mod catch_up;
 mod comparing;
@@ -24,6 +26,7 @@ mod layers;
 mod live;
 mod loads;
 mod names;
+mod of_table;
 mod open;
 mod opened;
 mod ordering;
@@ -43,19 +46,20 @@ mod stall;
 mod start;
 mod status;
 mod steps;
+mod tables;
 mod unfilled;
 mod verdict;
 mod verify;
 #[cfg(feature = "kafka")]
 mod waiting;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use geoclaim_common::{Fault, stream::ReplayFrom};
 use geoclaim_consumer::{
     ConsumeOrder, ConsumeSettings,
     areas::AreaSet,
-    resolve::BodyCache,
+    resolve::{BodyBudgets, BodyCache},
     sink::{IntoSink, LineSink, OnLeft, Sink},
 };
 use tokio::sync::Mutex;
@@ -84,12 +88,18 @@ pub use verify::VerifyJob;
 ///
 /// A record that cannot be applied goes to the topic for dead letters, which the job creates.
 ///
+/// If the topic is a template, such as `agency.{table}`, the job serves each topic of the store that fits it, also
+/// later ones. Each table has the Kafka group `GROUP.TABLE`, and a layer of its name. `{table}` can stand in the
+/// [group](Self::group), the [name](Self::name), the [layer](Self::layer), the topic for dead letters and the URL of a
+/// service. A table that fails stops no other, and is started again. Tables have no order among each other, so
+/// their calls of a handler can overlap. A GeoPackage, PostGIS, a service, lines and a handler take a template.
+///
 /// Made by [`Connection::consume`], [`Connection::consume_with`] and [`Connection::consume_into`].
 ///
 /// [`Connection::consume`]: struct.Connection.html#method.consume
 /// [`Connection::consume_with`]: struct.Connection.html#method.consume_with
 /// [`Connection::consume_into`]: struct.Connection.html#method.consume_into
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[must_use = "a job does nothing until it is awaited"]
 pub struct ConsumeJob {
     connection: Connection,
@@ -119,10 +129,24 @@ pub struct ConsumeJob {
     is_ordered: Option<bool>,
     concurrent_calls: usize,
     token: Option<String>,
+    /// The chosen tables of a template; `None` for all.
+    tables: Option<BTreeSet<String>>,
+    /// `None` unless the job serves one table of a template.
+    share: Option<TableShare>,
+}
+
+/// What the job of a table gets from that of its template.
+#[derive(Clone, Debug)]
+struct TableShare {
+    /// Its group at the brokers.
+    group: String,
+    budgets: BodyBudgets,
+    /// Maximum size of its records in flight, in bytes.
+    record_bytes: usize,
 }
 
 /// The sink of a job, as the caller has given it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum GivenSink {
     /// A sink that the job opens.
     Url(SinkUrl),
@@ -231,6 +255,8 @@ impl ConsumeJob {
             is_ordered: None,
             concurrent_calls: 1,
             token: None,
+            tables: None,
+            share: None,
         }
     }
 
@@ -247,6 +273,20 @@ impl ConsumeJob {
     /// Returns whether the sink is `stdout:`, also with another writer.
     fn writes_lines(&self) -> bool {
         self.url() == Some(&SinkUrl::StandardOutput)
+    }
+
+    /// Returns the budgets for the bodies of one run.
+    fn budgets(&self) -> BodyBudgets {
+        match &self.share {
+            Some(share) => share.budgets.clone(),
+            None => self.settings.budgets(),
+        }
+    }
+
+    /// Takes only these tables of a template. Default: all.
+    pub fn tables(mut self, tables: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.tables = Some(tables.into_iter().map(Into::into).collect());
+        self
     }
 
     /// Sets the areas of interest. Default: the whole world.
@@ -436,7 +476,7 @@ impl ConsumeJob {
     }
 
     /// Sets the layer of a GeoPackage, or the `[SCHEMA.]TABLE` of PostGIS. Each layer has its own ids,
-    /// columns and ledger. Other sinks refuse it. Default: `features`.
+    /// columns and ledger. Other sinks refuse it. Default: `features`, and `{table}` for a template.
     pub fn layer(mut self, layer: impl Into<String>) -> Self {
         self.options.layer = Some(layer.into());
         self

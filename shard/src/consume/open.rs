@@ -21,6 +21,7 @@ use super::{
     parts::JobParts,
     run::SinkJob,
     status::ConsumeStatus,
+    tables::TableJobs,
 };
 use crate::{
     Notice,
@@ -48,6 +49,8 @@ fn normalized(url: &str) -> &str {
 impl ConsumeJob {
     /// Checks the settings, and opens the topics, the store and the sink. Applies nothing yet.
     ///
+    /// For a template, it opens only the store. The run then fails if none of the tables can start.
+    ///
     /// # Errors
     /// [`FaultKind::Configuration`](crate::FaultKind::Configuration) if a setting is wrong, and
     /// [`FaultKind::Unavailable`](crate::FaultKind::Unavailable) if the broker, the store or the
@@ -61,9 +64,9 @@ impl ConsumeJob {
         Box::pin(self.open_all())
     }
 
-    /// Checks the settings, and opens the topics, the store and the sink. Opens a router instead if
-    /// the sink is a pattern of regional topics.
-    async fn open_all(mut self) -> Result<OpenConsume, Fault> {
+    /// Checks and completes the settings, before any request.
+    pub(super) fn prepare(&mut self) -> Result<(), Fault> {
+        self.check_single_topic()?;
         #[cfg(feature = "http")]
         self.open_service()?;
         self.check()?;
@@ -75,6 +78,19 @@ impl ConsumeJob {
         if self.starts_from_state {
             self.is_ordered = Some(true);
         }
+        // The clones of a job must not share their offsets.
+        self.uncommitted = self.uncommitted.as_ref().map(|_| Arc::default());
+        Ok(())
+    }
+
+    /// Checks the settings, and opens the topics, the store and the sink. Opens a router instead if
+    /// the sink is a pattern of regional topics.
+    async fn open_all(mut self) -> Result<OpenConsume, Fault> {
+        if let Some(template) = self.connection.template()? {
+            let jobs = TableJobs::open(self, template).await?;
+            return Ok(OpenConsume(OpenJob::Tables(Arc::new(jobs))));
+        }
+        self.prepare()?;
 
         #[cfg(feature = "kafka")]
         if let Some(pattern) = self.route_pattern().map(str::to_owned) {
@@ -173,6 +189,7 @@ impl ConsumeJob {
             copy: Arc::default(),
             started: geoclaim_common::clock::Stopwatch::start(),
             notices,
+            tables: None,
             #[cfg(feature = "kafka")]
             membership: input.kafka.as_ref().map(|topic| topic.input().membership),
         };
@@ -198,7 +215,7 @@ impl ConsumeJob {
 
     /// Checks that the settings fit together, before any request.
     pub(super) fn check(&self) -> Result<(), Fault> {
-        self.connection.place().validate()?;
+        self.connection.validate()?;
         self.settings.validate()?;
 
         let letters = self.connection.dead_letter_topic_name();
@@ -306,6 +323,10 @@ impl ConsumeJob {
             ..SourceSettings::default()
         };
 
+        if let Some(share) = &self.share {
+            source.group.clone_from(&share.group);
+            source.in_flight_bytes = share.record_bytes;
+        }
         if self.uncommitted.is_some() {
             source.group += &format!(".from-state.{}", new_run());
         }
@@ -358,18 +379,23 @@ impl ConsumeJob {
             GivenSink::Handler(handler, _) => Arc::new(HandlerSink {
                 handler: Arc::clone(handler),
                 spool: context.spool,
+                table: self.connection.table().cloned(),
                 calls: Arc::clone(calls.insert(Arc::new(HandlerCalls::new(self.concurrent_calls)))),
             }),
             GivenSink::Own(sink) | GivenSink::Batches(sink, _) => Arc::clone(sink),
         };
 
-        let engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
+        let mut engine = Consumer::builder(Arc::clone(&store), Arc::clone(&sink))
             .settings(self.settings.clone())
             .order(self.order)
             .cache(self.cache.take())
             .waits_for_room(input.is_some() && !self.has_end())
             .removal_guard(Some(guard))
             .without_closing();
+        if self.share.is_some() {
+            // Also the loads of a table stay within the common budget.
+            engine = engine.budgets(self.budgets());
+        }
 
         // A sink in an object store always clips.
         let clips = self.is_clipping && !matches!(self.url(), Some(SinkUrl::Objects(_)));

@@ -1,12 +1,13 @@
 //! A consume job that is ready to run.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use geoclaim_common::Fault;
 
 use super::{
     run::SinkJob,
     status::{ConsumeStatus, Consumed},
+    tables::TableJobs,
 };
 use crate::{
     JobFuture,
@@ -20,6 +21,7 @@ pub struct OpenConsume(pub(super) OpenJob);
 
 pub(super) enum OpenJob {
     Sink(Box<SinkJob>),
+    Tables(Arc<TableJobs>),
     #[cfg(feature = "kafka")]
     Router(Box<super::routing::OpenRouter>),
 }
@@ -29,6 +31,7 @@ impl OpenConsume {
     pub fn status(&self) -> ConsumeStatus {
         match &self.0 {
             OpenJob::Sink(job) => job.status(),
+            OpenJob::Tables(jobs) => jobs.status.clone(),
             #[cfg(feature = "kafka")]
             OpenJob::Router(job) => job.status.clone(),
         }
@@ -38,16 +41,18 @@ impl OpenConsume {
     /// finishes the records in flight, commits their offsets, and closes the sink.
     ///
     /// # Errors
-    /// The errors of [`Consumer::run_until`](geoclaim_consumer::Consumer::run_until).
+    /// The errors of [`Consumer::run_until`](geoclaim_consumer::Consumer::run_until). For a template, the
+    /// [failure](Consumed::failure) of a table, after the others have ended.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Consumed, Fault> {
         let connection = self.status().connection;
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
     }
 
     #[inline(never)]
-    fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Consumed> {
+    pub(super) fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Consumed> {
         match self.0 {
             OpenJob::Sink(job) => Box::pin(job.run_until(shutdown)),
+            OpenJob::Tables(jobs) => Box::pin(jobs.run_until(shutdown)),
             #[cfg(feature = "kafka")]
             OpenJob::Router(job) => Box::pin(job.run_until(shutdown)),
         }

@@ -165,6 +165,7 @@ impl ConsumeJob {
 
         let status = ConsumeStatus {
             uncommitted: None,
+            tables: None,
             connection: self.connection.clone(),
             group: group.clone(),
             name: name.clone(),

@@ -85,8 +85,8 @@ impl SinkJob {
         let sink = Arc::clone(&self.parts.context.sink);
         let calls = self.parts.context.calls.clone();
         let has_end = job.has_end();
-        #[cfg(feature = "gpkg")]
-        let url = job.url().cloned();
+        // The tables of a template share their file, so the job of the template merges its log.
+        let url = job.url().filter(|_| job.share.is_none()).cloned();
         #[cfg(feature = "kafka")]
         let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));
@@ -151,18 +151,7 @@ impl SinkJob {
             "closed the sink"
         );
 
-        #[cfg(feature = "gpkg")]
-        let needs_log = if has_end
-            && let Some(url) = url
-            && let Some(notice) = url.remaining_log().await
-        {
-            status.notices.give(notice);
-            true
-        } else {
-            false
-        };
-        #[cfg(not(feature = "gpkg"))]
-        let needs_log = false;
+        let needs_log = has_end && status.note_remaining_log(url.as_ref()).await;
         Ok(Consumed {
             needs_log,
             interrupted: has_end && control.is_stopped(),

@@ -1,5 +1,7 @@
 //! Progress and result of a consume job.
 
+mod tables;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -23,11 +25,13 @@ use crate::{
     Connection, CopyGap, Notice, StateProgress,
     notice::NoticeList,
     order::{OrderedRun, UncommittedOffsets},
+    sink::SinkUrl,
 };
+pub(super) use tables::{TableStatus, TableStatuses};
 
 /// Result of a consume job. The copy can be incomplete although the job has no error, so
 /// [check](Self::check) it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[must_use = "the copy can be incomplete; call `check`"]
 #[non_exhaustive]
 pub struct Consumed {
@@ -41,6 +45,10 @@ pub struct Consumed {
     pub needs_log: bool,
     /// Notices of the job, in order. Only the first hundred are kept.
     pub notices: Vec<Notice>,
+    /// For a template, the result of each table. The other fields have their sum, and the worst of them.
+    pub tables: BTreeMap<String, Self>,
+    /// Why the job of a table has failed, until it has run again for ten seconds.
+    pub failure: Option<Fault>,
     /// Number of the dead letters for which `gap` answers, because a handler has listed their features.
     pub(super) listed_letters: u64,
 }
@@ -51,6 +59,7 @@ impl Consumed {
     /// counts only as a gap, which ends when the handler has the feature.
     pub fn is_complete(&self) -> bool {
         !self.interrupted
+            && self.failure.is_none()
             && self.gap.is_none()
             && self.report.dead_lettered <= self.listed_letters
             && self.report.rejected == 0
@@ -59,10 +68,14 @@ impl Consumed {
     /// Checks that the result [is complete](Self::is_complete).
     ///
     /// # Errors
-    /// [`FaultKind::Missing`], with the reason and what to do.
+    /// [`FaultKind::Missing`], with the reason and what to do, or the [failure](Self::failure) of a table.
     pub fn check(&self) -> Result<(), Fault> {
         if self.is_complete() {
             return Ok(());
+        }
+
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
         }
 
         let why = if let Some(gap) = self.gap {
@@ -87,7 +100,7 @@ impl Consumed {
 }
 
 /// Progress and health of a consume job. It stays readable after the job has ended, also with an
-/// error.
+/// error. For a template, it has the sum of the tables, and the health of the worst.
 #[derive(Clone, Debug)]
 pub struct ConsumeStatus {
     pub(super) connection: Connection,
@@ -101,6 +114,8 @@ pub struct ConsumeStatus {
     pub(super) copy: Arc<CopyHealth>,
     pub(super) started: Stopwatch,
     pub(super) notices: NoticeList,
+    /// `None` unless the topic is a template.
+    pub(super) tables: Option<Arc<Mutex<TableStatuses>>>,
     #[cfg(feature = "kafka")]
     pub(super) membership: Option<geoclaim_common::kafka::Membership>,
 }
@@ -198,6 +213,36 @@ impl ConsumeStatus {
         self.copy.is_unchecked.load(Ordering::Relaxed)
     }
 
+    /// Merges the log of a GeoPackage that the job has closed. Returns whether the file needs it still.
+    #[cfg_attr(not(feature = "gpkg"), allow(unused_variables, clippy::unused_async))]
+    pub(super) async fn note_remaining_log(&self, url: Option<&SinkUrl>) -> bool {
+        #[cfg(feature = "gpkg")]
+        if let Some(url) = url
+            && let Some(notice) = url.remaining_log().await
+        {
+            self.notices.give(notice);
+            return true;
+        }
+        false
+    }
+
+    /// Returns the topic of a table of the template.
+    #[doc(hidden)]
+    pub fn topic_of(&self, table: &str) -> String {
+        self.connection.for_table(table).topic_name().to_owned()
+    }
+
+    /// Returns the jobs of the tables that run now; `None` unless the topic is a template.
+    fn running_tables(&self) -> Option<Vec<Self>> {
+        let tables = self.tables.as_ref()?.lock();
+        Some(
+            tables
+                .values()
+                .filter_map(|table| table.running.clone())
+                .collect(),
+        )
+    }
+
     /// Waits until the copy has all that was published before this call, for the selection that was
     /// [set](crate::SelectionHandle) before it or a later one. So a service can tell when a moved border has
     /// caught up. It waits through an outage; to limit that, drop the future. A handler also waits for the
@@ -207,6 +252,7 @@ impl ConsumeStatus {
     /// - [`FaultKind::Missing`] if the copy has a [gap](Consumed::gap).
     /// - [`FaultKind::Configuration`] if the job has refused the selection, or if its sink keeps no position
     ///   and is not [ordered](super::ConsumeJob::ordered).
+    /// - For a template, the failure of a table, or that of listing the store.
     /// - [`FaultKind::Fenced`] if the job ends first. A job that has an end gives no other answer.
     pub async fn caught_up(&self) -> Result<(), Fault> {
         self.copy.questions.ask().await
@@ -219,15 +265,20 @@ impl ConsumeStatus {
 
     /// Returns what the job has done so far.
     pub fn now(&self) -> Consumed {
-        Consumed {
+        let mut now = Consumed {
             // The gap is read after the letters that it answers for.
             listed_letters: self.copy.listed_letters.load(Ordering::Relaxed),
             report: self.counters.report(self.started.elapsed().as_secs_f64()),
-            interrupted: false,
-            needs_log: false,
             gap: self.gap_to_topic().or(self.side_gap()),
             notices: self.notices.all(),
+            ..Consumed::default()
+        };
+        if let Some(tables) = &self.tables {
+            for (name, table) in tables.lock().iter() {
+                now.add_table(name, table);
+            }
         }
+        now
     }
 
     /// Returns the topics that the job fills, if it is a router that has begun to run.
@@ -236,17 +287,35 @@ impl ConsumeStatus {
     }
 
     /// Returns for how long the job has been stalled, once that is half a minute. A job that is idle, or
-    /// works off a backlog, is not stalled.
+    /// works off a backlog, is not stalled. A table whose job has failed is stalled at once.
     ///
     /// Use it for alerts and readiness, but not for liveness. The job goes on by itself after an outage.
     pub fn stalled_for(&self) -> Option<Duration> {
-        self.copy.stall.lock().as_ref().map(|(time, _)| *time)
+        self.stall().map(|(time, ..)| time)
     }
 
     /// Returns what a [stalled](Self::stalled_for) job waits for, with the feature if there is one.
     /// The text is for people, and can change.
     pub fn stall_cause(&self) -> Option<String> {
-        self.copy.stall.lock().clone().map(|(_, cause)| cause)
+        self.stall().map(|(_, cause, topic)| match topic {
+            Some(topic) => format!("{topic}: {cause}"),
+            None => cause,
+        })
+    }
+
+    /// Returns the time and the cause of the longest stall, and for a template its topic.
+    #[doc(hidden)]
+    pub fn stall(&self) -> Option<(Duration, String, Option<String>)> {
+        let Some(tables) = &self.tables else {
+            let (time, cause) = self.copy.stall.lock().clone()?;
+            return Some((time, cause, None));
+        };
+        let tables = tables.lock();
+        let stalls = tables
+            .iter()
+            .filter_map(|(name, table)| Some((table.stall()?, name)));
+        let ((time, cause), name) = stalls.max()?;
+        Some((time, cause, Some(self.topic_of(name))))
     }
 
     /// Returns the name of the consumer in the ledger.
@@ -259,7 +328,11 @@ impl ConsumeStatus {
     /// # Errors
     /// Returns an error if the broker does not answer.
     pub async fn unread(&self) -> Result<u64, Fault> {
-        Ok(GroupProgress::of(self.positions().await?.values()).unread)
+        let mut unread = 0;
+        for job in self.running_tables().unwrap_or_else(|| vec![self.clone()]) {
+            unread += GroupProgress::of(job.positions().await?.values()).unread;
+        }
+        Ok(unread)
     }
 
     /// Reads the position of the job in each partition.
@@ -274,6 +347,9 @@ impl ConsumeStatus {
     /// Returns whether the consumer group has assigned partitions. A local topic needs no
     /// assignment.
     pub fn has_joined(&self) -> bool {
+        if let Some(tables) = &self.tables {
+            return tables.lock().values().all(TableStatus::has_joined);
+        }
         #[cfg(feature = "kafka")]
         if let Some(membership) = &self.membership {
             return membership.assignments() > 0;
@@ -284,6 +360,9 @@ impl ConsumeStatus {
     /// Returns the time since the consumer last polled Kafka; `None` before its first poll, while it
     /// loads the state, and for a local topic. A consumer that does not poll for minutes is stuck.
     pub fn since_last_poll(&self) -> Option<Duration> {
+        if let Some(jobs) = self.running_tables() {
+            return jobs.iter().filter_map(Self::since_last_poll).max();
+        }
         if self.copy.is_paused.load(Ordering::Relaxed) {
             return None;
         }

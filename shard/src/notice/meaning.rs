@@ -17,6 +17,14 @@ impl Notice {
         }
     }
 
+    /// Returns the notice within [`Notice::OfTopic`], and any other notice itself.
+    pub fn without_topic(&self) -> &Self {
+        match self {
+            Self::OfTopic { notice, .. } => notice,
+            _ => self,
+        }
+    }
+
     /// Returns the name of a notice that explains why a consumer's result can be smaller than
     /// expected. JSON reports list these names. Returns `None` for other notices.
     pub fn reason(&self) -> Option<&'static str> {
@@ -61,7 +69,7 @@ impl Notice {
     /// job does.
     pub fn is_warning(&self) -> bool {
         !matches!(
-            self,
+            self.without_topic(),
             Self::AlreadyRead { .. }
                 | Self::ReadingAgain { .. }
                 | Self::AreasLoaded { .. }

@@ -26,6 +26,14 @@ pub(crate) use text::named_features;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
+    /// A job for a template has a notice about one of its topics.
+    #[non_exhaustive]
+    OfTopic {
+        /// Topic of the table.
+        topic: String,
+        /// What a job for that topic alone would say.
+        notice: Box<Self>,
+    },
     /// The group has read the topic before, and there was nothing new.
     #[non_exhaustive]
     AlreadyRead {

@@ -21,6 +21,7 @@ impl fmt::Display for Notice {
         let replay = |text: String| Setting::Replay.after(text);
         // A cause can be the text of a fault.
         f.write_str(&unmarked(&match self {
+            Self::OfTopic { topic, notice } => format!("{topic}: {notice}"),
             Self::AlreadyRead { group, events: 0 } => format!("nothing new: group {group} has read all events before"),
             Self::AlreadyRead { group, events } => replay(format!("nothing new: group {group} has read the topic's {} before; a replay reads the topic again", counted(events, "event", "events"))),
             Self::EmptyTopic => "the topic has no events yet; publish some, or check its name".to_owned(),

@@ -97,7 +97,7 @@ impl SnapshotJob {
     }
 
     async fn run(self) -> Result<SnapshotReport, Fault> {
-        self.connection.place().validate()?;
+        self.connection.validate()?;
         // First, so that a wrong topic leaves no store behind.
         let span = super::topic::span(&self.connection).await?;
 

@@ -149,6 +149,15 @@ fn the_properties_of_the_variable_replace_those_of_the_file() {
     );
 }
 
+#[cfg(feature = "servers")]
+#[test]
+fn a_connection_needs_no_topic_until_a_job_opens() {
+    let folder = tempfile::tempdir().unwrap();
+    let variables: Variables<'_> = &[("BROKERS", b"127.0.0.1:1"), ("STORE", b"bodies")];
+    assert!(ask("describe", folder.path(), variables).starts_with("127.0.0.1:1"));
+    assert!(ask("publish", folder.path(), variables).contains("set GEOCLAIM_TOPIC"));
+}
+
 #[test]
 fn an_error_names_its_variable_and_no_secret() {
     let local: Variables<'_> = &[("LOCAL", b"data")];
@@ -178,7 +187,6 @@ fn an_error_names_its_variable_and_no_secret() {
         ];
         cases.extend(of_kafka.map(|(name, value, cause)| (kafka, name, value, cause)));
         cases.push((&kafka[..1], "TOPIC", b"ships", "set GEOCLAIM_STORE"));
-        cases.push((&kafka[..1], "STORE", b"bodies", "set GEOCLAIM_TOPIC"));
     } else {
         cases.push((kafka, "BROKERS", b"127.0.0.1:1", "Cargo feature kafka"));
     }

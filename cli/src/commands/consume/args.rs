@@ -1,6 +1,6 @@
 //! Options of `geoclaim consume`.
 
-use std::{path::PathBuf, time::Duration};
+use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
@@ -27,7 +27,12 @@ pub(crate) struct ConsumeArgs {
     pub(super) areas: AreaArgs,
     #[command(flatten)]
     pub(super) filters: crate::args::areas::FilterArgs,
-    /// Consumer group. Its consumers divide the events among them, so each sink needs its own
+    /// With {table} in --topic, take only these tables [default: all that the store lists, also
+    /// later ones]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = name_in_topic)]
+    pub(super) tables: Option<Vec<String>>,
+    /// Consumer group. Its consumers divide the events among them, so each sink needs its own. With
+    /// {table} in --topic, each table has the group GROUP.TABLE, unless {table} stands here too
     /// [default: with --local or for a router, a name made from the sink; for a GeoPackage and
     /// PostGIS, geoclaim; otherwise none]
     #[arg(long, env = "GEOCLAIM_GROUP")]
@@ -50,7 +55,7 @@ pub(crate) struct ConsumeArgs {
     )]
     pub(super) sink: SinkUrl,
     /// Layer of a GeoPackage, or TABLE or SCHEMA.TABLE of PostGIS. Each layer has its own ids and
-    /// columns [default: features]
+    /// columns [default: features; with {table} in --topic, {table}]
     #[arg(long, value_name = "NAME", env = "GEOCLAIM_LAYER")]
     pub(super) layer: Option<String>,
     #[command(flatten)]
@@ -130,6 +135,11 @@ pub(crate) struct ConsumeArgs {
     pub(super) output: TopicArgs,
     #[command(flatten)]
     pub(super) http: HttpArgs,
+}
+
+/// Takes the alias of `NAME=ALIAS`, so that a publisher and a consumer can share their list of tables.
+fn name_in_topic(table: &str) -> Result<String, Infallible> {
+    Ok(table.rsplit('=').next().unwrap_or(table).to_owned())
 }
 
 #[derive(Debug, Args)]

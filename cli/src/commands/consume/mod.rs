@@ -83,7 +83,7 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
 
     consumed.report.seconds = output::seconds_waited();
     if args.report.is_json() {
-        let report = ConsumeOutput::new(consumed);
+        let report = ConsumeOutput::new(consumed, &job_status);
         output::failures::json_with(&report, failure.as_ref())?;
     } else {
         report::print(
@@ -119,6 +119,7 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .given(args.areas.file(), ConsumeJob::reload_areas)
         .given(args.filters.of_areas()?, ConsumeJob::reload_areas_where)
         .given(args.filters.of_stream()?, ConsumeJob::filter)
+        .given(args.tables.as_ref(), ConsumeJob::tables)
         .given(args.group.as_ref(), ConsumeJob::group)
         .given(args.consumer.as_ref(), ConsumeJob::name)
         .when(args.until_end, ConsumeJob::until_end)

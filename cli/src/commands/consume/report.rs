@@ -4,10 +4,14 @@ use geoclaim::{
     ConsumeReport, ConsumeStatus, Consumed, Notice, Omissions, PatchCounts, SinkOwner,
     sink::{DEFAULT_LAYER, OnLeft, SinkUrl},
 };
+use geoclaim_shard::plumbing::TABLE_PLACEHOLDER;
 use serde::Serialize;
 
 use super::ConsumeArgs;
-use crate::{failure::with_options, output};
+use crate::{
+    failure::with_options,
+    output::{self, failures::ErrorMember},
+};
 
 /// Result in JSON.
 #[derive(Serialize)]
@@ -29,17 +33,44 @@ pub(super) struct ConsumeOutput {
     /// Feature that the job was retrying when it stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     retried_feature: Option<String>,
+    /// For a template, the result of each table.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<TableOutput>,
+}
+
+/// Result of one table in JSON.
+#[derive(Serialize)]
+struct TableOutput {
+    table: String,
+    topic: String,
+    #[serde(flatten)]
+    result: ConsumeOutput,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ErrorMember>,
 }
 
 impl ConsumeOutput {
-    pub(super) fn new(consumed: Consumed) -> Self {
+    pub(super) fn new(consumed: Consumed, status: &ConsumeStatus) -> Self {
         let notices = &consumed.notices;
+        let tables = consumed
+            .tables
+            .into_iter()
+            .map(|(table, result)| TableOutput {
+                topic: status.topic_of(&table),
+                table,
+                error: result
+                    .failure
+                    .clone()
+                    .map(|fault| ErrorMember::of(&fault.into())),
+                result: Self::new(result, status),
+            });
         Self {
+            tables: tables.collect(),
             omissions: consumed.report.omissions,
             patches: consumed.report.patches,
             report: consumed.report,
             interrupted: consumed.interrupted,
-            incomplete: consumed.gap.is_some(),
+            incomplete: consumed.gap.is_some() || consumed.failure.is_some(),
             needs_log: consumed.needs_log,
             notices: notices.iter().filter_map(Notice::reason).collect(),
             other_owners: notices
@@ -74,6 +105,21 @@ pub(super) fn print(
     status: &ConsumeStatus,
     letters: &str,
 ) {
+    for (table, result) in &consumed.tables {
+        let ConsumeReport {
+            consumed: events,
+            applied,
+            ..
+        } = result.report;
+        let events = output::counted(events, "event", "events");
+        let line = format!("{}: {events}, {applied} applied", status.topic_of(table));
+        match result.check() {
+            Ok(()) => output::line(&line),
+            Err(fault) => {
+                output::important_line(&format!("{line}; {}", with_options(&fault.detail)))
+            }
+        }
+    }
     print_counts(&consumed.report, args);
     let snapshot_bytes = status.state().bytes_read();
     if snapshot_bytes > 0 {
@@ -129,7 +175,12 @@ fn notice_text(notice: &Notice, aoi: &str) -> String {
 
 /// Says where the sink keeps the features; `None` if it only passes them on.
 fn destination(args: &ConsumeArgs, status: &ConsumeStatus) -> Option<String> {
-    let layer = args.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+    let default = if args.connection.names_tables() {
+        TABLE_PLACEHOLDER
+    } else {
+        DEFAULT_LAYER
+    };
+    let layer = args.layer.as_deref().unwrap_or(default);
     Some(match &args.sink {
         SinkUrl::GeoPackage(file) => format!("{file}, layer {layer}"),
         SinkUrl::Postgis(_) => format!("the PostGIS table {layer}"),

@@ -59,7 +59,7 @@ impl PushJob {
 
     /// Checks and completes the settings.
     pub(crate) async fn prepare(&mut self) -> Result<(), Fault> {
-        self.connection.place().validate()?;
+        self.connection.validate()?;
         check_name(self.connection.topic_name())?;
         if let Some(directory) = geoclaim_shard::plumbing::directory_of(self.connection.store_url())
         {
