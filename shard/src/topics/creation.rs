@@ -16,6 +16,10 @@ const KEPT_FOREVER: [(&str, &str); 3] = [
     ("cleanup.policy", "delete"),
 ];
 
+/// Age at which the broker closes a segment of a new topic: one day. It deletes only whole segments, so the
+/// bytes of a deleted record stay for as long as its segment is open.
+const SEGMENT_MS: &str = "86400000";
+
 /// How long a new topic keeps its records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TopicRetention<'a> {
@@ -70,6 +74,7 @@ impl WantedTopic<'_> {
             }
         }
 
+        settings.insert("segment.ms".to_owned(), SEGMENT_MS.to_owned());
         if let Some(bytes) = self.record_bytes {
             settings.insert("max.message.bytes".to_owned(), bytes.to_string());
         }
