@@ -19,9 +19,9 @@ use geoclaim_shard::{
 };
 
 use crate::{
-    ChangeBatches, ConsumeJob, DatasetCheck, DatasetStatus, FaultKind, FeedSender, JobFuture,
-    Notice, PublishJob, PullJob, PushJob, ReadJob, RegionEvent, ReleaseChoice, ReleaseSweep,
-    SendHandler, SnapshotJob, StoreStatus, WriterEntry,
+    ChangeBatches, ConsumeJob, DatasetCheck, DatasetStatus, EraseJob, FaultKind, FeedSender,
+    JobFuture, Notice, PublishJob, PullJob, PushJob, ReadJob, RegionEvent, ReleaseChoice,
+    ReleaseSweep, SendHandler, SnapshotJob, StoreStatus, WriterEntry,
     base::areas_file::ALL_FORMATS,
     publish::writer,
     sink::SinkUrl,
@@ -423,6 +423,12 @@ impl Connection {
         referrers: &Referrers,
     ) -> Result<OpenSweep, Fault> {
         OpenSweep::open(&self.0, settings, referrers).await
+    }
+
+    /// Finds all that is not the present state of the topic: earlier records, snapshots, bodies and dead
+    /// letters. With [`EraseJob::delete`], deletes it.
+    pub fn erase(&self) -> EraseJob {
+        EraseJob::new(&self.0)
     }
 
     /// Prepares an audit of the topic, its dead letters, all `referrers`, their snapshots and the

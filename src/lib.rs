@@ -157,6 +157,7 @@ pub use {
         new_feature::NewFeature,
     },
     connection::Connection,
+    maintenance::{EraseJob, Erased},
     status::StoreStatus,
 };
 

@@ -24,7 +24,7 @@ pub use crate::{
     consume::{FeatureQuestion, FeatureVerdict},
     datasets::{POINTER_FILE, ReleaseAhead, ReleaseReader, is_dataset},
     feature::new::id_of,
-    groups::{GroupLag, GroupStatus, RouterStatus, groups_of},
+    groups::{GroupLag, GroupStatus, RouterStatus, groups_of, running::running_groups},
     notice::{
         gap::{COMPLETING, REFILLING},
         list::{NoticeHandler, NoticeList, log},
@@ -57,6 +57,7 @@ pub use crate::{
         extent::StateExtent,
         group_gaps::GroupGaps,
         known::{Encounter, FeatureTally, KnownFeatures},
+        outdated::outdated_among,
         reader::StateReader,
         region::Region,
         sender::{RowSender, apply_rows},

@@ -18,7 +18,7 @@ use geoclaim_consumer::{
 
 use crate::{
     Connection, StateProgress,
-    state::{CurrentState, StateReader},
+    state::{CurrentState, outdated::outdated_among},
     topics::blocking,
 };
 
@@ -89,7 +89,6 @@ impl Connection {
 /// Returns the feature id and the event id of each event whose letters nobody needs: a complete state has another
 /// change of its feature, and all their consumers need only the latest one.
 async fn outdated_events(connection: &Connection) -> Result<HashSet<(String, String)>, Fault> {
-    // In the order of the feature ids, which is that of the index.
     let mut may_skip = BTreeMap::new();
     let dead_letters = connection.dead_letter_topic_name();
     let mut records = connection
@@ -115,22 +114,6 @@ async fn outdated_events(connection: &Connection) -> Result<HashSet<(String, Str
     if !state.is_kept() {
         return Ok(HashSet::new());
     }
-    let progress = StateProgress::default();
-    let finding = state.read(&progress, move |state, worker| {
-        let reader = StateReader::of_entries(state, worker)?;
-        let mut outdated = HashSet::new();
-        if reader.is_complete() {
-            let mut entries = reader.lookup(worker);
-            for event @ (feature_id, event_id) in may_skip.keys() {
-                if entries
-                    .entry(feature_id)?
-                    .is_none_or(|last| last.event_id != *event_id)
-                {
-                    outdated.insert(event.clone());
-                }
-            }
-        }
-        Ok(outdated)
-    });
-    finding.await
+    let events = may_skip.into_keys().collect();
+    outdated_among(events, state, &StateProgress::default()).await
 }

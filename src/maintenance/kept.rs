@@ -31,8 +31,8 @@ pub(super) enum KeepRule {
     /// The recent ones, and all from this number on.
     #[cfg(feature = "kafka")]
     RecentAndFrom(Timestamp, u64),
-    #[cfg(feature = "gpkg")]
-    All,
+    /// The newest two, and all from this number on.
+    From(u64),
 }
 
 /// Manifests of the snapshots that stay.
@@ -243,6 +243,18 @@ impl KeptSnapshots {
         Ok(())
     }
 
+    /// Removes the obsolete snapshots, and all parts without a manifest up to a number, however new they are. That
+    /// number must have had its manifest before the snapshots were listed.
+    pub(super) async fn erase_obsolete(
+        &mut self,
+        connection: &Connection,
+        last: u64,
+    ) -> Result<(), Fault> {
+        self.orphan_folders.retain(|(number, _)| *number <= last);
+        self.remove_obsolete(connection, Timestamp::from_millis(i64::MAX))
+            .await
+    }
+
     async fn has_recent_files(&self, folder: &Path, now: Timestamp) -> Result<bool, Fault> {
         let files = self.snapshots.store.list(Some(folder));
         Ok(files
@@ -252,6 +264,8 @@ impl KeptSnapshots {
 }
 
 impl KeepRule {
+    pub(super) const ALL: Self = Self::From(0);
+
     /// Returns whether the snapshot before `next` stays, which is not one of the newest two.
     #[cfg_attr(not(feature = "kafka"), allow(unused_variables))]
     async fn keeps_before(self, snapshots: &Snapshots, next: &Manifest) -> Result<bool, Fault> {
@@ -265,8 +279,7 @@ impl KeepRule {
                 let next = snapshots.store.head(&snapshots.key(next.number)).await?;
                 Ok(now.since(modified(&next)) < DAY)
             }
-            #[cfg(feature = "gpkg")]
-            Self::All => Ok(true),
+            Self::From(oldest) => Ok(oldest < next.number),
         }
     }
 }

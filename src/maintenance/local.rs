@@ -81,7 +81,7 @@ async fn clean(connection: &Connection, checks_bodies: bool) -> Result<(), Fault
     let mut lock = PublisherLock::take(directory)?;
     // In a store that is not the directory's own, neither bodies nor patches are deleted.
     let (mut unused, old_patches) = if directory.owns(connection.store_url()) {
-        stored_bodies(&store).await?
+        stored_bodies(&store, EVENTS_KEPT).await?
     } else {
         lock = None;
         Default::default()
@@ -115,9 +115,40 @@ async fn clean(connection: &Connection, checks_bodies: bool) -> Result<(), Fault
         && let Some(_turns) = lock_other_datasets(directory, &store).await?
     {
         let unused = unreferenced_bodies(connection, directory, &store, &kept, unused).await?;
-        delete_bodies(&store, &unused).await?;
+        delete_bodies(&store, &unused.unwrap_or_default()).await?;
     }
     Ok(())
+}
+
+/// Deletes all patches, and the bodies that nothing needs. Returns the number of these bodies. The caller holds the
+/// [`PublisherLock`], and `kept` has all snapshots of the topic.
+pub(super) async fn erase_bodies(
+    connection: &Connection,
+    directory: &LocalDirectory,
+    store: &Store,
+    kept: &KeptSnapshots,
+) -> Result<u64, Fault> {
+    let refusal = || {
+        Fault::unavailable(
+            "cannot erase bodies: a push is running, or topics outside the directory use its store; hint: erase again after the push, or give those topics another store",
+        )
+    };
+    let _turns = lock_other_datasets(directory, store)
+        .await?
+        .filter(|_| directory.owns(connection.store_url()))
+        .ok_or_else(refusal)?;
+    let (mut unused, patches) = stored_bodies(store, Duration::ZERO).await?;
+    keep_snapshot_bodies(kept, &mut unused).await?;
+    let unused = unreferenced_bodies(connection, directory, store, kept, unused)
+        .await?
+        .ok_or_else(refusal)?;
+
+    remove_staging_files(directory).map_err(|error| directory.fault("clean", &error))?;
+    for key in &patches {
+        store::found(store.delete(key).await)?;
+    }
+    delete_bodies(store, &unused).await?;
+    Ok(unused.len() as u64)
 }
 
 /// Removes the files that killed writes have left in the store. The caller holds the [`PublisherLock`] alone,
@@ -212,8 +243,12 @@ fn expired_before(topic: &FileTopic, age: Duration) -> Result<i64, Fault> {
     topic.begin(&ReplayFrom::Time(time))
 }
 
-/// Returns the bodies that the store has, or has a patch to, and the keys of the expired patches.
-async fn stored_bodies(store: &Store) -> Result<(HashSet<Digest>, Vec<Path>), Fault> {
+/// Returns the bodies that the store has, or has a patch to, and the keys of the patches that have
+/// reached an age.
+async fn stored_bodies(
+    store: &Store,
+    patch_age: Duration,
+) -> Result<(HashSet<Digest>, Vec<Path>), Fault> {
     let now = SystemClock.now();
     let mut bodies = HashSet::new();
     let mut old_patches = Vec::new();
@@ -222,7 +257,7 @@ async fn stored_bodies(store: &Store) -> Result<(HashSet<Digest>, Vec<Path>), Fa
         let age = now.since(Timestamp::from_millis(
             file.last_modified.timestamp_millis(),
         ));
-        if age > EVENTS_KEPT && patch::parse_key(file.location.as_ref()).is_some() {
+        if age >= patch_age && patch::parse_key(file.location.as_ref()).is_some() {
             old_patches.push(file.location);
         } else {
             bodies.extend(digest_of(&file.location));
@@ -251,7 +286,7 @@ async fn keep_snapshot_bodies(
     .await
 }
 
-/// Returns those of the `unused` bodies to which no topic of the directory refers. Returns none if a
+/// Returns those of the `unused` bodies to which no topic of the directory refers. Returns `None` if a
 /// topic elsewhere can refer to them. `checked` are the snapshots of the connection's topic, whose
 /// bodies are no longer among the `unused` ones.
 async fn unreferenced_bodies(
@@ -260,7 +295,7 @@ async fn unreferenced_bodies(
     store: &Store,
     checked: &KeptSnapshots,
     mut unused: HashSet<Digest>,
-) -> Result<HashSet<Digest>, Fault> {
+) -> Result<Option<HashSet<Digest>>, Fault> {
     let mut other_topics = topics(store).await?;
     let mut other_states = states(store).await?;
     keep_release_bodies(connection, store, &mut unused).await?;
@@ -276,7 +311,7 @@ async fn unreferenced_bodies(
         let kept = if is_checked {
             None
         } else {
-            KeptSnapshots::find(&snapshots, KeepRule::All).await?
+            KeptSnapshots::find(&snapshots, KeepRule::ALL).await?
         };
         if let Some(kept) = &kept {
             keep_snapshot_bodies(kept, &mut unused).await?;
@@ -298,7 +333,7 @@ async fn unreferenced_bodies(
     }
 
     let is_alone = other_topics.is_empty() && other_states.is_empty();
-    Ok(if is_alone { unused } else { HashSet::new() })
+    Ok(is_alone.then_some(unused))
 }
 
 /// Drops the body that a record refers to from `unused`.

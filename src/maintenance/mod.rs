@@ -1,8 +1,9 @@
 //! Maintenance of a topic and its store. With Kafka: sweep and audit. A local directory
-//! cleans itself.
+//! cleans itself. Both can erase the past of a topic.
 
 #[cfg(feature = "kafka")]
 mod audit;
+mod erase;
 mod kept;
 #[cfg(feature = "gpkg")]
 mod local;
@@ -15,6 +16,7 @@ mod sweep;
 #[cfg(feature = "kafka")]
 mod templates;
 
+pub use erase::{EraseJob, Erased};
 #[cfg(feature = "gpkg")]
 pub(crate) use local::boxed_clean;
 #[cfg(feature = "kafka")]

@@ -97,12 +97,15 @@ impl StateLog {
     }
 
     /// Chooses the snapshots that stay. To pass on each event, a router needs one before its
-    /// offsets. That stays until it has been replaced for `keep_events`.
+    /// offsets. That stays until it has been replaced for `keep_events`. If events stay for ever, all snapshots do.
     async fn keep_rule(
         &self,
         mut routers: Vec<BTreeMap<i32, CommittedOffset>>,
         now: Timestamp,
     ) -> Result<KeepRule, Fault> {
+        if self.keep_events == Duration::MAX {
+            return Ok(KeepRule::ALL);
+        }
         let mut rule = KeepRule::Recent(now);
         if routers.is_empty() {
             return Ok(rule);

@@ -324,12 +324,11 @@ impl OpenSweep {
         }
     }
 
-    /// Sweeps while no push to these datasets runs. Their releases refer to bodies, as topics do.
-    async fn sweep_bodies(
-        mut self,
+    /// Adds the releases of these datasets to the logs, because they refer to bodies, as topics do.
+    fn add_releases(
+        &mut self,
         datasets: &BTreeSet<String>,
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<SweepReport, Fault> {
+    ) -> (Vec<Arc<ReleaseLog>>, SweepContext) {
         let context = SweepContext::new(&self.connection, &self.status.states.progress);
         let mut logs = Vec::new();
         for name in datasets {
@@ -347,7 +346,27 @@ impl OpenSweep {
         for log in &logs {
             self.sweep.logs.push(log.clone());
         }
+        (logs, context)
+    }
 
+    /// Runs a step of an erase with all logs, while no push runs.
+    pub(super) async fn run_step<T, F: Future<Output = Result<T, Fault>>>(
+        mut self,
+        step: impl FnOnce(Sweep) -> F,
+    ) -> Result<T, Fault> {
+        let names = datasets(&self.sweep.store).await?;
+        self.add_releases(&names);
+        let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
+        turns.during(&names, step(self.sweep)).await
+    }
+
+    /// Sweeps while no push to these datasets runs.
+    async fn sweep_bodies(
+        mut self,
+        datasets: &BTreeSet<String>,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<SweepReport, Fault> {
+        let (logs, context) = self.add_releases(datasets);
         let store = Arc::clone(&self.sweep.store);
         let report = self.sweep.run(shutdown).await;
         // Also after a failed sweep, so that a damaged dataset does not hold up the others.

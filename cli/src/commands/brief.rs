@@ -30,7 +30,7 @@ const SHARED: [&str; 19] = [
 ];
 
 #[rustfmt::skip]
-const COMMANDS: [Brief; 27] = [
+const COMMANDS: [Brief; 28] = [
     ("demo", "Publish and consume sample data or your files, and draw a map", &[
         "files: Your files, instead of the sample", "aoi", "crs", "dir: Directory for the results",
     ]),
@@ -105,6 +105,9 @@ const COMMANDS: [Brief; 27] = [
     ("sweep", "Delete the releases, records and bodies that nothing needs", &[
         "delete: Delete; otherwise only plan", "keep_events: How long records stay", "keep_releases: How many releases stay, or how long",
         "also_topic: Another topic that refers to the store", "dead_letter_topic", "brokers", "topic", "store: Directory or bucket",
+    ]),
+    ("erase", "Delete all that is not the present state of a topic", &[
+        "delete: Delete; otherwise only count", "dead_letter_topic", "local", "brokers", "topic", "store",
     ]),
     ("redrive", "List records that failed, and send them again", &[
         "send: Send them; otherwise only list", "reason: Only those with this reason",

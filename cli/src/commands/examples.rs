@@ -110,6 +110,10 @@ pub(super) const SWEEP: &str = "Examples:
   geoclaim sweep
   geoclaim sweep --store store --delete";
 
+pub(super) const ERASE: &str = "Examples:
+  geoclaim erase
+  geoclaim erase --local data --delete";
+
 pub(super) const JANITOR: &str = "Examples:
   geoclaim janitor --store s3://bucket/prefix --delete";
 

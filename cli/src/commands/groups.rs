@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Streams", &["publish", "consume"]),
     ("Streams and datasets", &["status", "verify", "export", "sweep"]),
     ("Inspecting a stream", &["watch", "inspect", "plan", "extent", "url"]),
-    ("Operating a stream", &["writer", "snapshot", "redrive", "audit", "owners", "janitor", "load"]),
+    ("Operating a stream", &["writer", "snapshot", "redrive", "erase", "audit", "owners", "janitor", "load"]),
     ("Datasets", &["push", "pull", "diff", "log", "rollback"]),
     ("Setup", &["config", "completions"]),
 ];

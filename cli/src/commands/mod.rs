@@ -6,6 +6,7 @@ mod config;
 mod consume;
 mod demo;
 mod diff;
+mod erase;
 mod examples;
 mod export;
 mod extent;
@@ -121,6 +122,10 @@ pub(crate) enum Command {
         mut_args(address::described)
     )]
     Sweep(sweep::SweepArgs),
+    /// Find all that is not the present state of a topic, and with --delete, delete it: earlier
+    /// records, snapshots, bodies and dead letters
+    #[command(after_help = examples::ERASE, mut_args(erase::with_least_times))]
+    Erase(erase::EraseArgs),
     /// List dead letters, and with --send, send their records again
     #[command(after_help = examples::REDRIVE, mut_args(without_local))]
     Redrive(redrive::RedriveArgs),
@@ -230,6 +235,7 @@ impl Command {
             #[cfg(feature = "kafka")]
             Self::Redrive(args) => redrive::run(args).await,
             Self::Sweep(args) => sweep::run(args).await,
+            Self::Erase(args) => erase::run(args).await,
             #[cfg(feature = "kafka")]
             Self::Janitor(args) => janitor::run(args).await,
             #[cfg(feature = "kafka")]

@@ -74,21 +74,16 @@ impl ProtocolTiming {
                 "a delete and one second",
             ),
             ("margin", margin, publish_deadline, "the publish deadline"),
-            // Half a boundary must cover the settle time and two seconds. Otherwise a rewritten
-            // body is too old again before it has settled.
             (
                 "margin",
                 margin,
-                settle_time.saturating_mul(2).saturating_add(4 * second),
+                self.margin_for_settling(),
                 "two settle times and four seconds",
             ),
-            // Publishers read a new boundary within half a publish deadline. A record that relies
-            // on the old one can take another publish deadline. Stores keep whole seconds.
             (
                 "grace period",
                 grace_period,
-                Duration::from_secs((publish_deadline.saturating_mul(3) / 2).as_secs())
-                    .saturating_add(settle_time),
+                self.least_grace(),
                 "one and a half publish deadlines and the settle time",
             ),
         ];
@@ -103,6 +98,33 @@ impl ProtocolTiming {
             }
         }
         Ok(())
+    }
+
+    /// Half a boundary must cover the settle time and two seconds. Otherwise a rewritten body is too
+    /// old again before it has settled.
+    fn margin_for_settling(&self) -> Duration {
+        self.settle_time
+            .saturating_mul(2)
+            .saturating_add(Duration::from_secs(4))
+    }
+
+    /// Publishers read a new boundary within half a publish deadline. A record that relies on the old
+    /// one can take another publish deadline. Stores keep whole seconds.
+    fn least_grace(&self) -> Duration {
+        Duration::from_secs((self.publish_deadline.saturating_mul(3) / 2).as_secs())
+            .saturating_add(self.settle_time)
+    }
+
+    /// Raises the margin and the grace period to the least values that are valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn raised(self) -> Self {
+        let least_margin = self.publish_deadline.max(self.margin_for_settling());
+        Self {
+            margin: self.margin.max(least_margin),
+            grace_period: self.grace_period.max(self.least_grace()),
+            ..self
+        }
     }
 
     /// Returns the time that the retention boundary adds to the longest retention: the publish

@@ -9,7 +9,7 @@
 //! | `features/` | ids of the features that were last published to a topic | publishers |
 //! | `topics/` | names of all topics with envelopes of the store, and of their writers | publishers, consumers |
 //! | `damaged/` | marks on damaged bodies | consumers, audits |
-//! | `sweep/` | retention boundary, planned deletions, and marks of ignored records | sweeps |
+//! | `sweep/` | retention boundary, planned deletions, marks of ignored records, and the bodies of an erase | sweeps, erases |
 //! | `leases/` | leases of sweeps and of clipped copies | sweeps, consumers |
 //! | `jobs/` | clipped copies | consumers |
 //! | `clock/`, `self-test/` | short-lived objects of checks | all |

@@ -101,7 +101,7 @@ pub fn is_own_key(key: &str) -> bool {
         [RELEASES, dataset, "latest", name] => is_latest_download(dataset, name),
         [RUNS, name] => is_digest_with(name, &["", ".open"]),
         [FEATURE_LISTS, name] | [SWEEP, "ignored", name] => is_hex(name, 64),
-        [SWEEP, "boundary.json" | "plan"] => true,
+        [SWEEP, "boundary.json" | "plan"] | [SWEEP, "erasing", _] => true,
         [DAMAGED, name] => is_digest_with(name, &[".json", ".json.zst"]),
         [TOPICS, "state", name] => name
             .split_once(['=', ':'])

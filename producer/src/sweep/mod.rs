@@ -29,6 +29,7 @@
 //! digests on disk, and then read in one pass.
 
 mod delete;
+mod erase;
 mod external_sort;
 mod janitor;
 mod log;
@@ -106,34 +107,51 @@ impl Sweep {
     }
 
     async fn under_lease(&self, shutdown: Shared<impl Future<Output = ()>>) -> Result<(), Fault> {
-        let leases = Arc::new(StoreLeases::new(self.store.clone(), self.settings.lease));
-        let lease = match leases.claim(Digest::of(b"geoclaim sweep")).await? {
-            LeaseResult::Won(lease) => lease,
-            LeaseResult::Held | LeaseResult::Committed => {
-                let seconds = self.settings.lease.as_secs();
-                let what = "cannot sweep: another sweep of this store is running";
-                let detail =
-                    format!("{what}; hint: if it was killed, its lease expires after {seconds} s");
-                return Err(Fault::new(FaultKind::Fenced, detail));
-            }
+        let swept = Self::with_lease(&self.store, self.settings.lease, self.sweep(None, shutdown));
+        swept.await?.ok_or_else(|| {
+            let seconds = self.settings.lease.as_secs();
+            let what = "cannot sweep: another sweep of this store is running";
+            let detail =
+                format!("{what}; hint: if it was killed, its lease expires after {seconds} s");
+            Fault::new(FaultKind::Fenced, detail)
+        })
+    }
+
+    /// Runs `work` with the lease of the sweeps of a store. Returns `None` without starting it if another
+    /// job has the lease.
+    ///
+    /// # Errors
+    /// Returns the error of `work`, and an error if the lease is lost.
+    pub async fn with_lease(
+        store: &Store,
+        lasts: Duration,
+        work: impl Future<Output = Result<(), Fault>>,
+    ) -> Result<Option<()>, Fault> {
+        let leases = Arc::new(StoreLeases::new(store.clone(), lasts));
+        let LeaseResult::Won(lease) = leases.claim(Digest::of(b"geoclaim sweep")).await? else {
+            return Ok(None);
         };
 
-        let result = while_renewed(&leases, &lease, self.sweep(shutdown)).await;
+        let result = while_renewed(&leases, &lease, work).await;
         // A lease that is not released expires.
         let _ = leases.release(lease).await;
-        result
+        result.map(Some)
     }
 
     /// Plans a sweep. If it may delete, then trims the logs, and deletes the due bodies and the
-    /// obsolete patches.
-    async fn sweep(&self, shutdown: Shared<impl Future<Output = ()>>) -> Result<(), Fault> {
+    /// obsolete patches. With `erased_at`, it is a [cycle of an erase](Self::erase_cycle).
+    async fn sweep(
+        &self,
+        erased_at: Option<Timestamp>,
+        shutdown: Shared<impl Future<Output = ()>>,
+    ) -> Result<(), Fault> {
         let clock = StoreClock::new(self.store.clone());
         let pace = RateLimit::new(self.settings.requests_per_second);
         let stopped =
             || Fault::unavailable("the sweep was stopped; hint: run it again to continue");
         let patches = ListedPatches::new(&self.spool());
         let (boundary, deletable) = tokio::select! {
-            planned = self.plan(&clock, &pace, &patches) => planned?,
+            planned = self.plan(erased_at, &clock, &pace, &patches) => planned?,
             () = shutdown.clone() => return Err(stopped()),
         };
 
@@ -145,7 +163,9 @@ impl Sweep {
             logs.retain(|log| share.is_ok() || log.state().is_some());
             let trimmed = blocking(move || logs.iter().try_for_each(|log| log.trim())).await;
             share.and(trimmed)?;
+        }
 
+        if self.settings.delete || erased_at.is_some() {
             let deleted = delete::delete(
                 self,
                 deletable,
@@ -165,7 +185,8 @@ impl Sweep {
 
             if self.counters.patches().listed > 0 {
                 let now = clock.now().await?;
-                let is_old = move |modified| now.since(modified) > boundary;
+                let is_old =
+                    move |modified| now.since(modified) > boundary || Some(modified) <= erased_at;
                 Box::pin(patches.delete(self, is_old, &pace, shutdown.clone())).await?;
             }
         }
@@ -180,6 +201,7 @@ impl Sweep {
     /// grace period is over.
     async fn plan(
         &self,
+        erased_at: Option<Timestamp>,
         clock: &StoreClock,
         pace: &RateLimit,
         patches: &ListedPatches,
@@ -188,13 +210,14 @@ impl Sweep {
         self.check_states().await?;
 
         // Announce the boundary before planning: publishers must know it before any body is
-        // deleted.
-        let boundary = self.boundary(clock.ask().await?).await?;
-        let announcement = PublishedRetention {
-            boundary,
-            timing: self.settings.timing,
-        };
-        announcement.announce(&self.store).await?;
+        // deleted. An erase has announced the least one before its first cycle.
+        let timing = self.settings.timing;
+        let mut boundary = timing.slack();
+        if erased_at.is_none() {
+            boundary = self.boundary(clock.ask().await?).await?;
+            let announcement = PublishedRetention { boundary, timing };
+            announcement.announce(&self.store).await?;
+        }
 
         let mut sorter = BodySorter::new(&self.spool());
         // List bodies before reading references. In the other order, a body published in between
@@ -211,7 +234,7 @@ impl Sweep {
             sorter,
             &mut deletable,
             now,
-            self.settings.timing,
+            timing,
             boundary,
             &self.counters,
         )

@@ -136,6 +136,14 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    /// Drops all candidates.
+    pub(super) async fn clear(&self) -> Result<(), Fault> {
+        for shard in 0..SHARDS {
+            self.write(shard, &[]).await?;
+        }
+        Ok(())
+    }
+
     /// Reads the candidates that earlier sweeps have stored in a shard of the plan.
     async fn read(&self, shard: usize) -> Result<HashMap<(Digest, Encoding), PlanEntry>, Fault> {
         if !self.is_stored[shard] {

@@ -5,6 +5,7 @@ mod kafka;
 #[cfg(feature = "gpkg")]
 mod local;
 mod row;
+pub(crate) mod running;
 
 use std::cmp::Reverse;
 

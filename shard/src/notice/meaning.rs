@@ -84,6 +84,7 @@ impl Notice {
                 | Self::ForeignPage { .. }
                 | Self::PlainTopic
                 | Self::WaitingForPublisher
+                | Self::EraseWaits { .. }
                 | Self::WaitingForLoad
                 | Self::WaitingForLock { .. }
                 | Self::WaitingForTransaction { .. }

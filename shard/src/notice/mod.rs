@@ -264,6 +264,11 @@ pub enum Notice {
     },
     /// Another publisher sends the whole dataset, and the job waits for its end.
     WaitingForPublisher,
+    /// An erase waits.
+    EraseWaits {
+        /// For what, and if that is known, for how long.
+        cause: String,
+    },
     /// Another consumer loads the state into the sink, and the job waits for its end.
     WaitingForLoad,
     /// An open transaction of another producer hides the end of a topic, and the job waits for it.

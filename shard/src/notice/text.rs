@@ -122,6 +122,7 @@ impl fmt::Display for Notice {
             Self::HiddenChanges { features, example } => format!("copies ignore the changes of features whose version is not above the highest one ever published: {features}, such as {example:?}; raise the versions above it, or publish without versions"),
             Self::ReusedEventIds { features, example } => format!("copies ignore the changes of features whose event id was published before: {features}, such as {example:?}; give each change a new event id"),
             Self::WaitingForPublisher => "waiting for another publisher of the whole source".to_owned(),
+            Self::EraseWaits { cause } => format!("waiting {cause}"),
             Self::WaitingForLoad => "waiting for another consumer that loads the state into the sink, or was killed in the last five seconds".to_owned(),
             Self::WaitingForTransaction { topic, records } => format!("waiting for an open transaction of another producer, which hides {} of topic {topic}", counted(records, "record", "records")),
             Self::Loaded { applied, left, .. } => format!("compared the copy with the state of the topic: {applied} written, {left} removed"),

@@ -27,6 +27,7 @@ pub(crate) mod group_gaps;
 mod job;
 pub(crate) mod known;
 mod lookups;
+pub(crate) mod outdated;
 pub(crate) mod reader;
 pub(crate) mod region;
 #[cfg(feature = "kafka")]

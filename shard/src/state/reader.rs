@@ -82,7 +82,6 @@ impl StateReader {
     }
 
     /// Reads the tail without its envelopes and their digests.
-    #[cfg(feature = "kafka")]
     pub(crate) fn of_entries(state: CurrentState, worker: &Worker) -> Result<Self, Fault> {
         Self::open(state, BodyDigests::Skipped, |_| false, |_| Ok(true), worker)
     }

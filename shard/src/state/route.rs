@@ -175,6 +175,16 @@ impl RouteRecord {
         Some(progress.unread + progress.missed)
     }
 
+    /// Returns whether the router is known to have routed all records before these offsets of its source.
+    pub async fn has_passed(&self, kafka: &KafkaSettings, offsets: &BTreeMap<i32, i64>) -> bool {
+        let positions = self.positions(kafka).await.unwrap_or_default();
+        offsets.iter().all(|(id, end)| {
+            positions
+                .get(id)
+                .is_some_and(|position| position.next - position.missed >= *end)
+        })
+    }
+
     /// Returns the positions of the router in its source, if its [lag](Self::lag) is known.
     async fn positions(&self, kafka: &KafkaSettings) -> Option<BTreeMap<i32, GroupPosition>> {
         if self.is_growing() {

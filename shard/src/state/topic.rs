@@ -47,14 +47,18 @@ pub enum SnapshotRule {
     /// As for a table, but also without a tail. The same snapshot is then written again, so that the one before can go.
     #[cfg(feature = "kafka")]
     Repeat,
+    /// A snapshot is due even if the last one is current and new.
+    Always,
 }
 
 /// State of a topic at one moment.
 #[derive(Clone, Debug)]
 pub struct CurrentState {
     pub(super) connection: Connection,
-    pub(crate) snapshots: Snapshots,
-    pub(crate) list: SnapshotList,
+    /// The files of its snapshots.
+    pub snapshots: Snapshots,
+    /// What their folder has.
+    pub list: SnapshotList,
     /// Id and offsets of the log.
     pub span: LogSpan,
     /// The snapshot. For a plain topic, an empty one at the offsets 0.
@@ -496,6 +500,7 @@ impl CurrentState {
             }
             #[cfg(feature = "kafka")]
             SnapshotRule::Repeat => return self.is_due(SnapshotRule::Table),
+            SnapshotRule::Always => return self.is_kept(),
             SnapshotRule::Table => features / 4 + 1,
             SnapshotRule::Feed if age < FEED_AGE => {
                 // A snapshot also rewrites the deleted features, of which a feed can have far more.

@@ -6,7 +6,7 @@ use rusqlite::{Connection, OptionalExtension as _};
 
 use super::{
     FileTopic,
-    tables::{commit, delete_before, each_record, offsets},
+    tables::{commit, delete_before, each_record, end, offsets},
 };
 use crate::{Fault, Timestamp, stream::StoredRecord};
 
@@ -101,14 +101,14 @@ impl FileTopic {
         self.with_connection(|connection| Ok(used_and_free(connection)?.0))
     }
 
-    /// Deletes the records before an offset, and returns their number. Always keeps the last record,
-    /// because the next offset follows from it.
+    /// Deletes the records before an offset, and returns their number. Always keeps the last record.
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub fn trim(&self, before: i64) -> Result<u64, Fault> {
         self.with_connection(|connection| {
-            let deleted = delete_before(connection, before)?;
+            let last = end(connection)? - 1;
+            let deleted = delete_before(connection, before.min(last))?;
             let (used, free) = used_and_free(connection)?;
             if deleted > 0 && free > used && used <= REWRITE_BYTES {
                 // A busy file or a full disk leaves the free space in the file, which is harmless.
@@ -116,6 +116,26 @@ impl FileTopic {
             }
             Ok(deleted)
         })
+    }
+
+    /// Deletes the records before an offset, so that neither the file nor its write-ahead log has their
+    /// bytes. The offset must once have been the end of the topic, because no block reaches across that.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written, or a reader keeps using the log.
+    pub fn erase(&self, before: i64) -> Result<(), Fault> {
+        let is_busy = self.with_connection(|connection| {
+            delete_before(connection, before)?;
+            connection.execute_batch("VACUUM")?;
+            connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))
+        })?;
+        if is_busy {
+            return Err(Fault::unavailable(format!(
+                "cannot empty the write-ahead log of topic {}: another program is reading it; hint: erase again",
+                self.name
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! - All processes run on the machine that has the file.
 //! - The topic has one partition, and a group has one member at a time.
-//! - Only [`FileTopic::trim`] deletes records.
+//! - Only [`FileTopic::trim`] and [`FileTopic::erase`] delete records.
 
 mod block;
 mod log;

@@ -34,6 +34,11 @@ pub(super) const SELECT: &str =
     "SELECT record_offset, time, key, value, headers FROM geoclaim_records
   WHERE record_offset >= ?1 ORDER BY record_offset";
 
+/// Inserts a block without records, whose frame is empty. The next offset is derived from the last row,
+/// so a topic that has lost all records needs one.
+const INSERT_EMPTY_BLOCK: &str =
+    "INSERT INTO geoclaim_records VALUES (?1, unixepoch() * 1000, 0, x'28b52ffd2000010000', '')";
+
 /// Size of the values after which one read ends, in bytes.
 const READ_BYTES: usize = 8 << 20;
 
@@ -95,17 +100,17 @@ pub(super) fn first_since(connection: &Connection, millis: i64) -> rusqlite::Res
         .optional()
 }
 
-/// Deletes the records before an offset, except the last one of the topic. Returns their number.
+/// Deletes the records before an offset. Returns their number.
 pub(super) fn delete_before(connection: &mut Connection, before: i64) -> rusqlite::Result<u64> {
     let transaction = sqlite::begin(connection)?;
     let Range { start, end } = offsets(&transaction)?;
-    // The last record stays, because the next offset is derived from it.
-    let before = before.min(end - 1).max(start);
+    let before = before.min(end);
+    if before <= start {
+        return Ok(0);
+    }
 
     // The digest of the last deleted record lets a reader check later that it has read this log.
-    if before > start
-        && let Some(last) = records_from(&transaction, before - 1, 1)?.pop()
-    {
+    if let Some(last) = records_from(&transaction, before - 1, 1)?.pop() {
         let digest = Digest::of(&last.value.or(last.key).unwrap_or_default());
         transaction.execute_batch(LAST_DELETED)?;
         let insert = "INSERT INTO geoclaim_last_deleted VALUES (?1, ?2)";
@@ -120,6 +125,9 @@ pub(super) fn delete_before(connection: &mut Connection, before: i64) -> rusqlit
          WHERE record_offset = (SELECT min(record_offset) FROM geoclaim_records) AND {FIRST} < ?1"
     );
     transaction.execute(&shorten, [before])?;
+    if before == end {
+        transaction.execute(INSERT_EMPTY_BLOCK, [end - 1])?;
+    }
     transaction.commit()?;
     Ok(before.abs_diff(start))
 }
