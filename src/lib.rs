@@ -173,7 +173,7 @@ pub use publish::{
     Published,
 };
 #[cfg(feature = "postgis")]
-pub use publish::{Followed, TableFollower};
+pub use publish::{Followed, TableFollower, TablesFollower};
 #[cfg(feature = "kafka")]
 pub use {
     maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},

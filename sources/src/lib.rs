@@ -15,6 +15,7 @@ mod path_columns;
 pub mod read;
 pub mod source;
 pub mod table;
+mod table_columns;
 mod wkb;
 
 pub use metadata::{EventMetadata, EventProperties};
@@ -24,10 +25,12 @@ pub mod plumbing {
     pub use crate::metadata::trace_headers;
     #[cfg(feature = "postgis")]
     pub use crate::source::postgis::followed::{
-        FollowSetback, FollowedTable, KeyBatch, Listing, ReadRow, RowList,
+        FollowSetback, FollowedTable, KeyBatch, Listing, ReadRow, RowList, TableSession,
     };
     pub use crate::source::{
         column_filter::ColumnFilter,
         column_ledger::{ChoiceMemory, ColumnLedger},
+        named_table::NamedTable,
     };
+    pub use crate::table_columns::{columns_by_table, id_rules_of, listed, split_column};
 }

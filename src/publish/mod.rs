@@ -17,6 +17,7 @@ mod plain;
 mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
+mod tables;
 mod upkeep;
 mod whole;
 pub(crate) mod writer;
@@ -35,12 +36,13 @@ use crate::{JobFuture, base::ProblemHandler};
 pub use changes::ChangeCounts;
 pub use feed::{FeedReceipt, FeedSender};
 #[cfg(feature = "postgis")]
-pub use follow::{Followed, TableFollower};
+pub use follow::{Followed, TableFollower, TablesFollower};
 #[cfg(feature = "listen")]
 pub use listen::{FeedListener, ListenAccess};
 pub use run::{OpenPublish, PublishStatus, Published};
 #[cfg(feature = "kafka")]
 pub use source_topic::SourceTopic;
+pub use tables::{PublishTablesJob, PublishedTable};
 
 /// Compression of stored bodies. A consumer that clips can fetch only a part of a compressed body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -329,7 +329,9 @@ impl PublishJob {
             let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
             return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
-        if matches!(self.input, JobInput::Feed(_)) {
+        // A whole input enters its name when it is accepted.
+        let is_part_of_table = connection.table().is_some() && !self.deletes_missing;
+        if is_part_of_table || matches!(self.input, JobInput::Feed(_)) {
             topic_writer.enter().await?;
         }
         let uses_state = may_keep_state && state.is_kept();
@@ -400,6 +402,14 @@ impl PublishJob {
     /// Checks that the settings fit together, before any request.
     pub(super) fn check(&self) -> Result<(), Fault> {
         self.connection.validate()?;
+        if let Some(template) = self.connection.template()? {
+            let detail = format!(
+                "cannot publish to {template}: it is a template, and no tables are named; hint: name them, or the topic of one table"
+            );
+            return Err(Fault::configuration(detail)
+                .about(Setting::Tables)
+                .about(Setting::Topic));
+        }
         if let Some(name) = &self.writer {
             check_name(name).map_err(|fault| fault.about(Setting::Writer))?;
         }
@@ -423,7 +433,7 @@ impl PublishJob {
             JobInput::Feed(_) if self.is_dry_run => {
                 Err(Fault::configuration("cannot make a dry run of a feed: no event would become durable; hint: publish the features as a source"))
             }
-            JobInput::Nothing if self.deletes_missing => {
+            JobInput::Nothing if self.deletes_missing && self.connection.table().is_none() => {
                 Err(Fault::configuration("cannot delete missing features without input: they are those that the input does not have; hint: name the input")
                     .about(Setting::DeleteMissing))
             }

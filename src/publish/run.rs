@@ -20,7 +20,7 @@ use geoclaim_shard::plumbing::{
     run_until_refused,
 };
 use serde::Serialize;
-use tokio::task::JoinSet;
+use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
     ChangeCounts, SourceList,
@@ -348,7 +348,7 @@ impl OpenPublish {
             if !parts.takes_turn
                 && let Some(upkeep) = &upkeep
             {
-                keep_regularly(upkeep, SnapshotRule::Feed).await
+                keep_regularly(upkeep, SnapshotRule::Feed, &Semaphore::new(1)).await
             } else {
                 std::future::pending().await
             }

@@ -4,6 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_shard::plumbing::{CurrentState, SnapshotRule, Upkeep};
+use tokio::sync::Semaphore;
 
 use super::changes::ChangeGate;
 
@@ -13,8 +14,12 @@ const FEED_INTERVAL: Duration = Duration::from_secs(30);
 /// Further pause after a snapshot has failed, because each attempt reads the whole tail.
 const FAILURE_PAUSE: Duration = Duration::from_secs(600);
 
-/// Writes the snapshots that become due by `rule`, beside a job that may never end.
-pub(super) async fn keep_regularly(upkeep: &Upkeep, rule: SnapshotRule) -> Infallible {
+/// Writes the snapshots that become due by `rule`, beside a job that may never end. Each takes one of the `permits`.
+pub(super) async fn keep_regularly(
+    upkeep: &Upkeep,
+    rule: SnapshotRule,
+    permits: &Semaphore,
+) -> Infallible {
     let mut last_state: Option<CurrentState> = None;
     loop {
         tokio::time::sleep(FEED_INTERVAL).await;
@@ -29,7 +34,13 @@ pub(super) async fn keep_regularly(upkeep: &Upkeep, rule: SnapshotRule) -> Infal
         {
             last_state = Some(state);
             upkeep.clean().await;
-        } else if !upkeep.keep_by(rule).await {
+            continue;
+        }
+
+        let permit = permits.acquire().await;
+        let is_written = upkeep.keep_by(rule).await;
+        drop(permit);
+        if !is_written {
             tokio::time::sleep(FAILURE_PAUSE).await;
         }
     }

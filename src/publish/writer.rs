@@ -11,7 +11,7 @@ use geoclaim_shard::{
 use super::{JobInput, PublishJob};
 
 /// Writer of whole files, pipes and queries. The name of a file can change each night.
-const FILES: &str = "files";
+pub(super) const FILES: &str = "files";
 
 /// Writer of feeds and source topics. They delete only what they are told to, so they can share a topic.
 const CHANGES: &str = "changes";

@@ -9,7 +9,7 @@ use geoclaim_sources::plumbing::{ColumnFilter, ColumnLedger};
 use parking_lot::Mutex;
 
 use super::{
-    EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishCounters,
+    BodyRoom, EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishCounters,
     PublishSettings, Publisher, report::begin_metrics,
 };
 use crate::history::RunHistory;
@@ -32,6 +32,7 @@ impl Publisher {
             writer,
             settings: PublishSettings::default(),
             order: EventOrder::default(),
+            room: None,
             columns: ColumnLedger::default(),
             filter: None,
             history: None,
@@ -67,6 +68,12 @@ impl PublisherBuilder {
     /// [`EventOrder::Input`].
     pub fn order(mut self, order: EventOrder) -> Self {
         self.publisher.order = order;
+        self
+    }
+
+    /// Lets the bodies of sources share their memory with those of other publishers. Default: it has its own.
+    pub fn room(mut self, room: Arc<BodyRoom>) -> Self {
+        self.publisher.room = Some(room);
         self
     }
 

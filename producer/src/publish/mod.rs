@@ -66,7 +66,6 @@ use delivery::PublishRun;
 use input::read_all;
 use missing_ids::MissingIds;
 use patch::Patcher;
-use room::BodyRoom;
 
 pub use builder::PublisherBuilder;
 pub use gate::{EventGate, GateDecision, InputJudge};
@@ -76,6 +75,7 @@ pub use order::EventOrder;
 pub use patch::{PatchBases, PatchReport};
 pub use prepare::{PreparedRecord, prepare_measured, record_of};
 pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
+pub use room::BodyRoom;
 pub use settings::PublishSettings;
 
 /// Maximum time to finish the events in flight after a shutdown, or after a fault that stops the
@@ -101,6 +101,8 @@ enum RunInput {
 pub struct Publisher {
     settings: PublishSettings,
     order: EventOrder,
+    /// `None` unless it shares its memory with other publishers.
+    room: Option<Arc<BodyRoom>>,
     /// The choice of columns, and the columns of the input.
     columns: ColumnLedger,
     /// Applies that choice to a feed or a topic, if it withholds anything. A source has its own filter.
@@ -252,7 +254,10 @@ impl Publisher {
         let publishing = async {
             match input {
                 RunInput::Sources(sources) => {
-                    let room = BodyRoom::new(&self.settings, self.order);
+                    let room = self
+                        .room
+                        .clone()
+                        .unwrap_or_else(|| BodyRoom::new(&self.settings, self.order));
                     let items = read_all(sources, self.settings.read_options(), self.notes(), room);
                     match &self.judge {
                         Some(judge) => run.publish_judged(items, &**judge, shutdown.clone()).await,

@@ -45,7 +45,7 @@ impl AsRef<[u8]> for WaitingBytes {
 
 /// Budgets for the bodies in flight.
 #[derive(Debug)]
-pub(super) struct BodyRoom {
+pub struct BodyRoom {
     order: EventOrder,
     /// For bodies below the inline limit.
     small: Budget,
@@ -64,7 +64,7 @@ impl BodyRoom {
     /// With [`EventOrder::Feature`], uploads must not take the memory of the events that pass them. So
     /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves room
     /// for further uploads, but not for a second one of its size.
-    pub(super) fn new(settings: &PublishSettings, order: EventOrder) -> Arc<Self> {
+    pub fn new(settings: &PublishSettings, order: EventOrder) -> Arc<Self> {
         let total_bytes = settings.in_flight_bytes;
         let (small, large, largest_share_bytes) = match order {
             EventOrder::Input => {

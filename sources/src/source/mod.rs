@@ -19,6 +19,7 @@ mod id_list;
 mod id_values;
 mod layer_ids;
 mod layers;
+pub(crate) mod named_table;
 mod names;
 #[cfg(feature = "parquet")]
 mod parquet;

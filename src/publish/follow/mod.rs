@@ -5,7 +5,8 @@
 //! the state. So forgetting the view repairs whatever has happened.
 //!
 //! `open` has the refusals, this file the turn and the failures, and `round` the steps of a round. Those are in
-//! `comparison`, `rows` and `gone`. `hold` has the deletions that wait.
+//! `comparison`, `rows` and `gone`. `hold` has the deletions that wait. `tables` runs several of these jobs, and `share`
+//! has what they have in common.
 
 mod comparison;
 mod gone;
@@ -15,7 +16,9 @@ mod pace;
 mod rejected;
 mod round;
 mod rows;
+mod share;
 mod status;
+mod tables;
 mod view;
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
@@ -34,8 +37,10 @@ use crate::{JobFuture, Notice};
 use hold::DeletionHold;
 use pace::{RepeatPause, ScanBudget};
 use rejected::RejectedRows;
+use share::FollowerShare;
 pub use status::Followed;
 use status::FollowerStatus;
+pub use tables::TablesFollower;
 use view::TableView;
 
 /// Pause between two attempts to get the turn. A second follower can wait for months, and each attempt takes
@@ -51,6 +56,11 @@ const FAILURE_PAUSES: [u64; 4] = [1, 3, 5, 10];
 /// Number of failures in a row after which a follower offers its turn. Another one may reach what it does not.
 const FAILURES_PER_TURN: usize = 10;
 
+/// Returns the pause after this number of earlier failures in a row.
+fn failure_pause(failures: usize) -> Duration {
+    Duration::from_secs(FAILURE_PAUSES[failures.min(FAILURE_PAUSES.len() - 1)])
+}
+
 /// Job that keeps a topic equal to a table. Made by [`PublishJob::follow`].
 #[must_use = "a job does nothing until `run_until` is called"]
 pub struct TableFollower {
@@ -58,7 +68,7 @@ pub struct TableFollower {
     job: PublishJob,
     settings: PublishSettings,
     table: Arc<FollowedTable>,
-    interval: Duration,
+    share: Arc<FollowerShare>,
     /// It also has the connection, the store and the writer.
     deletions: Deletions,
     /// Id of the topic that `deletions` was opened for.
@@ -105,14 +115,20 @@ impl TableFollower {
     #[inline(never)]
     fn boxed_run(mut self, shutdown: Shutdown) -> JobFuture<Followed> {
         Box::pin(async move {
-            let topic_writer = self.deletions.topic_writer.clone();
             tokio::select! {
                 never = self.status.show_age() => match never {},
-                refusal = topic_writer.replaced() => return Err(refusal),
-                ended = self.take_turns(shutdown.shared()) => ended?,
+                ended = self.run(shutdown.shared()) => ended?,
             }
-            Ok(self.status.followed.clone())
+            Ok(self.status.followed)
         })
+    }
+
+    async fn run(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
+        let topic_writer = self.deletions.topic_writer.clone();
+        tokio::select! {
+            refusal = topic_writer.replaced() => Err(refusal),
+            ended = self.take_turns(shutdown) => ended,
+        }
     }
 
     async fn take_turns(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
@@ -233,9 +249,8 @@ impl TableFollower {
         ::metrics::counter!(metrics::RETRIES, "operation" => "follow", "reason" => fault.kind.reason())
             .increment(1);
         tracing::warn!(cause = fault.one_line(), "the round has failed");
-        let seconds = FAILURE_PAUSES[self.failures.min(FAILURE_PAUSES.len() - 1)];
         self.failures += 1;
-        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        tokio::time::sleep(failure_pause(self.failures - 1)).await;
         Ok(())
     }
 }

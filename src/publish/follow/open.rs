@@ -13,7 +13,7 @@ use geoclaim_shard::{
     topics::blocking,
 };
 
-use super::{FollowerStatus, RejectedRows, RepeatPause, ScanBudget, TableFollower};
+use super::{FollowerShare, FollowerStatus, RejectedRows, RepeatPause, ScanBudget, TableFollower};
 use crate::{
     JobFuture, StateProgress,
     publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
@@ -40,53 +40,22 @@ impl PublishJob {
     #[inline(never)]
     fn boxed_follow(mut self, interval: Duration) -> JobFuture<TableFollower> {
         Box::pin(async move {
-            self.check()?;
-            let settings = self.resolved_settings()?;
-            settings.validate(None)?;
-            self.check_followable(&settings)?;
-
+            let settings = self.followable_settings()?;
             let sources = match std::mem::replace(&mut self.input, JobInput::Nothing) {
                 JobInput::Sources(sources) => Some(sources),
                 _ => None,
             };
-            let table = FollowedTable::of(sources.into_iter().flatten(), settings.id_rule.clone());
-            let table = Arc::new(table?);
-            // A follower that must wait would find a wrong table only when it takes over. The rounds deal with
-            // the other setbacks.
-            if let Err(FollowSetback::Failed(fault)) = open_list(&table).await {
-                return Err(fault);
-            }
-
-            warn_of_unusable_spool(&settings.spool);
-            let (deletions, state) = self
-                .open_for_follower(&settings, self.first_notices())
-                .await?;
-            Ok(TableFollower {
-                status: FollowerStatus::new(self.connection.topic_name()),
-                rejected: RejectedRows::default(),
-                topic_id: state.span.id,
-                view: None,
-                comparison_cause: "the job has started",
-                comparison_pause: RepeatPause::new(),
-                state_pause: RepeatPause::new(),
-                budget: ScanBudget::new(),
-                since_check: Stopwatch::start(),
-                named_columns: Arc::default(),
-                hold: None,
-                job: self,
-                settings,
-                table,
-                interval,
-                deletions,
-                failures: 0,
-                has_given_up: false,
-                has_started: false,
-                round_lock: Arc::default(),
-            })
+            let table = FollowedTable::of(sources.into_iter().flatten(), settings.id_rule.clone())?;
+            let share = FollowerShare::new(1, interval, &settings, self.order);
+            TableFollower::open(self, settings, table, share).await
         })
     }
 
-    fn check_followable(&self, settings: &PublishSettings) -> Result<(), Fault> {
+    /// Returns the settings, unless they do not fit a follower.
+    pub(super) fn followable_settings(&self) -> Result<PublishSettings, Fault> {
+        self.check()?;
+        let settings = self.resolved_settings()?;
+        settings.validate(None)?;
         if !self.deletes_missing {
             let detail = "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that";
             return Err(Fault::configuration(detail).about(Setting::DeleteMissing));
@@ -117,7 +86,7 @@ impl PublishJob {
             Some((_, rest)) => Err(Fault::configuration(format!(
                 "cannot follow a table {rest}"
             ))),
-            None => Ok(()),
+            None => Ok(settings),
         }
     }
 
@@ -153,6 +122,50 @@ impl PublishJob {
             notices,
         };
         Ok((deletions, state))
+    }
+}
+
+impl TableFollower {
+    /// Checks the table, and opens the topic and the store.
+    pub(super) async fn open(
+        job: PublishJob,
+        settings: PublishSettings,
+        table: FollowedTable,
+        share: Arc<FollowerShare>,
+    ) -> Result<Self, Fault> {
+        let table = Arc::new(table);
+        // A follower that must wait would find a wrong table only when it takes over. The rounds deal with
+        // the other setbacks.
+        if let Err(FollowSetback::Failed(fault)) = open_list(&table).await {
+            return Err(fault);
+        }
+
+        warn_of_unusable_spool(&settings.spool);
+        let (deletions, state) = job
+            .open_for_follower(&settings, job.first_notices())
+            .await?;
+        Ok(Self {
+            status: FollowerStatus::new(job.connection.topic_name()),
+            rejected: RejectedRows::default(),
+            topic_id: state.span.id,
+            view: None,
+            comparison_cause: "the job has started",
+            comparison_pause: RepeatPause::new(),
+            state_pause: RepeatPause::new(),
+            budget: ScanBudget::new(&share.weights),
+            since_check: Stopwatch::start(),
+            named_columns: Arc::default(),
+            hold: None,
+            job,
+            settings,
+            table,
+            share,
+            deletions,
+            failures: 0,
+            has_given_up: false,
+            has_started: false,
+            round_lock: Arc::default(),
+        })
     }
 }
 

@@ -1,8 +1,15 @@
 //! Limits what a follower costs its servers.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use geoclaim_common::clock::Stopwatch;
+use geoclaim_producer::plumbing::Listing;
 
 /// Ratio of the time that passes to the work that the database may do in it.
 const TIME_PER_WORK: u32 = 10;
@@ -13,6 +20,13 @@ const SAVED_WORK: Duration = Duration::from_secs(1);
 /// Work that a round counts beside its scan, for its other statements.
 const ROUND_WORK: Duration = Duration::from_millis(15);
 
+/// The same for a round that only probes its table.
+const PROBE_WORK: Duration = Duration::from_micros(300);
+
+/// Time after a change in which a table counts as active, and the factor of its weight meanwhile.
+const ACTIVE_TIME: Duration = Duration::from_secs(60);
+const ACTIVE_FACTOR: u64 = 8;
+
 /// Ratio of the pause before a repeated task to the cost of the last one.
 const PAUSE_PER_COST: u32 = 2;
 
@@ -20,24 +34,54 @@ const PAUSE_PER_COST: u32 = 2;
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
 /// Keeps the rounds within a tenth of a core of the database, while an edit after a quiet time never waits.
+///
+/// Several tables divide that tenth by their *weights*. A weight is the square root of the work of a round, which gives
+/// the shortest mean delay. So a large table is scanned less often than a small one, and cannot use up its share.
 pub(super) struct ScanBudget {
     /// Time that had to pass for the work so far, when `since` started.
     debt: Duration,
     since: Stopwatch,
+    weight: u64,
+    /// Sum of the weights of all tables.
+    weights: Arc<AtomicU64>,
+    last_change: Option<Stopwatch>,
 }
 
 impl ScanBudget {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(weights: &Arc<AtomicU64>) -> Self {
         Self {
             debt: Duration::ZERO,
             since: Stopwatch::start(),
+            weight: 0,
+            weights: Arc::clone(weights),
+            last_change: None,
         }
     }
 
-    /// Counts a round, whose scan has taken the server this time.
-    pub(super) fn spend(&mut self, scan_time: Duration) {
-        self.debt = self.debt.saturating_sub(self.since.elapsed())
-            + (scan_time + ROUND_WORK) * TIME_PER_WORK;
+    /// Counts a round.
+    pub(super) fn spend(&mut self, listing: &Listing, has_changes: bool) {
+        let work = match *listing {
+            Listing::Needless => return,
+            Listing::Probed(time) => time + PROBE_WORK,
+            Listing::Scanned(time) => time + ROUND_WORK,
+        };
+        if has_changes {
+            self.last_change = Some(Stopwatch::start());
+        }
+        let mut weight = (work.as_micros() as u64).isqrt();
+        if self
+            .last_change
+            .is_some_and(|since| since.elapsed() < ACTIVE_TIME)
+        {
+            weight *= ACTIVE_FACTOR;
+        }
+        let others = self.weights.fetch_add(weight, Ordering::Relaxed) - self.weight;
+        self.weights.fetch_sub(self.weight, Ordering::Relaxed);
+        self.weight = weight;
+
+        let share = weight as f64 / (weight + others) as f64;
+        self.debt =
+            self.debt.saturating_sub(self.since.elapsed()) + (work * TIME_PER_WORK).div_f64(share);
         self.since = Stopwatch::start();
     }
 
@@ -45,6 +89,12 @@ impl ScanBudget {
     pub(super) fn pause(&self) -> Duration {
         self.debt
             .saturating_sub(self.since.elapsed() + SAVED_WORK * TIME_PER_WORK)
+    }
+}
+
+impl Drop for ScanBudget {
+    fn drop(&mut self) {
+        self.weights.fetch_sub(self.weight, Ordering::Relaxed);
     }
 }
 
@@ -84,11 +134,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn steady_scans_take_a_tenth_of_the_time() {
-        let mut budget = ScanBudget::new();
+        let mut budget = ScanBudget::new(&Arc::default());
         let started = Stopwatch::start();
 
         for _ in 0..105 {
-            budget.spend(SCAN);
+            budget.spend(&Listing::Scanned(SCAN), true);
             tokio::time::sleep(budget.pause()).await;
         }
 
@@ -97,13 +147,39 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn tables_share_the_tenth_and_a_large_one_leaves_the_small_ones_their_rounds() {
+        const SMALL: Duration = Duration::from_micros(700);
+        let weights = Arc::default();
+        let mut listings = vec![Listing::Scanned(SCAN)];
+        listings.extend((0..9).map(|_| Listing::Probed(SMALL)));
+
+        let tables = listings.iter().map(async |listing| {
+            let mut budget = ScanBudget::new(&weights);
+            let started = Stopwatch::start();
+            let mut rounds = 0;
+            while started.elapsed().as_secs() < 1_000 {
+                budget.spend(listing, false);
+                tokio::time::sleep(budget.pause()).await;
+                rounds += 1;
+            }
+            rounds
+        });
+        let rounds = futures_util::future::join_all(tables).await;
+
+        let small_rounds: u32 = rounds[1..].iter().sum();
+        let work = (SCAN + ROUND_WORK) * rounds[0] + (SMALL + PROBE_WORK) * small_rounds;
+        assert!((99..=103).contains(&work.as_secs()), "{work:?}");
+        assert!(rounds[1] > 10 * rounds[0], "{rounds:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_scan_after_a_quiet_time_does_not_wait() {
-        let mut budget = ScanBudget::new();
-        budget.spend(20 * SCAN);
+        let mut budget = ScanBudget::new(&Arc::default());
+        budget.spend(&Listing::Scanned(20 * SCAN), true);
         assert!(budget.pause() > Duration::from_secs(20));
 
         tokio::time::sleep(Duration::from_secs(60)).await;
-        budget.spend(SCAN);
+        budget.spend(&Listing::Scanned(SCAN), true);
 
         assert_eq!(budget.pause(), Duration::ZERO);
     }

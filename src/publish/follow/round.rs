@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use geoclaim_common::clock::Stopwatch;
-use geoclaim_producer::plumbing::{FollowSetback, Listing};
+use geoclaim_producer::plumbing::FollowSetback;
 use geoclaim_shard::{
     plumbing::{SnapshotRule, Upkeep, span},
     topics::blocking,
@@ -12,18 +12,13 @@ use tokio::sync::Mutex;
 
 use super::{
     TableFollower,
+    share::CHECK_INTERVAL,
     view::{FOREIGN_RECORDS, ROUTINE, TableView},
 };
 use crate::publish::upkeep::keep_regularly;
 
 /// Time after which the whole table is compared again.
 const VIEW_LIFETIME: Duration = Duration::from_secs(86_400);
-
-/// Time between two looks at the topic while the table does not change, and between two at deletions that wait.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Least pause between two rounds.
-const LEAST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Pause after a round has found the table locked.
 const LOCK_PAUSE: Duration = Duration::from_millis(200);
@@ -40,21 +35,38 @@ impl TableFollower {
 
     /// Runs rounds until one has a setback. The first one compares the whole table if there is no view.
     pub(super) async fn run_rounds(&mut self) -> Result<Infallible, FollowSetback> {
+        let share = Arc::clone(&self.share);
+        let mut commits = share.commits.subscribe();
         Box::pin(self.round_without_lock()).await?;
 
         // Only now, because a comparison writes its own snapshot.
         let upkeep = self.upkeep();
         let rounds = async {
             loop {
-                let pause = self.interval.max(LEAST_PAUSE).max(self.budget.pause());
-                tokio::time::sleep(pause).await;
+                if share.tables == 1 {
+                    tokio::time::sleep(share.interval.max(self.budget.pause())).await;
+                } else {
+                    tokio::time::sleep(self.budget.pause()).await;
+                    let _ = tokio::time::timeout(self.until_check(), commits.changed()).await;
+                }
                 self.round_without_lock().await?;
             }
         };
         tokio::select! {
             setback = Box::pin(rounds) => setback,
-            never = keep_regularly(&upkeep, SnapshotRule::Table) => match never {},
+            never = keep_regularly(&upkeep, SnapshotRule::Table, &share.long_tasks) => match never {},
         }
+    }
+
+    /// Returns the time until a round must check more than the marks of the rows.
+    fn until_check(&self) -> Duration {
+        let interval = match self.hold {
+            Some(_) => CHECK_INTERVAL,
+            None => self.share.check_interval(),
+        };
+        interval
+            .max(self.share.interval)
+            .saturating_sub(self.since_check.elapsed())
     }
 
     /// Tries a round until no other session has locked the table.
@@ -98,12 +110,14 @@ impl TableFollower {
         if view.comparison.is_none() && view.list.gone().is_empty() {
             view.existing = view.list.count();
         }
-        let (listing, mut view) = blocking(move || Ok((view.list.update(), view))).await?;
-        if let Listing::Scanned(scan_time) = listing? {
-            self.budget.spend(scan_time);
-        }
+        let is_check_due = self.until_check().is_zero();
+        let may_probe = self.share.tables > 1 && !is_check_due;
+        let updating = blocking(move || Ok((view.list.update(may_probe), view)));
+        let (listing, mut view) = updating.await?;
+        let has_changes = view.list.has_batch() || !view.list.gone().is_empty();
+        self.budget.spend(&listing?, has_changes);
 
-        Box::pin(self.publish_changes(&mut view)).await?;
+        Box::pin(self.publish_changes(&mut view, is_check_due)).await?;
         view.list.check_missed()?;
         self.has_given_up = false;
         if std::mem::take(&mut self.failures) > 0 {
@@ -119,11 +133,14 @@ impl TableFollower {
     }
 
     /// Sends what the last listing has found, and what earlier rounds have left.
-    async fn publish_changes(&mut self, view: &mut TableView) -> Result<(), FollowSetback> {
+    async fn publish_changes(
+        &mut self,
+        view: &mut TableView,
+        is_check_due: bool,
+    ) -> Result<(), FollowSetback> {
         let has_new_deletions = self.hold.is_none()
             && !(view.list.gone().is_empty() && view.lost_geometries.is_empty());
         let has_changes = view.list.has_batch() || has_new_deletions || view.comparison.is_some();
-        let is_check_due = self.since_check.elapsed() >= CHECK_INTERVAL;
         if !has_changes && !is_check_due {
             return Ok(());
         }

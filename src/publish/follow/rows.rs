@@ -15,6 +15,9 @@ use parking_lot::Mutex;
 use super::{TableFollower, view::TableView};
 use crate::publish::changes::{ChangeGate, GeometryLosses};
 
+/// Number of rows from which a batch counts as long work.
+const LONG_BATCH: usize = 100;
+
 /// Finds the bases of patches among the features that a gate knows.
 struct GateBases(Arc<ChangeGate>);
 
@@ -62,6 +65,10 @@ impl TableFollower {
         batch: &KeyBatch,
     ) -> Result<(), FollowSetback> {
         let gate = self.gate_of(view).await?;
+        let _permit = match batch.keys().len() {
+            ..LONG_BATCH => None,
+            _ => Some(self.share.long_task().await),
+        };
         let losses = GeometryLosses {
             released: view.released_geometries.clone(),
             ..GeometryLosses::default()
@@ -74,6 +81,7 @@ impl TableFollower {
         let mut publisher = Publisher::builder(store, Arc::clone(&self.deletions.writer))
             .settings(self.settings.clone())
             .order(self.job.order)
+            .room(Arc::clone(&self.share.room))
             .columns(view.columns.ledger.clone())
             .without_registration()
             .gate(Arc::clone(&gate) as _)

@@ -1,6 +1,6 @@
 //! Result and gauges of a follower.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use ::metrics::{Gauge, gauge};
 use geoclaim_common::{Fault, clock::Stopwatch, message::unmarked, telemetry::metrics};
@@ -10,7 +10,7 @@ use serde::Serialize;
 /// Time between two updates of the age of the last complete round.
 const AGE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Result of a [`TableFollower`](super::TableFollower).
+/// Result of a [`TableFollower`](super::TableFollower), or the sum of those of several tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Followed {
@@ -24,7 +24,27 @@ pub struct Followed {
     pub rejected: u64,
     /// Whether the last round was complete and has left no row rejected, or the job was waiting for another follower.
     pub complete: bool,
+    /// The result of each table of a [`TablesFollower`](super::TablesFollower).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tables: BTreeMap<String, Self>,
 }
+
+impl Followed {
+    pub(super) fn of_tables(tables: Vec<(String, Self)>) -> Self {
+        let sum = |count: fn(&Self) -> u64| tables.iter().map(|(_, table)| count(table)).sum();
+        Self {
+            rounds: sum(|table| table.rounds),
+            published: sum(|table| table.published),
+            deleted: sum(|table| table.deleted),
+            rejected: sum(|table| table.rejected),
+            complete: tables.iter().all(|(_, table)| table.complete),
+            tables: tables.into_iter().collect(),
+        }
+    }
+}
+
+/// Sets its gauges to 0 when it is dropped.
+struct ShownGauges([Gauge; 2]);
 
 pub(super) struct FollowerStatus {
     pub(super) followed: Followed,
@@ -46,11 +66,13 @@ impl FollowerStatus {
         }
     }
 
-    /// Returns a future that keeps the age current, also while a round is stuck.
+    /// Returns a future that keeps the age current, also while a round is stuck. Dropping it resets the gauges.
     pub(super) fn show_age(&self) -> impl Future<Output = Infallible> + use<> {
         let age = self.age.clone();
         let since_complete = Arc::clone(&self.since_complete);
+        let shown = ShownGauges([age.clone(), self.rejected_rows.clone()]);
         async move {
+            let _shown = shown;
             loop {
                 age.set(since_complete.lock().elapsed());
                 tokio::time::sleep(AGE_INTERVAL).await;
@@ -81,9 +103,10 @@ impl FollowerStatus {
     }
 }
 
-impl Drop for FollowerStatus {
+impl Drop for ShownGauges {
     fn drop(&mut self) {
-        self.age.set(0);
-        self.rejected_rows.set(0);
+        for gauge in &self.0 {
+            gauge.set(0);
+        }
     }
 }

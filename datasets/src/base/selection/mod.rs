@@ -3,8 +3,7 @@
 mod table;
 mod tables;
 
+pub(crate) use geoclaim_producer::plumbing::{columns_by_table, listed, split_column};
 pub use table::TargetCrs;
 pub(crate) use table::{TableChoice, filter_for};
-pub(crate) use tables::{
-    TableSelection, columns_by_table, in_table, listed, needs_one_table, split_column,
-};
+pub(crate) use tables::{TableSelection, in_table, needs_one_table};

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{Fault, FeatureFilter, Setting, message::without_advice};
+use geoclaim_producer::plumbing::{columns_by_table, listed};
 
 use super::TableChoice;
-
-/// Most names that a message lists.
-const LISTED: usize = 20;
 
 /// The options of a job that name tables.
 #[derive(Clone, Debug, Default)]
@@ -15,60 +13,6 @@ pub(crate) struct TableSelection {
     /// `None` for all tables.
     pub(crate) names: Option<Vec<String>>,
     pub(crate) filters: Vec<(String, FeatureFilter)>,
-}
-
-/// Returns names for a message.
-pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
-    let mut shown: Vec<String> = names
-        .iter()
-        .take(LISTED)
-        .map(|name| format!("{:?}", name.as_ref()))
-        .collect();
-    if names.len() > LISTED {
-        shown.push(format!("{} more", names.len() - LISTED));
-    }
-    shown.join(", ")
-}
-
-/// Returns the table and the column that `TABLE.COLUMN` names, if that is one of these tables.
-pub(crate) fn split_column<'a, 't>(
-    name: &'a str,
-    tables: &'t [String],
-) -> Option<(&'t String, &'a str)> {
-    tables
-        .iter()
-        .filter(|table| !table.is_empty())
-        .filter_map(|table| Some((table, name.strip_prefix(table)?.strip_prefix(['.', ':'])?)))
-        .max_by_key(|(table, _)| table.len())
-}
-
-/// Sorts columns by their tables. One that names none belongs to `default`, or to the only table.
-pub(crate) fn columns_by_table(
-    columns: &[String],
-    tables: &[String],
-    default: Option<&String>,
-) -> Result<BTreeMap<String, Vec<String>>, Fault> {
-    let default = match tables {
-        [only] => default.or(Some(only)),
-        _ => default,
-    };
-
-    let mut by_table = BTreeMap::<_, Vec<_>>::new();
-    for name in columns {
-        let Some((table, column)) =
-            split_column(name, tables).or(default.map(|table| (table, &**name)))
-        else {
-            return Err(Fault::configuration(format!(
-                "cannot choose the column {name:?}: it names none of the tables {}; hint: write TABLE.COLUMN",
-                listed(tables)
-            )));
-        };
-        by_table
-            .entry(table.clone())
-            .or_default()
-            .push(column.to_owned());
-    }
-    Ok(by_table)
 }
 
 /// Returns the error for a job that can take only one of several tables.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{Fault, FaultKind, Setting, columns::ColumnChoice};
+use geoclaim_producer::plumbing::id_rules_of;
 use geoclaim_producer::{IdRule, source::TableSet};
 use geoclaim_shard::plumbing::NoticeList;
 use geoclaim_table::description::is_table_of_qgis;
@@ -336,33 +337,13 @@ impl PushJob {
         table: &String,
         tables: &[String],
     ) -> Result<[Option<IdRule>; 2], Fault> {
-        let mut specific: Vec<_> = self
+        let specific = self
             .table_id_rules
             .iter()
             .filter(|(name, _)| name == table)
             .map(|(_, rule)| rule.clone())
             .collect();
-        let mut general = None;
-        for rule in self.requested_id_rules() {
-            if rule
-                .columns()
-                .iter()
-                .all(|column| split_column(column, tables).is_none())
-            {
-                general = Some(rule.clone());
-                continue;
-            }
-            let mut columns = columns_by_table(rule.columns(), tables, None)?;
-            specific.extend(columns.remove(table).map(IdRule::of_columns));
-        }
-
-        specific.dedup();
-        if specific.len() > 1 {
-            return Err(Fault::configuration(format!(
-                "cannot take the ids of the table {table:?} from two sources; hint: give only one, or name all columns of the key together"
-            )).about(Setting::IdColumns));
-        }
-        Ok([specific.pop(), general])
+        id_rules_of(table, tables, self.requested_id_rules(), specific)
     }
 }
 

@@ -52,11 +52,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
     let database = Arc::new(Database::parse(&name.url).map_err(cannot)?);
     let access = DatabaseAccess::Separate(Arc::clone(&database));
 
-    let geometry_columns = if options.geometry_columns.is_empty() {
-        name.geometry_column.as_slice()
-    } else {
-        &options.geometry_columns
-    };
+    let geometry_columns = geometry_columns_of(name, options);
     let layer = layer_of(name, options);
     let mut table_address = None;
     let query = access.run(async |client| match (&options.sql, layer.as_deref()) {
@@ -72,12 +68,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         }
         (None, layer) => {
             let relation = relations::choose(client, layer, options.is_for_push).await?;
-            table_address = Some(Arc::new(TableAddress {
-                database,
-                name: relation.name(),
-                quoted_name: relation.quoted_name.clone(),
-                geometry_columns: geometry_columns.to_vec(),
-            }));
+            table_address = Some(TableAddress::new(database, &relation, geometry_columns));
             relation.query(client, geometry_columns).await
         }
     });
@@ -85,6 +76,14 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         table_address,
         ..source_of(name, access, query.map_err(cannot)?)
     })
+}
+
+fn geometry_columns_of<'a>(name: &'a DatabaseName, options: &'a FileOptions) -> &'a [String] {
+    if options.geometry_columns.is_empty() {
+        name.geometry_column.as_slice()
+    } else {
+        &options.geometry_columns
+    }
 }
 
 /// Returns the table that the options or the name of the database give, with its schema if they give

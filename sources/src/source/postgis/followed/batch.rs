@@ -101,7 +101,8 @@ impl KeyBatch {
         self.0.reading.lock().indices.is_empty()
     }
 
-    pub(super) fn keys(&self) -> &[Box<str>] {
+    /// Returns the keys of the rows that it is to read.
+    pub fn keys(&self) -> &[Box<str>] {
         &self.0.keys
     }
 

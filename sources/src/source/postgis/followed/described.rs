@@ -12,6 +12,7 @@ use super::{
     },
     FollowSetback, FollowedTable,
     key::FollowedKey,
+    pool::TakenReader,
     shape::{PageLayout, ShapeQuery},
 };
 
@@ -29,11 +30,10 @@ pub(super) struct DescribedTable {
 }
 
 impl DescribedTable {
-    /// Connects anew, and describes the table. Blocks.
+    /// Describes the table. Blocks.
     pub(super) fn read(table: &Arc<FollowedTable>) -> Result<Self, FollowSetback> {
         let address = &table.address;
         let name = &*address.quoted_name;
-        table.session.close();
         let (connection, server) = table.session.take()?;
 
         table
@@ -52,6 +52,11 @@ impl DescribedTable {
                     })?;
                 let shape = ShapeQuery::new(name, &key.names, Some(&query));
                 let (shape_digest, _) = transaction.run(async |client| shape.read(client).await)?;
+                // A CRS may have changed, and PostGIS caches its definition for each connection.
+                let last_shape = table.last_shape.lock().replace(shape_digest);
+                if last_shape.is_some_and(|last| last != shape_digest) {
+                    table.session.pool.renew();
+                }
                 Ok(Self {
                     table: Arc::clone(table),
                     query,
@@ -67,7 +72,7 @@ impl DescribedTable {
     /// withheld value into a public column. Blocks.
     pub(super) fn in_transaction<T>(
         &self,
-        connection: Arc<OpenTransaction>,
+        connection: TakenReader<'_>,
         work: impl FnOnce(&Arc<OpenTransaction>, PageLayout) -> Result<T, FollowSetback>,
     ) -> Result<T, FollowSetback> {
         let name = &self.table.address.quoted_name;

@@ -13,8 +13,9 @@ use super::{
     FollowSetback, FollowedTable,
     batch::{BatchEnd, KeyBatch},
     described::DescribedTable,
-    ranges::{RowChanges, RowRanges, keys_of},
-    session::{SILENCE, ServerState},
+    pool::SILENCE,
+    ranges::{DIGEST, RowChanges, RowRanges, keys_of},
+    session::ServerState,
 };
 
 /// Maximum number of rows in a batch.
@@ -23,10 +24,15 @@ const BATCH_ROWS: usize = 10_000;
 /// Time that a scan gets for each page, beyond [`SILENCE`]. The server sends nothing until its end.
 const TIME_PER_PAGE: Duration = Duration::from_millis(1);
 
+/// Longest scan before which a probe is worthwhile. The further statements of a listing take about as long.
+const SHORT_SCAN: Duration = Duration::from_millis(15);
+
 /// Result of looking at a table.
 pub enum Listing {
     /// Nothing has committed on its server since the last listing.
     Needless,
+    /// A probe has taken the server this time, and has found the marks unchanged.
+    Probed(Duration),
     /// The server has worked for this time to scan it.
     Scanned(Duration),
 }
@@ -37,6 +43,8 @@ pub struct RowList {
     ranges: RowRanges,
     /// [`ServerState::commits`] from before the last listing.
     commits: Option<String>,
+    /// Time that the scan of that listing has taken.
+    scan_time: Duration,
     /// Keys of the rows for the next batches.
     due: VecDeque<Box<str>>,
     /// Keys that a batch has not found. The next listing tells whether their rows are gone.
@@ -51,7 +59,7 @@ pub struct RowList {
 }
 
 impl RowList {
-    /// Connects anew, and returns an empty list. Blocks.
+    /// Describes the table, and returns an empty list. Blocks.
     ///
     /// # Errors
     /// Returns an error if the database does not answer, or the table cannot be followed.
@@ -62,6 +70,7 @@ impl RowList {
             ranges: RowRanges::default(),
             described: Arc::new(described),
             commits: None,
+            scan_time: Duration::MAX,
             due: VecDeque::new(),
             missed: Vec::new(),
             retries_missed: false,
@@ -71,13 +80,14 @@ impl RowList {
         })
     }
 
-    /// Finds the rows that have changed, if anything has committed. Blocks.
+    /// Finds the rows that have changed, if anything has committed. With `may_probe`, a small table is first
+    /// probed for other marks, so another shape can remain unnoticed until a call without that. Blocks.
     ///
     /// # Errors
     /// As [`Self::open`], and if the list is outdated.
-    pub fn update(&mut self) -> Result<Listing, FollowSetback> {
+    pub fn update(&mut self, may_probe: bool) -> Result<Listing, FollowSetback> {
         let listing = self
-            .find_changes()
+            .find_changes(may_probe && self.scan_time < SHORT_SCAN && self.missed.is_empty())
             .map_err(|setback| self.described.table.cannot_follow(setback))?;
         // These rows have been there all the time, unless their partition was detached for a moment.
         self.retries_missed = !self.missed.is_empty();
@@ -85,15 +95,23 @@ impl RowList {
         Ok(listing)
     }
 
-    fn find_changes(&mut self) -> Result<Listing, FollowSetback> {
+    fn find_changes(&mut self, probes: bool) -> Result<Listing, FollowSetback> {
         let session = &self.described.table.session;
         let (connection, ServerState { id, commits, .. }) = session.take()?;
         if id != self.described.server_id {
             return Err(FollowSetback::OtherServer);
         }
         if self.commits.as_ref() == Some(&commits) {
-            session.keep(connection);
+            connection.keep();
             return Ok(Listing::Needless);
+        }
+        if probes {
+            let name = &self.described.table.address.quoted_name;
+            let (digest, time) = session.probe(connection, name, DIGEST)?;
+            if Some(digest) == self.ranges.whole_digest() {
+                return Ok(Listing::Probed(time));
+            }
+            return self.find_changes(false);
         }
 
         let (changes, scan_time) =
@@ -105,6 +123,7 @@ impl RowList {
                     })?)
                 })?;
         self.commits = Some(commits);
+        self.scan_time = scan_time;
         self.add(changes);
         Ok(Listing::Scanned(scan_time))
     }

@@ -3,27 +3,37 @@
 //! The *mark* of a row is its `xmin`, the transaction that has written it, and its partition. Each change of a row
 //! gives it another mark, and looking at the marks touches no geometry.
 //!
-//! `session` has the connection, and asks whether anything has committed. `ranges` lets the server find the rows with
+//! `pool` has the connections, and `session` asks whether anything has committed. `ranges` lets the server find the rows with
 //! other marks. `list` remembers which rows are due, and `batch` reads these by their keys.
 
 mod batch;
 mod described;
 mod key;
 mod list;
+mod pool;
 mod ranges;
 mod session;
 mod shape;
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use geoclaim_common::{Fault, Setting, postgres::Database};
+use parking_lot::Mutex;
 use tokio_postgres::error::SqlState;
 
-use crate::{identity::IdRule, source::Source};
+use super::{
+    geometry_columns_of, layer_of,
+    relations::{self, Relation},
+    unreadable,
+};
+use crate::{
+    identity::IdRule,
+    source::{Source, database::DatabaseName, is_database, named_table::NamedTable},
+};
 pub(super) use batch::BatchProgress;
 pub use batch::{KeyBatch, ReadRow};
 pub use list::{Listing, RowList};
-use session::TableSession;
+pub use session::TableSession;
 
 /// Where the rows of a source are.
 pub(in crate::source) struct TableAddress {
@@ -32,6 +42,21 @@ pub(in crate::source) struct TableAddress {
     pub(in crate::source) name: String,
     pub(super) quoted_name: String,
     pub(super) geometry_columns: Vec<String>,
+}
+
+impl TableAddress {
+    pub(super) fn new(
+        database: Arc<Database>,
+        relation: &Relation,
+        geometry_columns: &[String],
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            database,
+            name: relation.name(),
+            quoted_name: relation.quoted_name.clone(),
+            geometry_columns: geometry_columns.to_vec(),
+        })
+    }
 }
 
 /// Why a step of a follower has not succeeded.
@@ -63,7 +88,36 @@ pub struct FollowedTable {
     /// The source that the user has made. It is never opened.
     template: Source,
     id_rule: IdRule,
-    session: TableSession,
+    session: Arc<TableSession>,
+    /// Digest of its shape when it was last described.
+    last_shape: Mutex<Option<i64>>,
+}
+
+fn not_followable() -> Fault {
+    let detail = "cannot follow the input: it is not one table of PostgreSQL; hint: name one table, or publish a file or a query on a schedule";
+    Fault::configuration(detail).about(Setting::InputLayer)
+}
+
+fn database_of(table: &NamedTable) -> Result<DatabaseName, Fault> {
+    let path = table.path.to_str().filter(|path| is_database(path));
+    DatabaseName::parse(path.ok_or_else(not_followable)?).map_err(Fault::configuration)
+}
+
+impl TableSession {
+    /// Connects to the database of a table, for a follower of this number of tables. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the table is in no database, or if that does not answer.
+    pub fn open(table: &NamedTable, tables: usize) -> Result<Arc<Self>, Fault> {
+        let name = database_of(table)?;
+        let cannot = |fault| unreadable(&name, fault);
+        let session = Self::new(
+            &Arc::new(Database::parse(&name.url).map_err(cannot)?),
+            tables,
+        );
+        session.commits().map_err(cannot)?;
+        Ok(session)
+    }
 }
 
 impl FollowedTable {
@@ -77,14 +131,47 @@ impl FollowedTable {
             && sources.next().is_none()
         {
             return Ok(Self {
-                session: TableSession::new(&address.database),
+                session: TableSession::new(&address.database, 1),
+                last_shape: Mutex::default(),
                 address,
                 template,
                 id_rule,
             });
         }
-        let detail = "cannot follow the input: it is not one table of PostgreSQL; hint: name one table, or publish a file or a query on a schedule";
-        Err(Fault::configuration(detail).about(Setting::InputLayer))
+        Err(not_followable())
+    }
+
+    /// Finds one of the tables that share a session. Waits for no lock. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the database does not answer, or lacks the table.
+    pub fn find(
+        table: &NamedTable,
+        session: &Arc<TableSession>,
+        id_rule: IdRule,
+    ) -> Result<Self, Fault> {
+        let name = database_of(table)?;
+        let layer = layer_of(&name, &table.options);
+        let is_for_push = false;
+        let relation = session
+            .query(async |client| relations::choose(client, layer.as_deref(), is_for_push).await)
+            .map_err(|fault| unreadable(&name, fault))?;
+
+        let shown = format!("{} ({})", name.shown, relation.name());
+        let template = Source::opened_by(shown, |_| Err(io::ErrorKind::Unsupported.into()));
+        let geometry_columns = geometry_columns_of(&name, &table.options);
+        Ok(Self {
+            address: TableAddress::new(session.database(), &relation, geometry_columns),
+            template: table.with_settings(template),
+            id_rule,
+            session: Arc::clone(session),
+            last_shape: Mutex::default(),
+        })
+    }
+
+    /// Returns `SCHEMA.TABLE`.
+    pub fn qualified_name(&self) -> &str {
+        &self.address.name
     }
 
     /// Returns the name that messages use for the table.

@@ -21,7 +21,8 @@ const HASH_RANGES: i64 = 1024;
 
 /// `age` is the only way from a transaction id to a number that needs no text. The difference of two ages does not
 /// depend on the current transaction.
-const DIGEST: &str = "sum(hashint8((age(xmin)::int8 - (SELECT age('3'::xid))) & 4294967295))";
+pub(super) const DIGEST: &str =
+    "sum(hashint8((age(xmin)::int8 - (SELECT age('3'::xid))) & 4294967295))";
 
 /// The rows of one range.
 struct MarkedRows {
@@ -61,6 +62,11 @@ pub(super) struct RowRanges {
 impl RowRanges {
     pub(super) fn row_count(&self) -> u64 {
         self.row_count
+    }
+
+    /// Returns the value that [`DIGEST`] had for the whole table.
+    pub(super) fn whole_digest(&self) -> Option<i64> {
+        self.ranges.values().map(|range| range.digest).sum()
     }
 
     /// Returns the lines of all ranges, for [`keys_of`].

@@ -1,25 +1,37 @@
-//! The connection of a follower, and what it knows about the server behind that.
+//! The transactions of a follower, and what it knows about the server behind its connections.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use geoclaim_common::{
-    Fault, FaultKind,
-    clock::{Stopwatch, TEST_SPEED},
+    Fault,
     postgres::{Database, fault_of},
 };
-use parking_lot::Mutex;
-use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow};
 
-use super::{super::access::OpenTransaction, FollowSetback};
-
-/// Time without a byte from the server after which a statement is abandoned.
-pub(super) const SILENCE: Duration = Duration::from_secs(30);
+use super::{
+    super::access::OpenTransaction,
+    FollowSetback,
+    pool::{ReaderPool, TakenReader},
+};
 
 /// A transaction holds the lock of the table while it waits for that of an index or a partition. It gives up well
-/// before `deadlock_timeout`, so that no migration fails. The server ends it if its client stands still or is cut
-/// off; Windows lacks the setting for the latter. The JIT compiler would take longer than the statements.
-const LIMITS: &str = "SET LOCAL lock_timeout = '200ms'; SET LOCAL idle_in_transaction_session_timeout = '30s';
+/// before `deadlock_timeout`, so that no migration fails. The tables of a follower divide this time, in
+/// milliseconds, so that locked ones cannot occupy its connections.
+const LOCK_WAIT_MS: usize = 200;
+
+/// The server ends a transaction if its client stands still or is cut off; Windows lacks the setting for the latter.
+/// The JIT compiler would take longer than the statements.
+const LIMITS: &str = "SET LOCAL idle_in_transaction_session_timeout = '30s';
   SET LOCAL jit = off; SELECT set_config('tcp_user_timeout', '30s', true) WHERE version() !~* 'visual c|msvc|mingw|windows'";
+
+/// A standby refuses the level SERIALIZABLE, which can be the default.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// The members of [`ServerState`]. A late commit can leave the snapshot of a standby as it was, but not its position.
 /// The server sends the names of the columns each time, so they are short.
@@ -27,9 +39,6 @@ const SERVER_STATE: &str = "SELECT extract(epoch FROM pg_postmaster_start_time()
     CASE WHEN standby THEN position ELSE hashtextextended(txid_current_snapshot()::text, 0) END d
   FROM pg_is_in_recovery() standby,
     pg_wal_lsn_diff(CASE WHEN standby THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, '0/0') position";
-
-/// Time for which refused logins count as an outage.
-const REFUSAL_TIME: Duration = Duration::from_secs(300);
 
 /// What a server says about itself.
 pub(super) struct ServerState {
@@ -42,79 +51,120 @@ pub(super) struct ServerState {
     pub(super) commits: String,
 }
 
+/// Runs some statements in one message, and reads the first row that they return.
+fn first_row<T>(
+    connection: &OpenTransaction,
+    statements: &str,
+    read: impl Fn(&SimpleQueryRow) -> Option<T>,
+) -> Result<T, Fault> {
+    let messages =
+        connection.run(async |client| client.simple_query(statements).await.map_err(fault_of))?;
+    let row = messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => read(row),
+        _ => None,
+    });
+    row.ok_or_else(|| Fault::unavailable("the server has left out a value of its answer"))
+}
+
 impl ServerState {
-    /// Runs statements that have [`SERVER_STATE`] as their only query.
-    async fn read(client: &Client, statements: &str) -> Result<Self, Fault> {
-        let messages = client.simple_query(statements).await.map_err(fault_of)?;
-        let state = messages.iter().find_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else {
-                return None;
-            };
-            Some(Self {
-                id: row.get(0)?.to_owned(),
-                is_standby: row.get(1)? == "t",
-                position: row.get(2)?.parse().ok()?,
-                commits: row.get(3)?.to_owned(),
-            })
-        });
-        state.ok_or_else(|| Fault::unavailable("the server does not tell its position in the log"))
+    /// Reads a row of [`SERVER_STATE`].
+    fn of(row: &SimpleQueryRow) -> Option<Self> {
+        Some(Self {
+            id: row.get(0)?.to_owned(),
+            is_standby: row.get(1)? == "t",
+            position: row.get(2)?.parse().ok()?,
+            commits: row.get(3)?.to_owned(),
+        })
     }
 }
 
-/// Keeps one connection between the steps of a follower.
-pub(super) struct TableSession {
-    database: Arc<Database>,
-    memory: Mutex<SessionMemory>,
-}
-
-#[derive(Default)]
-struct SessionMemory {
-    /// The connection, unless a step is using it. A step that fails or is abandoned does not give it back.
-    idle: Option<Arc<OpenTransaction>>,
-    /// Position of the server in the last transaction. It outlasts the connection and the list of rows.
-    position: u64,
-    /// Time since the first of the refused logins in a row.
-    refused: Option<Stopwatch>,
+/// The way of a follower to its database, for one table or for several.
+pub struct TableSession {
+    pub(super) pool: ReaderPool,
+    /// The statement that limits the wait for a lock.
+    lock_limit: String,
+    /// Position of the server in the last transaction. It outlasts the connections and the lists of rows.
+    position: AtomicU64,
 }
 
 impl TableSession {
-    pub(super) fn new(database: &Arc<Database>) -> Self {
-        Self {
-            database: Arc::clone(database),
-            memory: Mutex::default(),
-        }
+    pub(super) fn new(database: &Arc<Database>, tables: usize) -> Arc<Self> {
+        Arc::new(Self {
+            pool: ReaderPool::new(database),
+            lock_limit: format!("SET LOCAL lock_timeout = {}", LOCK_WAIT_MS.div_ceil(tables)),
+            position: AtomicU64::new(0),
+        })
     }
 
-    /// Returns a connection to a server that has all that the follower has seen. Replaces one that was closed. Blocks.
-    pub(super) fn take(&self) -> Result<(Arc<OpenTransaction>, ServerState), Fault> {
-        let idle = self.memory.lock().idle.take();
-        if let Some(connection) = idle
-            && let Ok(server) = self.ask(&connection)
+    pub(super) fn database(&self) -> Arc<Database> {
+        Arc::clone(&self.pool.database)
+    }
+
+    /// Returns whether each connection for five minutes has failed at the password or at a certificate.
+    pub fn is_refused(&self) -> bool {
+        self.pool.is_refused()
+    }
+
+    /// Returns a connection to a server that has all that the follower has seen. Blocks.
+    pub(super) fn take(&self) -> Result<(TakenReader<'_>, ServerState), Fault> {
+        let statements = format!("{BEGIN}; {SERVER_STATE}; END");
+        self.pool
+            .take(|connection| self.server_state(connection, &statements))
+    }
+
+    /// Returns a value that changes with each commit, and with the server. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the database does not answer.
+    pub fn commits(&self) -> Result<[String; 2], Fault> {
+        let (connection, server) = self.take()?;
+        connection.keep();
+        Ok([server.id, server.commits])
+    }
+
+    /// Runs queries that lock no table. Blocks.
+    pub(super) fn query<T: Send>(
+        &self,
+        work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
+    ) -> Result<T, Fault> {
+        let (connection, _) = self.take()?;
+        let access = connection.begin_locked(&[], LIMITS)?;
+        let result = access.run(work);
+        connection.end()?;
+        connection.keep();
+        result
+    }
+
+    /// Returns the value of an aggregate over a table, and the time that the server has taken. Sends one message,
+    /// and checks neither the server nor the shape. Blocks.
+    pub(super) fn probe(
+        &self,
+        connection: TakenReader<'_>,
+        quoted_name: &str,
+        aggregate: &str,
+    ) -> Result<(i64, Duration), FollowSetback> {
+        let statements = format!(
+            "{BEGIN}; {}; SELECT coalesce({aggregate}, 0) a, date_part('epoch', clock_timestamp() - statement_timestamp()) b
+              FROM {quoted_name}; END",
+            self.lock_limit
+        );
+        let result = first_row(&connection, &statements, |row| {
+            let time = Duration::try_from_secs_f64(row.get(1)?.parse().ok()?);
+            Some((row.get(0)?.parse().ok()?, time.unwrap_or_default()))
+        });
+        let result = result.map_err(FollowSetback::from);
+        if result.is_ok()
+            || (matches!(result, Err(FollowSetback::Locked)) && connection.end().is_ok())
         {
-            return Ok((connection, server));
+            connection.keep();
         }
-
-        let connected = OpenTransaction::connect(&self.database, Some(SILENCE));
-        self.note_login(connected.as_ref().err());
-        let connection = connected?;
-        let server = self.ask(&connection)?;
-        Ok((connection, server))
-    }
-
-    /// Keeps a connection that has no transaction for the next step.
-    pub(super) fn keep(&self, connection: Arc<OpenTransaction>) {
-        self.memory.lock().idle = Some(connection);
-    }
-
-    /// Closes the connection. A new one has none of the CRS definitions that PostGIS caches.
-    pub(super) fn close(&self) {
-        self.memory.lock().idle = None;
+        result
     }
 
     /// Runs `work` in a transaction that has locked a table on the server with this id. Blocks.
     pub(super) fn in_transaction<T>(
         &self,
-        connection: Arc<OpenTransaction>,
+        connection: TakenReader<'_>,
         quoted_name: &str,
         server_id: &str,
         work: impl FnOnce(&Arc<OpenTransaction>) -> Result<T, FollowSetback>,
@@ -125,7 +175,7 @@ impl TableSession {
 
         // The server may have ended the session while its last rows were on their way. They count all the same.
         if matches!(result, Ok(_) | Err(FollowSetback::Locked)) && connection.end().is_ok() {
-            self.keep(connection);
+            connection.keep();
         }
         result
     }
@@ -136,52 +186,31 @@ impl TableSession {
         quoted_name: &str,
         server_id: &str,
     ) -> Result<(), FollowSetback> {
-        connection.begin_locked(&[quoted_name], LIMITS)?;
+        connection.begin_locked(&[quoted_name], &format!("{}; {LIMITS}", self.lock_limit))?;
         // A pooler can give each transaction to another server.
-        let server =
-            connection.run(async |client| ServerState::read(client, SERVER_STATE).await)?;
-        self.check(&server)?;
+        let server = self.server_state(connection, SERVER_STATE)?;
         if server.id != server_id {
             return Err(FollowSetback::OtherServer);
         }
-        self.memory.lock().position = server.position;
+        self.position.store(server.position, Ordering::Relaxed);
         Ok(())
     }
 
-    fn ask(&self, connection: &OpenTransaction) -> Result<ServerState, Fault> {
-        // A standby refuses the level SERIALIZABLE, which can be the default.
-        let statements = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {SERVER_STATE}; END");
-        let server = connection.run(async |client| ServerState::read(client, &statements).await)?;
-        self.check(&server)?;
-        Ok(server)
-    }
-
-    /// Refuses a standby that would undo published edits. A primary is always believed, so a failover works.
-    fn check(&self, server: &ServerState) -> Result<(), Fault> {
-        if server.is_standby && server.position < self.memory.lock().position {
+    /// Runs statements that have [`SERVER_STATE`] as their only query. Refuses a standby that would undo published
+    /// edits. A primary is always believed, so a failover works.
+    fn server_state(
+        &self,
+        connection: &OpenTransaction,
+        statements: &str,
+    ) -> Result<ServerState, Fault> {
+        // First, because the round of another table can go further meanwhile.
+        let last_position = self.position.load(Ordering::Relaxed);
+        let server = first_row(connection, statements, ServerState::of)?;
+        if server.is_standby && server.position < last_position {
             return Err(Fault::unavailable(
                 "the server is a standby that is behind the last round; hint: let it catch up, or connect with target_session_attrs=primary; after a restore, restart the job",
             ));
         }
-        Ok(())
-    }
-
-    fn note_login(&self, failure: Option<&Fault>) {
-        // The class 28 is that of logins, and a refused certificate has no code.
-        let is_refused = failure.is_some_and(|fault| {
-            fault.kind == FaultKind::Configuration
-                && fault.sql_state().is_none_or(|code| code.starts_with("28"))
-        });
-        let refused = &mut self.memory.lock().refused;
-        if is_refused {
-            refused.get_or_insert_with(Stopwatch::start);
-        } else {
-            *refused = None;
-        }
-    }
-
-    pub(super) fn is_refused(&self) -> bool {
-        let refused = self.memory.lock().refused;
-        refused.is_some_and(|since| since.elapsed() >= REFUSAL_TIME / *TEST_SPEED)
+        Ok(server)
     }
 }

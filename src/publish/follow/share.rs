@@ -1,0 +1,65 @@
+//! What the tables of one follower share. A single table has all of it for itself.
+
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use geoclaim_producer::{EventOrder, PublishSettings, publish::BodyRoom};
+use tokio::sync::{Semaphore, watch};
+
+/// Number of tables that do long work at the same time. That leaves a connection for the edits of the others, and
+/// limits the clients that read topics.
+const LONG_TASKS: usize = 3;
+
+/// Time between two checks of a table that does not change: of its shape, its topic and its deletions that wait.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Share of each table in the time between two checks, so that their cost does not grow with the number of tables.
+const CHECK_TIME_PER_TABLE: Duration = Duration::from_millis(400);
+
+/// Longest such time. It stays below the limit of the alert.
+const LONGEST_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Least pause between two questions whether anything has committed.
+const LEAST_PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) struct FollowerShare {
+    pub(super) tables: usize,
+    /// Pause between two questions whether anything has committed.
+    pub(super) interval: Duration,
+    /// The last answer, if there are several tables; `None` after a failure. A single one asks for itself.
+    pub(super) commits: watch::Sender<Option<[String; 2]>>,
+    pub(super) room: Arc<BodyRoom>,
+    /// A table has a permit while it opens its topic, reads or writes its state, or publishes a large batch.
+    pub(super) long_tasks: Arc<Semaphore>,
+    /// Sum of the weights of all [budgets](super::ScanBudget).
+    pub(super) weights: Arc<AtomicU64>,
+}
+
+impl FollowerShare {
+    pub(super) fn new(
+        tables: usize,
+        interval: Duration,
+        settings: &PublishSettings,
+        order: EventOrder,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            tables,
+            interval: interval.max(LEAST_PAUSE),
+            commits: watch::Sender::default(),
+            room: BodyRoom::new(settings, order),
+            long_tasks: Arc::new(Semaphore::new(LONG_TASKS)),
+            weights: Arc::default(),
+        })
+    }
+
+    /// Waits until a table may do long work. It may until it drops the result.
+    pub(super) async fn long_task(&self) -> impl Send + use<> {
+        Arc::clone(&self.long_tasks).acquire_owned().await
+    }
+
+    pub(super) fn check_interval(&self) -> Duration {
+        (CHECK_TIME_PER_TABLE * self.tables as u32).clamp(CHECK_INTERVAL, LONGEST_CHECK_INTERVAL)
+    }
+}
