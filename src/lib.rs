@@ -170,7 +170,7 @@ pub use geoclaim_producer::{
 pub use geoclaim_shard::plumbing::{DeleteLimit, HeldDeletions, WriterEntry};
 pub use publish::{
     ChangeCounts, Compression, FeedReceipt, FeedSender, OpenPublish, PublishJob, PublishStatus,
-    Published,
+    PublishTablesJob, Published, PublishedTable,
 };
 #[cfg(feature = "postgis")]
 pub use publish::{Followed, TableFollower, TablesFollower};

@@ -685,15 +685,15 @@ class Connection:
         self,
         data: Data,
         *,
-        id: Key | None = None,
+        id: Key | Mapping[str, Key] | None = None,
         delete_missing: bool = False,
         max_delete: int | str | None = None,
         create_topic: bool = True,
         partitions: int = 6,
         resend: bool = False,
         dry_run: bool = False,
-        columns: Iterable[str] | None = None,
-        drop_columns: Iterable[str] = (),
+        columns: Columns | None = None,
+        drop_columns: Columns = (),
         all_columns: bool = False,
         input_layer: str | None = None,
         sql: str | None = None,
@@ -711,6 +711,9 @@ class Connection:
         patches: bool = False,
         long_edges: Literal["reject", "suspect", "cross"] = "reject",
         writer: str | None = None,
+        tables: Iterable[str] | None = None,
+        input_schema: str | None = None,
+        table_max_delete: Mapping[str, int | str] | None = None,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -753,13 +756,20 @@ class Connection:
                 `"suspect"`, every area at its latitudes gets the feature. By default, such a feature is rejected.
             writer: Name of this source as the one writer of the topic. Default: with `delete_missing`, `SCHEMA.TABLE` for
                 a table of a database, and else `"files"`. Without a name, `data` cannot add to the features of such a writer.
+            tables: Publish these tables of a database or a file, each to the topic that has its name in place of `{table}`.
+                `id`, `columns` and `drop_columns` are then mappings with an entry for each table that they apply to. A
+                table that fails stops no other; the call raises its error at the end.
+            input_schema: Database schema that contains the tables.
+            table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
 
         Raises:
             InputError: If a row cannot be published, or a whole input is refused.
             ConfigurationError: If the topic has another writer.
         """
         _check_partitions(partitions)
-        source, id_names = _keyed(data, id, is_whole=delete_missing)
+        if tables is None and (isinstance(id, Mapping) or input_schema is not None or table_max_delete):
+            raise ConfigurationError("cannot use an argument for several tables: none are named; give tables=")
+        source, id_names = _keyed(data, _names_of(id) if isinstance(id, Mapping) else id, is_whole=delete_missing)
         arguments = {
             "id": id_names or None,
             "delete_missing": delete_missing,
@@ -784,7 +794,15 @@ class Connection:
         }
         events = _event_options(event_id_property, version_property, time_property, long_edges, patches=patches)
         events |= _column_options(columns, drop_columns, all_columns=all_columns)
-        return self._run(self._topic.publish(source, arguments, order, events), Published)
+        if tables is None:
+            return self._run(self._topic.publish(source, arguments, order, events, None), Published)
+        several = {
+            "tables": _names_of(tables),
+            "input_schema": input_schema,
+            "table_max_delete": [(name, str(it)) for name, it in (table_max_delete or {}).items()],
+        }
+        report, _, _ = _jobs.run(self._topic.publish(source, arguments, order, events, several), progress=self._progress)
+        return Published._of_tables(report)
 
     def feed(
         self,

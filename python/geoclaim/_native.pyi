@@ -39,7 +39,14 @@ class Feed:
 @final
 class Topic:
     def __new__(cls, arguments: Mapping[str, object]) -> Topic: ...
-    def publish(self, data: object, arguments: Mapping[str, object], order: str, events: Mapping[str, object]) -> Job: ...
+    def publish(
+        self,
+        data: object,
+        arguments: Mapping[str, object],
+        order: str,
+        events: Mapping[str, object],
+        tables: Mapping[str, object] | None,
+    ) -> Job: ...
     def feed(self, arguments: Mapping[str, object]) -> tuple[Job, Feed]: ...
     def push(
         self, data: list[tuple[str | None, object]], arguments: Mapping[str, object], release: Mapping[str, object]

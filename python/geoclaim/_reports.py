@@ -23,7 +23,10 @@ class Report:
 
 
 class Published(Report):
-    """Result of `publish` and `delete`. The last three counts are None unless the data was compared with the topic."""
+    """Result of `publish` and `delete`. The last three counts are None unless the data was compared with the topic.
+
+    For several tables, the counts are sums, and `tables` has a dict for each.
+    """
 
     read: int
     published: int
@@ -31,6 +34,16 @@ class Published(Report):
     added: int | None = None
     changed: int | None = None
     unchanged: int | None = None
+
+    @classmethod
+    def _of_tables(cls, text: str) -> "Published":
+        tables = json.loads(text)
+        report = cls()
+        vars(report).update(tables=tables, seconds=max(table["seconds"] for table in tables))
+        for name in cls.__annotations__:
+            if all(name in table for table in tables):
+                setattr(report, name, sum(table[name] for table in tables))
+        return report
 
 
 class Pushed(Report):

@@ -49,6 +49,15 @@ pub(crate) struct PublishArguments {
     accept_page: bool,
 }
 
+/// Options of `Connection.publish` for several tables.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct TableArguments {
+    tables: Vec<String>,
+    input_schema: Option<String>,
+    table_max_delete: Vec<(String, String)>,
+}
+
 impl PublishArguments {
     pub(crate) fn file_options(&self) -> Result<FileOptions, Fault> {
         let mut options = FileOptions::default();
@@ -176,6 +185,19 @@ pub(crate) fn parsed<T: FromStr<Err = Fault>>(
         .map_err(|why| exception(unusable(name, why)))
 }
 
+/// Reads the limit of each table in the argument with a name.
+pub(crate) fn table_limits(
+    name: &str,
+    texts: &[(String, String)],
+) -> PyResult<Vec<(String, geoclaim::DeleteLimit)>> {
+    let mut limits = Vec::new();
+    for (table, text) in texts {
+        let limit = text.parse().map_err(|why| exception(unusable(name, why)))?;
+        limits.push((table.clone(), limit));
+    }
+    Ok(limits)
+}
+
 pub(crate) fn order_of(name: &str) -> Result<EventOrder, Fault> {
     let orders = [
         ("input", EventOrder::Input),
@@ -191,21 +213,22 @@ pub(crate) fn start(
     arguments: PublishArguments,
     order: &str,
     events: EventArguments,
+    tables: Option<TableArguments>,
 ) -> PyResult<PythonJob> {
     let order = order_of(order).map_err(exception)?;
     let input = PythonInput::of(data)?;
     let limit = parsed("max_delete", arguments.max_delete.as_deref())?;
-    let options = arguments.file_options().map_err(exception)?;
+    let mut options = arguments.file_options().map_err(exception)?;
+    let mut of_path: PathOpener = |path, options| Source::files(path, options);
+    if let Some(tables) = &tables {
+        options.schema.clone_from(&tables.input_schema);
+        of_path = |path, options| Source::tables(path, options);
+    }
 
     PythonJob::start(async move |control| {
         let has_rows = !matches!(input, PythonInput::Paths(_));
         control.show(|| "reading the input".to_owned());
-        let opening = input.open(
-            spool.directory.clone(),
-            options,
-            |path, options| Source::files(path, options),
-            control,
-        );
+        let opening = input.open(spool.directory.clone(), options, of_path, control);
         let (sources, _file) = control.run(opening).await?;
 
         let job = connection
@@ -225,8 +248,33 @@ pub(crate) fn start(
             )
             .when(arguments.resend, PublishJob::resend)
             .when(arguments.dry_run, PublishJob::dry_run);
-        run(job, has_rows, control).await
+        match tables {
+            Some(tables) => run_tables(job, tables, control).await,
+            None => run(job, has_rows, control).await,
+        }
     })
+}
+
+/// Publishes all tables, and then fails if one of them has.
+async fn run_tables(
+    job: PublishJob,
+    arguments: TableArguments,
+    control: &JobControl,
+) -> PyResult<JobOutcome> {
+    let mut job = job.tables(arguments.tables);
+    for (table, limit) in table_limits("table_max_delete", &arguments.table_max_delete)? {
+        job = job.table_max_delete(table, limit);
+    }
+    control.show(|| "publishing the tables".to_owned());
+    let tables = job.run_until(control.stopped()).await.map_err(exception)?;
+    let mut failures = tables.iter().filter_map(|table| table.check().err());
+    let Some(first) = failures.next() else {
+        return outcome(&tables, None);
+    };
+    for further in failures {
+        tracing::warn!("{}", with_arguments(&further.detail));
+    }
+    Err(exception(first))
 }
 
 /// Runs a job. `has_rows` says that its input is no file, so that a problem is named by its row.

@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 use crate::{
     error::{bad_row, exception, unusable, with_arguments},
     job::{JobControl, JobOutcome, PythonJob, outcome},
-    publish::{PublishArguments, PythonInput, parsed, settings},
+    publish::{PublishArguments, PythonInput, parsed, settings, table_limits},
     reading::ReadingArguments,
 };
 
@@ -278,19 +278,6 @@ async fn run_push(job: PushJob, previews: bool, control: &JobControl) -> PyResul
         }
         _ => exception(fault),
     })?
-}
-
-/// Reads the limit of each table in the argument with a name.
-fn table_limits(
-    name: &str,
-    texts: &[(String, String)],
-) -> PyResult<Vec<(String, geoclaim::DeleteLimit)>> {
-    let mut limits = Vec::new();
-    for (table, text) in texts {
-        let limit = text.parse().map_err(|why| exception(unusable(name, why)))?;
-        limits.push((table.clone(), limit));
-    }
-    Ok(limits)
 }
 
 pub(crate) fn of_diff(diff: geoclaim::TableDiff, lists_all: bool) -> PyResult<JobOutcome> {

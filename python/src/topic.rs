@@ -192,6 +192,7 @@ impl PythonTopic {
         arguments: PublishArguments,
         order: &str,
         events: EventArguments,
+        tables: Option<publish::TableArguments>,
     ) -> PyResult<PythonJob> {
         publish::start(
             self.connection()?,
@@ -200,6 +201,7 @@ impl PythonTopic {
             arguments,
             order,
             events,
+            tables,
         )
     }
 

@@ -65,6 +65,8 @@ pub(super) struct TopicColumns {
     /// The undecided columns that a notice has named.
     pub(super) named: Arc<Mutex<BTreeSet<String>>>,
     file: Arc<ChoiceFile>,
+    /// Empty unless the job is that of one of several tables.
+    table: String,
 }
 
 /// Stores the choice of a run.
@@ -119,6 +121,11 @@ impl TopicColumns {
         Self {
             ledger,
             named: Arc::default(),
+            table: job
+                .connection
+                .table()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
             file,
         }
     }
@@ -146,7 +153,7 @@ impl TopicColumns {
         let choice = self.ledger.choice(has_all_columns);
         let published = choice.published.iter().flatten();
         notices.give(Notice::UndecidedColumns {
-            table: String::new(),
+            table: self.table.clone(),
             columns,
             public: published.filter(|name| choice.has(name)).cloned().collect(),
         });

@@ -127,6 +127,12 @@ fn is_unqualified(column: &str) -> bool {
     !column.contains(['.', ':'])
 }
 
+fn two_id_rules() -> Failure {
+    Failure::misuse(
+        "cannot use two sources of the ids for one table; hint: give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
+    )
+}
+
 impl InputArgs {
     /// Refuses a value of --crs that cannot be transformed.
     pub(crate) fn check_crs(&self) -> Result<(), Failure> {
@@ -147,7 +153,15 @@ impl InputArgs {
         self.sources_by(options, |path, options| Source::files(path, options))
     }
 
-    /// Returns the sources of a push, whose input can have several tables. `schema` is for a database.
+    /// Refuses several sources of the ids, for an input that is one table.
+    pub(crate) fn check_one_id_rule(&self) -> Result<(), Failure> {
+        match self.given_id_rules().count() {
+            ..=1 => Ok(()),
+            _ => Err(two_id_rules()),
+        }
+    }
+
+    /// Returns the sources of a job whose input can have several tables. `schema` is for a database.
     pub(crate) fn tables(
         &self,
         within: Option<Bbox>,
@@ -160,9 +174,7 @@ impl InputArgs {
             .count();
         let has_key = self.id_columns.iter().any(|name| is_unqualified(name));
         if properties + usize::from(has_key) + usize::from(self.id.is_some()) > 1 {
-            return Err(Failure::misuse(
-                "cannot use two sources of the ids for one table; hint: give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
-            ));
+            return Err(two_id_rules());
         }
 
         let mut options = FileOptions::default();

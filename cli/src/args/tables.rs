@@ -1,7 +1,7 @@
 //! Options for the tables of a dataset, and for what describes them.
 
 use clap::{Arg, ArgAction, Args, ValueEnum as _};
-use geoclaim::{IdRule, PushJob};
+use geoclaim::{DeleteLimit, IdRule, PushJob};
 
 use super::Given as _;
 
@@ -16,6 +16,20 @@ pub(crate) fn for_datasets(option: Arg) -> Arg {
         "filter" | "id_property" => option.action(ArgAction::Append),
         _ => option,
     }
+}
+
+/// A limit, and the table that it names.
+pub(crate) type GivenLimit = (Option<String>, DeleteLimit);
+
+pub(crate) fn given_limit(text: &str) -> Result<GivenLimit, String> {
+    let (table, limit) = match text.rsplit_once('=') {
+        Some((table, limit)) => (Some(table.to_owned()), limit),
+        None => (None, text),
+    };
+    let limit = limit
+        .parse::<DeleteLimit>()
+        .map_err(|why| format!("{why}, or TABLE=LIMIT"))?;
+    Ok((table, limit))
 }
 
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, Args};
 use geoclaim::{
-    DeleteLimit, PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate, areas::Bbox,
+    PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate, areas::Bbox,
     envelope::EnvelopeForm, input::MeasureOptions,
 };
 use geoclaim_common::limits;
@@ -16,7 +16,7 @@ use crate::{
         changes::ChangeArgs,
         input::InputArgs,
         settings::DatasetSettingArgs,
-        tables::{DescribeArgs, PushTableArgs, for_datasets},
+        tables::{DescribeArgs, GivenLimit, PushTableArgs, for_datasets, given_limit},
     },
     failure::Failure,
     output::{self, progress::ProgressLine},
@@ -63,20 +63,6 @@ pub(crate) struct PushArgs {
     connection: ConnectionArgs,
     #[command(flatten)]
     report: ReportArgs,
-}
-
-/// A limit, and the table that it names.
-type GivenLimit = (Option<String>, DeleteLimit);
-
-fn given_limit(text: &str) -> Result<GivenLimit, String> {
-    let (table, limit) = match text.rsplit_once('=') {
-        Some((table, limit)) => (Some(table.to_owned()), limit),
-        None => (None, text),
-    };
-    let limit = limit
-        .parse::<DeleteLimit>()
-        .map_err(|why| format!("{why}, or TABLE=LIMIT"))?;
-    Ok((table, limit))
 }
 
 #[derive(Debug, Args)]

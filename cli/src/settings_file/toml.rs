@@ -321,6 +321,12 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     if name == "to-crs" && ["consume", "verify"].contains(&command.get_name()) {
         return None;
     }
+    // The tables of a dataset are not those of a stream.
+    if ["tables", "input-schema"].contains(&name)
+        && ["publish", "consume", "verify"].contains(&command.get_name())
+    {
+        return None;
+    }
     // These ports are those of the live map and of a consumer, which a publisher beside them must not take.
     if ["listen", "metrics"].contains(&name) && command.get_name() == "publish" {
         return None;

@@ -9,7 +9,7 @@ use crate::args::time;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Following a table")]
 pub(super) struct FollowArgs {
-    /// Keep running, and publish each change of a table of PostGIS. Needs --delete-missing
+    /// Keep running, and publish each change of a table of PostGIS, or of those of --tables. Needs --delete-missing
     #[arg(long, conflicts_with_all = ["listen", "from"])]
     pub(super) follow: bool,
     /// With --follow, the time between two questions whether anything has committed, such as 50ms or 5s
@@ -26,11 +26,25 @@ pub(super) async fn run(
 ) -> Result<std::process::ExitCode, crate::failure::Failure> {
     use crate::{failure::status, output, signals};
 
-    let follower = job.follow(args.follow.interval).await?;
-    let signal = signals::shutdown();
-    health.has_worked();
-    output::note("following the table");
-    let followed = follower.run_until(signal).await?;
+    let begin = |tables: &str| {
+        let signal = signals::shutdown();
+        health.has_worked();
+        output::note(&format!("following {tables}"));
+        signal
+    };
+    let interval = args.follow.interval;
+    let followed = if let Some(names) = &args.tables.tables {
+        let follower = super::tables::job_of(job, names, args)
+            .follow(interval)
+            .await?;
+        let tables = output::counted(names.len() as u64, "table", "tables");
+        follower.run_until(begin(&tables)).await?
+    } else {
+        job.follow(interval)
+            .await?
+            .run_until(begin("the table"))
+            .await?
+    };
 
     if args.report.is_json() {
         output::json(&followed)?;
@@ -42,15 +56,27 @@ pub(super) async fn run(
             output::counted(followed.rounds, "round", "rounds"),
         ));
     }
+    if followed.tables.is_empty() {
+        warn_if_incomplete(&followed, "the table");
+    }
+    for (table, followed) in &followed.tables {
+        warn_if_incomplete(followed, &format!("the table {table}"));
+    }
+    Ok(status(!followed.complete))
+}
+
+#[cfg(feature = "postgis")]
+fn warn_if_incomplete(followed: &geoclaim::Followed, table: &str) {
+    use crate::output;
+
     if !followed.complete && followed.rejected > 0 {
         let rows = output::counted(followed.rejected, "row", "rows");
         output::warning(&format!(
-            "the topic differs from the table in {rows} that cannot be published; the log has the reasons"
+            "the topic differs from {table} in {rows} that cannot be published; the log has the reasons"
         ));
     } else if !followed.complete {
-        output::warning(
-            "stopped without a complete last round, so the topic may differ from the table",
-        );
+        output::warning(&format!(
+            "stopped without a complete last round, so the topic may differ from {table}"
+        ));
     }
-    Ok(status(!followed.complete))
 }

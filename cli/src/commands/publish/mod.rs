@@ -5,14 +5,15 @@ mod from_topic;
 mod ignored;
 mod listen;
 mod report;
+mod tables;
 
 use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::{Args, builder::ArgPredicate};
 use geoclaim::{
-    Compression, DeleteLimit, EventMetadata, EventOrder, OpenPublish, PublishJob, PublishSettings,
-    Published, Timestamp,
+    Compression, EventMetadata, EventOrder, OpenPublish, PublishJob, PublishSettings, Published,
+    Timestamp,
     areas::Bbox,
     envelope::{Encoding, EnvelopeForm},
     input::MeasureOptions,
@@ -29,7 +30,9 @@ use tokio::task::JoinHandle;
 
 use crate::{
     args::{
-        ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs, input::InputArgs,
+        ConnectionArgs, Given as _, InlineLimitArgs, ReportArgs,
+        input::InputArgs,
+        tables::{GivenLimit, given_limit},
         time::PublishDeadlineArgs,
     },
     failure::{Failure, status},
@@ -42,11 +45,12 @@ use follow::FollowArgs;
 use from_topic::FromTopicArgs;
 use listen::ListenArgs;
 pub(crate) use report::{PushProblems, print_missing_ids, print_problems};
+use tables::PublishTableArgs;
 
 // A consumer on this machine may have its port in the variable of --metrics, so only a listener and a
 // follower read that.
 #[derive(Debug, Args)]
-#[command(mut_arg("metrics", |option| option.env(None)))]
+#[command(mut_arg("metrics", |option| option.env(None)), mut_args(tables::with_ids_of_tables))]
 pub(crate) struct PublishArgs {
     #[command(flatten)]
     input: InputArgs,
@@ -76,6 +80,8 @@ pub(crate) struct PublishArgs {
     /// [default: with --delete-missing, SCHEMA.TABLE or files; with --listen and --from, changes]
     #[arg(long, value_name = "NAME", help_heading = "Topic and store")]
     writer: Option<String>,
+    #[command(flatten)]
+    tables: PublishTableArgs,
     #[command(flatten)]
     follow: FollowArgs,
     #[command(flatten)]
@@ -178,9 +184,10 @@ struct DeletionArgs {
     delete_missing: bool,
     /// With --delete-missing, send nothing if more features than this are missing or have lost their
     /// geometry: a number, or a percentage such as 10% or 10percent. A follower holds back only its
-    /// deletions [default: 10% or ten features, whichever is more, but at most half]
-    #[arg(long, value_name = "N|N%", requires = "delete_missing")]
-    max_delete: Option<DeleteLimit>,
+    /// deletions. With --tables, repeat it as TABLE=LIMIT to give a table its own limit [default: 10% or
+    /// ten features, whichever is more, but at most half]
+    #[arg(long, value_name = "N|N%", requires = "delete_missing", value_parser = given_limit)]
+    max_delete: Vec<GivenLimit>,
     /// With --delete-missing, also delete the rows that PostgreSQL's row-level security hides from
     /// your role
     #[arg(long, requires = "delete_missing")]
@@ -234,6 +241,19 @@ fn parse_compression(text: &str) -> Option<Compression> {
 }
 
 pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
+    if args.tables.tables.is_none() {
+        args.input.check_one_id_rule()?;
+        if args
+            .deletions
+            .max_delete
+            .iter()
+            .any(|(table, _)| table.is_some())
+        {
+            return Err(Failure::misuse(
+                "cannot use --max-delete TABLE=LIMIT without --tables: the topic has one limit; hint: leave out the table",
+            ));
+        }
+    }
     if args.events.dry_run {
         args.report.answer_on_stdout();
     }
@@ -281,6 +301,9 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::misuse(
             "cannot follow a table: this build lacks the Cargo feature postgis",
         ));
+    }
+    if let Some(names) = &args.tables.tables {
+        return tables::run(tables::job_of(job, names, &args), &args, &health).await;
     }
     let job = job.open().await?;
 
@@ -368,9 +391,17 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         return Ok((job, None));
     }
 
-    let sources = args.input.sources(args.bbox)?;
+    let (sources, size) = if args.tables.tables.is_some() {
+        let schema = args.tables.input_schema.clone();
+        (args.input.tables(None, schema)?, None)
+    } else {
+        let sources = args.input.sources(args.bbox)?;
+        let size = args.input.size(&sources, args.bbox);
+        (sources, size)
+    };
     ignored::warn(args, &sources)?;
-    let size = args.input.size(&sources, args.bbox);
+    // A later limit replaces an earlier one, such as that of a settings file.
+    let limit = max_delete.iter().rfind(|(table, _)| table.is_none());
     let job = args
         .connection
         .connect()?
@@ -378,7 +409,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         .delete_with(delete, metadata)
         .when(*delete_missing, PublishJob::delete_missing)
         .when(*accept_row_security, PublishJob::accept_row_security)
-        .given(*max_delete, PublishJob::max_delete)
+        .given(limit.map(|(_, limit)| *limit), PublishJob::max_delete)
         // A follower logs each problem, also after the first ten.
         .when(!args.follow.follow, |job| job.on_problem(print_problems()));
     Ok((job, size))

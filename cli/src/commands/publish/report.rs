@@ -20,6 +20,11 @@ const NAMED_DELETIONS: usize = 10;
 /// Number of sources that could not be opened. The report counts each as a rejected feature.
 static UNOPENED_SOURCES: AtomicU64 = AtomicU64::new(0);
 
+/// Leaves those sources in the reports, because the count does not tell their tables.
+pub(super) fn forget_unopened_sources() {
+    UNOPENED_SOURCES.store(0, Ordering::Relaxed);
+}
+
 /// Word for one feature and for several.
 const FEATURES: [&str; 2] = ["feature", "features"];
 
