@@ -4,6 +4,7 @@
 #
 #   docker compose up --build    # http://localhost:8080 shows the topic, http://localhost:3000 the dashboard
 #   docker compose --profile router up --build    # also a router, and a consumer behind it
+#   docker compose --profile tables up --build    # also a follower of two tables, and a copy of them
 #   docker compose run --rm load                  # a load test
 #
 # docs/guides/deployment.md describes the services, and how to publish your own file from the host. The settings are in .env. This
@@ -199,7 +200,7 @@ services:
     <<: *geoclaim
     # A stop ends the shell with 143, which is no failure.
     entrypoint: ["tini", "-g", "-e", "143", "--", "/bin/sh", "-ec"]
-    command: ["while :; do geoclaim sweep --delete; sleep 1d; done"]
+    command: ["while :; do geoclaim sweep --delete --also-topic 'town.{table}'; sleep 1d; done"]
     restart: unless-stopped
 
   producer:
@@ -269,6 +270,50 @@ services:
     depends_on:
       router:
         condition: service_healthy
+    volumes:
+      - out:/out
+
+  init-tables:
+    image: "postgis/postgis:${POSTGIS_TAG:?missing in .env}"
+    profiles: ["tables"]
+    platform: linux/amd64
+    command: ["psql", "--set=ON_ERROR_STOP=1", "--file=/data/town.sql", "postgres://geoclaim@postgis/geoclaim"]
+    environment:
+      PGPASSWORD: geoclaim
+    depends_on:
+      postgis:
+        condition: service_healthy
+    volumes:
+      - ./deploy/postgis:/data:ro
+
+  # Publishes each edit of these tables, each to a topic of its own.
+  follower:
+    <<: *geoclaim
+    profiles: ["tables"]
+    command:
+      - publish
+      - postgres://geoclaim@postgis/geoclaim
+      - --tables=zones,stations
+      - --create-topic
+      - --delete-missing
+      - --follow
+    environment: &tables
+      <<: *servers
+      GEOCLAIM_TOPIC: "town.{table}"
+      GEOCLAIM_METRICS: 0.0.0.0:9464
+      PGPASSWORD: geoclaim
+    depends_on:
+      <<: *ready
+      init-tables:
+        condition: service_completed_successfully
+    restart: unless-stopped
+
+  # Keeps a layer for each of them.
+  consumer-west:
+    <<: *consumer
+    profiles: ["tables"]
+    command: ["consume", "--aoi=5,45,10,48", "--group", "west", "--sink", "gpkg:/out/west.gpkg"]
+    environment: *tables
     volumes:
       - out:/out
 

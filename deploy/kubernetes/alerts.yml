@@ -28,3 +28,11 @@ groups:
         annotations:
           summary: "The listener has no running pod"
           runbook_url: docs/guides/monitoring.md#geoclaimnopods
+
+      - alert: GeoclaimNoPods
+        expr: absent(up{job="geoclaim",role="follower"})
+        for: 1m
+        labels: { severity: critical, role: follower }
+        annotations:
+          summary: "The follower has no running pod"
+          runbook_url: docs/guides/monitoring.md#geoclaimnopods

@@ -103,7 +103,7 @@ impl ComposeDeployment {
             "postgres://geoclaim@postgis/geoclaim" => self.postgres.url(&self.database),
             "http://web" => format!("http://{}", self.web_address),
             // Other tests use these groups at the same broker.
-            "europe" | "americas" | "chile" => format!("compose-{value}"),
+            "europe" | "americas" | "chile" | "west" => format!("compose-{value}"),
             "0.0.0.0:9464" => "127.0.0.1:0".into(),
             "0.0.0.0:8090" => self.listener_address.clone(),
             "30s" if service == "load" => "1s".into(),
@@ -206,6 +206,13 @@ impl ComposeDeployment {
         }
     }
 
+    /// Runs the file of the service `init-tables`.
+    pub(super) fn create_tables(&self) {
+        let mut words = texts(&self.services["init-tables"]["command"]);
+        let file = words.find_map(|word| word.strip_prefix("--file=")).unwrap();
+        self.query(&fs::read_to_string(self.localise("init-tables", file)).unwrap());
+    }
+
     /// Starts the program with the command of a service.
     pub(super) fn start(&self, service: &str) -> RunningProcess {
         self.started.borrow_mut().insert(service.into());
@@ -221,7 +228,12 @@ impl ComposeDeployment {
         let options = Vec::from_iter(options.map(|word| self.localise(service, word)));
         let mut args = vec![command];
         args.extend(options.iter().map(String::as_str));
-        binary::start(&args, &self.environment(service), None)
+        self.start_with_variables_of(service, &args)
+    }
+
+    /// Starts the program with the variables of a service.
+    pub(super) fn start_with_variables_of(&self, service: &str, args: &[&str]) -> RunningProcess {
+        binary::start(args, &self.environment(service), None)
     }
 
     /// Starts nginx with the configuration of the service `web`.

@@ -16,6 +16,9 @@ const SLEEP: &str = "sleep() { echo asleep; read -r line; }";
 const LOAD: &str =
     "load --check --aoi=-170,-56,45,72 --duration 1s --rate 40 --large 10 --max-size 400KiB";
 
+/// Names the topics of the follower.
+const TABLES: &str = "--also-topic town.{table}";
+
 #[track_caller]
 fn assert_passes(mut process: RunningProcess) {
     let run = process.wait();
@@ -59,10 +62,11 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
     let report = format!("{}{}", load.stdout, load.stderr);
     assert_eq!(load.code(), 0, "{report}");
     assert_eq!(report.matches(", verified").count(), 4, "{report}");
+    follow_the_tables(&compose);
     compose.assert_all_started();
     sweep.write(b"\n");
     assert_has_swept(&sweep, 2);
-    compose.run_on_host(0, "audit --all");
+    compose.run_on_host(0, &format!("audit --all {TABLES}"));
     router.signal("TERM");
     assert_passes(router);
 
@@ -92,12 +96,12 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
     // The default topic of the dead letters needs no option. Any other topic does.
     compose.run_on_host(0, "consume -e --aoi=0,0,1,1 --sink stdout: --group compose --dead-letter-topic geoclaim-features.dead-letters");
     compose.run_on_host(0, "publish --delete a --topic compose-other --create-topic");
-    let audit = compose.run_on_host(1, "audit").stdout;
+    let audit = compose.run_on_host(1, &format!("audit {TABLES}")).stdout;
     assert!(
         audit.contains("further topics use the store: compose-other"),
         "{audit}"
     );
-    compose.run_on_host(0, "sweep --also-topic compose-other");
+    compose.run_on_host(0, &format!("sweep --also-topic compose-other {TABLES}"));
     sweep.write(b"\n");
     let ended = sweep.wait();
     assert_eq!(ended.code(), 1);
@@ -142,6 +146,31 @@ fn route_the_sample(compose: &ComposeDeployment) -> RunningProcess {
     let copy = compose.volume("out").join("chile.gpkg");
     assert_eq!(feature_ids(&copy), ["CHL"]);
     router
+}
+
+/// Runs the profile `tables`.
+fn follow_the_tables(compose: &ComposeDeployment) {
+    compose.create_tables();
+    let follower = compose.start("follower");
+    // The consumer would find a later topic only within a minute.
+    follower.wait_until("it has published both tables", || {
+        let run = compose
+            .start_with_variables_of("follower", &["status"])
+            .wait();
+        run.stdout.matches("a stream with 2 features").count() == 2
+    });
+
+    let consumer = compose.start("consumer-west");
+    consumer.wait_until("each layer has its feature", || {
+        let run = compose
+            .start_with_options_of("consumer-west", "verify")
+            .wait();
+        run.stdout.matches("is equal: 1 feature").count() == 2
+    });
+    for process in [consumer, follower] {
+        process.signal("TERM");
+        assert_passes(process);
+    }
 }
 
 fn pull_the_dataset(compose: &ComposeDeployment) {
