@@ -10,6 +10,7 @@ import http_listener
 import http_sink
 import live_router
 import lone_events
+import many_tables
 import regions
 import router_backlog
 import small_events
@@ -81,6 +82,13 @@ def arguments() -> argparse.Namespace:
     follow.add_argument("--idle", type=float, default=10, help="seconds without a commit")
     follow.add_argument("--bulk-rows", type=int, default=100_000, help="rows of the bulk update, at most those of the table")
 
+    tables = command("tables", "one follower and one consumer for a database of many tables")
+    tables.add_argument("--tables", type=int, default=50, help="number of tables, from 2")
+    tables.add_argument("--rows", type=int, default=4_000, help="rows of each table")
+    tables.add_argument("--rounds", type=int, default=1, help="runs, each with new databases and topics")
+    tables.add_argument("--edits", type=int, default=15, help="edits for the delay, each in a random table")
+    tables.add_argument("--idle", type=float, default=30, help="seconds without a commit")
+
     backlog = command("backlog", "the rate of a router that has been paused")
     backlog.add_argument("--count", type=int, default=500_000, help="number of positions that wait")
     backlog.add_argument("--rounds", type=int, default=3, help="backlogs of each router")
@@ -138,6 +146,9 @@ def main() -> None:
         )
         for variant in variants:
             table_follower.measure(variant, steps, figures)
+    elif args.command == "tables":
+        for variant in variants:
+            many_tables.measure(variant, many_tables.Plan(args.tables, args.rows, args.rounds, args.edits, args.idle), figures)
     elif args.command == "backlog":
         router_backlog.measure_rate(variants, args.vehicles, args.areas, args.count, args.rounds, figures)
     elif args.command == "restart":

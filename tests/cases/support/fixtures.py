@@ -4,7 +4,7 @@ import pytest
 
 pytest.register_assert_rewrite("annotations", "choices", "copies", "dataset", "follower", "history", "mishaps")
 pytest.register_assert_rewrite("custody", "custody_history", "database_history", "oracles", "regional", "router_history", "town")
-pytest.register_assert_rewrite("coasts", "followed_table", "guides", "handler_history", "patch_history")
+pytest.register_assert_rewrite("coasts", "followed_database", "followed_table", "guides", "handler_history", "patch_history")
 
 from copies import GeoPackage, PostGis  # noqa: E402
 from dataset import Dataset  # noqa: E402
