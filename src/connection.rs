@@ -373,17 +373,14 @@ impl Connection {
         status_of(&self.0.for_job()).await
     }
 
-    /// Returns each table of a topic such as `agency.{table}`, with a connection to its own topic. These are the
-    /// tables that a consumer of the template finds in the store.
+    /// Returns a connection to the topic of each table that the store lists for a template, such as `agency.{table}`.
+    /// Any other topic stands only for itself.
     ///
     /// # Errors
     /// Returns an error if the store cannot be listed, or has no such table.
-    pub async fn tables(&self) -> Result<Vec<(String, Self)>, Fault> {
-        let shared = self.0.for_job();
-        let tables = tables_of(&shared).await?.into_iter();
-        Ok(tables
-            .map(|table| (table.clone(), Self(shared.for_table(&table))))
-            .collect())
+    pub async fn each_table(&self) -> Result<Vec<Self>, Fault> {
+        let tables = tables_of(self.0.for_job()).await?;
+        Ok(tables.into_iter().map(Self).collect())
     }
 
     /// Returns the name of the topic's one [writer](PublishJob::writer), and the deletions that it holds back.

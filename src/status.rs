@@ -122,27 +122,20 @@ pub(crate) fn status_of(connection: &Connection) -> BoxedJob<'_, DatasetStatus> 
     })
 }
 
-/// Returns the tables whose topics a consumer of the connection's template would read. Fails if there are none.
-pub(crate) async fn tables_of(connection: &Connection) -> Result<BTreeSet<String>, Fault> {
-    let store = connection.readable_store().await?;
-    let tables = match connection.template()? {
-        Some(template) => template.tables_in(&store).await?,
-        None => BTreeSet::new(),
+/// Returns the connection of each table that a consumer of the template would find, or else the connection itself.
+pub(crate) async fn tables_of(connection: Connection) -> Result<Vec<Connection>, Fault> {
+    let Some(template) = connection.template()? else {
+        return Ok(vec![connection]);
     };
+    let store = connection.readable_store().await?;
+    let tables = template.tables_in(&store).await?;
     if tables.is_empty() {
-        return Err(no_tables(connection.topic_name()));
+        return Err(template.without_tables());
     }
-    Ok(tables)
-}
-
-/// Returns the error for a template that no topic fits.
-pub(crate) fn no_tables(template: &str) -> Fault {
-    let detail = format!(
-        "cannot find the topics of {template}: none has been published with this store; hint: check both names"
-    );
-    Fault::new(FaultKind::Missing, detail)
-        .about(Setting::Topic)
-        .about(Setting::Store)
+    Ok(tables
+        .iter()
+        .map(|table| connection.for_table(table))
+        .collect())
 }
 
 /// Returns the error for a name that is neither a dataset nor a topic.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use geoclaim_common::{Fault, retention::topics_with_writers, store::Store};
+use geoclaim_common::{Fault, FaultKind, Setting, retention::topics_with_writers, store::Store};
 
 /// What stands for the name of a table, in a topic and in the other names of a job.
 pub const TABLE_PLACEHOLDER: &str = "{table}";
@@ -44,6 +44,14 @@ impl TopicTemplate {
         let topics = topics_with_writers(store).await?;
         let tables = topics.iter().filter_map(|topic| self.table_of(topic));
         Ok(tables.map(str::to_owned).collect())
+    }
+
+    /// Returns the error of a command that has found no table.
+    pub fn without_tables(&self) -> Fault {
+        let detail = format!(
+            "cannot find the topics of {self}: the store lists none of them; hint: check the template and the store"
+        );
+        Fault::new(FaultKind::Missing, detail).about(Setting::Topic)
     }
 }
 

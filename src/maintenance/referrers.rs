@@ -16,7 +16,6 @@ use geoclaim_shard::{
 use super::{kept::delete_folder, templates::expand};
 use crate::{
     Notice,
-    status::no_tables,
     topics::{blocking, default_dead_letters},
 };
 
@@ -163,10 +162,10 @@ async fn own_topics(
 ) -> Result<Vec<String>, Fault> {
     let topic = connection.topic_name();
     let topics = expand(kafka, store, topic, &connection.dead_letter_topic_name()).await?;
-    if topics.is_empty() {
-        return Err(no_tables(topic));
+    match connection.template()? {
+        Some(template) if topics.is_empty() => Err(template.without_tables()),
+        _ => Ok(topics),
     }
-    Ok(topics)
 }
 
 /// Returns the existing topics that routers fill or have filled from the `sources`, also through further routers.

@@ -10,12 +10,11 @@ use geoclaim::{
 use geoclaim_common::message::unmarked;
 use serde_json::json;
 
-use super::templates::for_each_table;
 use crate::{
     args::{ConnectionArgs, Given as _, ReportArgs},
     failure::Failure,
     invocation,
-    output::{self, group_table, one_line},
+    output::{self, failures::LayerFailures, group_table, one_line},
     settings_file::env::is_typed,
 };
 
@@ -44,9 +43,13 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     } else if args.connection.given_topic().is_none() || names_whole_store() {
         describe_store(&args.connection, is_json).await?;
     } else if args.connection.names_tables() {
-        let tables = args.connection.connect()?.tables().await?;
-        let describe = async |_: &str, table: &Connection| describe_topic(table, is_json).await;
-        for_each_table(tables, is_json, describe).await?;
+        let mut failures = LayerFailures::default();
+        for table in args.connection.connect()?.each_table().await? {
+            if let Err(failure) = describe_topic(&table, is_json).await {
+                failures.add_about(&json!({ "topic": table.topic_name() }), failure, is_json)?;
+            }
+        }
+        failures.check()?;
     } else {
         describe_topic(&args.connection.connect_to_dataset()?, is_json).await?;
     }

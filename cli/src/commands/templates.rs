@@ -1,11 +1,9 @@
-//! What the commands do with a topic that has `{table}` in its name.
+//! Refuses a topic with `{table}` in its name where a command works on one topic.
 
 use clap::ArgMatches;
-use geoclaim::Connection;
 use geoclaim_shard::plumbing::TABLE_PLACEHOLDER;
-use serde_json::json;
 
-use crate::{failure::Failure, output::failures::LayerFailures};
+use crate::failure::Failure;
 
 /// The commands that take a template.
 const FOR_ALL_TABLES: [&str; 6] = ["publish", "consume", "status", "verify", "sweep", "audit"];
@@ -23,20 +21,4 @@ pub(crate) fn refuse_unless_taken(matches: &ArgMatches) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// Does some work on the topic of each table. One that fails does not hold back the others.
-pub(super) async fn for_each_table(
-    tables: Vec<(String, Connection)>,
-    is_json: bool,
-    mut work: impl AsyncFnMut(&str, &Connection) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let mut failures = LayerFailures::default();
-    for (table, connection) in &tables {
-        if let Err(failure) = work(table, connection).await {
-            let subject = json!({ "topic": connection.topic_name() });
-            failures.add_about(&subject, failure, is_json)?;
-        }
-    }
-    failures.check()
 }

@@ -17,17 +17,20 @@ pub struct Verified {
     /// For a pulled layer, the release that it was compared with. `behind` then counts releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<u64>,
-    /// For a pulled layer, its name.
+    /// For a pulled layer or one of [`Self::tables`], its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layer: Option<String>,
     /// In one of [`Self::tables`], the name of the table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
+    /// For a table of a template, its topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     /// What is wrong with the layer as a whole, if anything. For a stream, PostGIS has the topic only
     /// under other names than that of the job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layer_flaw: Option<String>,
-    /// The layers of a dataset with named tables. The counts here are their sums.
+    /// The layers of a dataset with named tables, or of a template. The counts here are their sums.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<Verified>,
     /// Columns that the user has added to a pulled layer. They are no difference, and a repair keeps them.
@@ -62,6 +65,21 @@ pub struct Verified {
 }
 
 impl Verified {
+    /// Adds the counts of a further layer.
+    pub(crate) fn add_counts(&mut self, part: &Self) {
+        self.behind = self.behind.zip(part.behind).map(|(sum, more)| sum + more);
+        self.equal += part.equal;
+        self.missing += part.missing;
+        self.extra += part.extra;
+        self.different += part.different;
+        self.foreign += part.foreign;
+        self.unreadable += part.unreadable;
+        self.repaired += part.repaired;
+        self.seconds += part.seconds;
+        // The layers share their progress, so the last one has counted all downloads.
+        self.snapshot_bytes = part.snapshot_bytes;
+    }
+
     /// Returns whether the copy equals the published state within its areas.
     pub fn is_equal(&self) -> bool {
         self.missing + self.extra + self.different + self.foreign + self.unreadable == 0

@@ -50,6 +50,7 @@ mod tables;
 mod unfilled;
 mod verdict;
 mod verify;
+mod verify_tables;
 #[cfg(feature = "kafka")]
 mod waiting;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, message::unmarked, telemetry};
 
-use super::ConsumeJob;
+use super::{ConsumeJob, verify_tables::verify_tables};
 #[cfg(feature = "kafka")]
 use crate::state::route::{TopicRoute, routed_state};
 use crate::{
@@ -38,6 +38,8 @@ pub struct VerifyJob {
 impl ConsumeJob {
     /// Compares the sink with the state of the topic, instead of consuming. Give the job the areas,
     /// the clipping and the names of the consumer. The sink must be a GeoPackage or PostGIS.
+    ///
+    /// For a template, [`Verified::tables`] has the result of each table.
     pub fn verify(self) -> VerifyJob {
         VerifyJob {
             job: self,
@@ -65,6 +67,18 @@ impl VerifyJob {
     /// Opens the sink, verifies its copy, and closes the sink also if that fails.
     async fn run(mut self) -> Result<Verified, Fault> {
         let started = Stopwatch::start();
+        if let Some(template) = self.job.connection.template()? {
+            let verify = |job| {
+                let of_table = Self {
+                    job,
+                    repairs: self.repairs,
+                    progress: self.progress.clone(),
+                };
+                of_table.into_future()
+            };
+            return verify_tables(self.job, &template, verify).await;
+        }
+        self.job.check_single_topic()?;
         self.job.check()?;
         self.job.read_selection();
 
@@ -121,7 +135,11 @@ impl VerifyJob {
         let knows_group = self.job.group.is_some() || self.job.name.is_none();
         if self.repairs && knows_group && verified.is_equal() {
             let snapshots = Snapshots::of(&context.store, connection.topic_name(), local_id);
-            let gaps = GroupGaps::of(snapshots, &self.job.group_name());
+            let group = match &self.job.share {
+                Some(share) => share.group.clone(),
+                None => self.job.group_name(),
+            };
+            let gaps = GroupGaps::of(snapshots, &group);
             if let Err(fault) = gaps.mark(false).await {
                 telemetry::minor_failure("save that the copy is complete", &fault);
             }

@@ -49,7 +49,9 @@ class Team:
 
     def localised(self, commands):
         """All tests share a broker, so groups and topics get a prefix."""
-        commands = re.sub(r"(?<=--group )|(?<=--release -- )|(?=region\.)|(?=agency\.)|(?=geoclaim-load-)", f"{self.topic}-", commands)
+        commands = re.sub(
+            r"(?<=--group )|(?<=--release -- )|(?=region\.)|(?=agency\.)|(?=geoclaim-load-)", f"{self.topic}-", commands
+        )
         commands = commands.replace("postgres://reader@db/gis", self.database("db").url.replace("//postgres@", f"//{self.role}@"))
         commands = re.sub(r"postgres://writer@([\w-]+)/gis", lambda found: self.database(found[1]).url, commands)
         return commands.replace("cargo run --release --", str(SHARD))

@@ -234,8 +234,8 @@ def test_each_region_equals_the_database_at_each_quiet_moment(program, seed):
             history.check()
 
         for region in [history.postgis, history.file]:
-            reports = program.run("verify", *region.options, "--report=json").reports
-            assert [report["table"] for report in reports] == sorted(history.agency.tables)
+            [report] = program.run("verify", *region.options, "--report=json").reports
+            assert [layer["table"] for layer in report["tables"]] == sorted(history.agency.tables)
 
 
 def row_versions(copy, table):

@@ -106,9 +106,10 @@ def test_verify_finds_each_layer_under_the_names_of_its_consumer(local, copy, na
     options = ["--aoi=0,0,4,4", f"--sink={copy}", *names]
     local.run("consume", *options, "--until-end")
 
-    reports = local.run("verify", *options, "--report=json").reports
+    [report] = local.run("verify", *options, "--report=json").reports
 
-    found = [(report["topic"], report["equal"], report["behind"]) for report in reports]
+    assert (report["equal"], report["behind"]) == (3, 0)
+    found = [(table["topic"], table["equal"], table["behind"]) for table in report["tables"]]
     assert found == [("agency.parcels", 1, 0), ("agency.zones", 2, 0)]
 
 
@@ -122,6 +123,16 @@ def test_verify_names_the_wrong_layer_and_repairs_it(local):
     local.run("verify", *copy.options, "--repair")
 
     assert list(copy.features("parcels")) == ["a"]
+
+
+def test_a_table_that_cannot_be_verified_fails_the_check_and_hides_no_other(local):
+    copy = Copy.in_file()
+    local.run("consume", *copy.options, "--until-end")
+
+    run = local.run("verify", *copy.options, "--tables=absent,zones", code=1)
+
+    run.answers("the layer absent is not equal", "agency.absent", "the layer zones is equal")
+    local.run("verify", "--aoi=0,0,4,4", "--sink=absent.gpkg", code=1).says("cannot verify absent.gpkg: it does not exist")
 
 
 def test_verify_of_a_template_needs_a_copy(local):

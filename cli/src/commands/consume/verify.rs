@@ -158,6 +158,10 @@ async fn verify_stream_copy(consume: &ConsumeArgs, repair: bool) -> Result<Verif
 
 /// Returns a job for each pulled layer that the options mean.
 async fn pulled_layers(args: &ConsumeArgs) -> Result<Vec<PullJob>, Failure> {
+    if args.connection.names_tables() {
+        return Ok(Vec::new());
+    }
+
     let aoi = args.areas.value();
     // With areas and a topic, the options are those of a consumer, which has a default layer.
     let is_of_consumer = aoi.is_some() && !args.connection.is_empty();

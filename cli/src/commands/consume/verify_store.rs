@@ -32,6 +32,12 @@ pub(super) async fn run(
     repairs: bool,
     gives_up: bool,
 ) -> Result<ExitCode, Failure> {
+    if args.connection.names_tables() {
+        return Err(Failure::misuse(
+            "cannot verify a template without a copy: only a dataset has files to check; hint: give the --aoi and the --sink of its consumer, or audit its topics",
+        ));
+    }
+
     let store = args.connection.store()?;
     let job = Connection::dataset(&store, args.connection.topic()?)
         .on_notice(output::notice)
