@@ -91,6 +91,18 @@ impl SchemaColumn {
     }
 }
 
+/// Public column of a database from which a stream is published.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseColumn {
+    /// Name of the property.
+    pub name: String,
+    /// Type of its values or, in an array, of their elements.
+    #[serde(rename = "type")]
+    pub kind: ColumnType,
+    /// Whether its values are arrays, with any number of dimensions.
+    pub is_array: bool,
+}
+
 /// Type of a column. `Display` gives its name in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -38,6 +38,7 @@ impl Consumer {
             closes_sink: true,
             reports_progress: true,
             waits_for_room: true,
+            batch_hook: None,
             removal_guard: None,
             ordering: None,
             bookmarks: None,
@@ -74,6 +75,12 @@ impl ConsumerBuilder {
     /// Sets a check before features leave the sink. Default: none.
     pub fn removal_guard(mut self, guard: Option<Arc<dyn crate::RemovalGuard>>) -> Self {
         self.consumer.removal_guard = guard;
+        self
+    }
+
+    /// Sets a step that runs before each batch. Default: none.
+    pub fn batch_hook(mut self, hook: Arc<dyn crate::BatchHook>) -> Self {
+        self.consumer.batch_hook = Some(hook);
         self
     }
 

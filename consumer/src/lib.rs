@@ -79,7 +79,8 @@ pub use bookmarks::Bookmarks;
 pub use builder::ConsumerBuilder;
 pub use dead_letter::DeadLetters;
 pub use engine::{
-    Admission, OrderingFilter, RemovalGuard, RowFaults, RowPurpose, StateRow, SubmittedRecord,
+    Admission, BatchHook, OrderingFilter, RemovalGuard, RowFaults, RowPurpose, StateRow,
+    SubmittedRecord,
 };
 pub use engine::{Consumer, tombstone_event_id};
 pub use omissions::Omissions;

@@ -9,6 +9,7 @@ use geoclaim_common::{
     message::MessageParts,
     platform::shell_word,
     retention::writer_key,
+    schema::DatabaseColumn,
     store::{Store, found},
 };
 use object_store::ObjectStoreExt as _;
@@ -31,6 +32,9 @@ pub struct WriterEntry {
     pub confirmed: Option<String>,
     /// Which columns are public.
     pub columns: ColumnChoice,
+    /// The public columns in their order, if the writer reads a database. Copies take their types.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub types: Vec<DatabaseColumn>,
 }
 
 /// Deletions that wait for their rows to return, or for a confirmation.
@@ -89,6 +93,13 @@ impl WriterFile {
             let before = stored.unwrap_or_default();
             result = before.clone();
             change(&mut result);
+            // The types are those of one writer, and only of its public columns.
+            if result.name != before.name {
+                result.types.clear();
+            }
+            result
+                .types
+                .retain(|column| !result.columns.dropped.contains(&column.name));
             Ok((result != before).then(|| result.clone()))
         };
         let permission = self.json().update(attempt).await?;

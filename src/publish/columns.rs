@@ -1,4 +1,4 @@
-//! The choice of columns of a topic, which the file of its writer remembers.
+//! The choice of columns of a topic and their types, which the file of its writer remembers.
 
 use std::{
     collections::BTreeSet,
@@ -11,6 +11,7 @@ use std::{
 use geoclaim_common::{
     Fault,
     columns::{ColumnChoice, add_names},
+    schema::DatabaseColumn,
 };
 use geoclaim_producer::plumbing::{ChoiceMemory, ColumnLedger};
 use geoclaim_shard::plumbing::{NoticeList, WriterEntry, WriterFile};
@@ -79,8 +80,8 @@ struct ChoiceFile {
     /// Whether the job only corrects features of another writer, whose public columns must stay.
     is_correction: bool,
     forgets: bool,
-    /// The choice that needs no request.
-    stored: Mutex<ColumnChoice>,
+    /// The choice and the types that need no request.
+    stored: Mutex<(ColumnChoice, Option<Vec<DatabaseColumn>>)>,
     /// Whether a source has stored its choice.
     has_stored: AtomicBool,
 }
@@ -101,13 +102,19 @@ impl TopicColumns {
         let mut choice = remembered.clone();
         choice.add(&job.columns);
 
+        let mut types = entry.types.clone();
+        if writer.has_name() && entry.name.is_none() {
+            // The file loses them when the job enters its name.
+            types.clear();
+        }
+
         let file = Arc::new(ChoiceFile {
             file: writer.file.clone(),
             runtime: Handle::current(),
             is_whole: job.deletes_missing,
             is_correction: !writer.has_name() && entry.name.is_some(),
             forgets: job.forgets_columns,
-            stored: Mutex::new(entry.columns.clone()),
+            stored: Mutex::new((entry.columns.clone(), Some(types))),
             has_stored: AtomicBool::new(false),
         });
         if job.deletes_missing && remembered.kept.is_none() && remembered.published.is_none() {
@@ -130,7 +137,12 @@ impl TopicColumns {
         }
     }
 
-    /// Stores the choice, unless the file has it.
+    /// Returns whether the input is a table or a query of a database.
+    pub(super) fn has_types(&self) -> bool {
+        self.ledger.types().is_some_and(|types| !types.is_empty())
+    }
+
+    /// Stores the choice and the types, unless the file has them.
     pub(super) async fn store(&self) -> Result<(), Fault> {
         self.file.store(&self.ledger).await
     }
@@ -163,12 +175,17 @@ impl TopicColumns {
 impl ChoiceFile {
     async fn store(&self, ledger: &ColumnLedger) -> Result<(), Fault> {
         let choice = ledger.choice(self.is_whole);
-        if choice == *self.stored.lock() {
+        let types = ledger.types().filter(|_| !self.is_correction);
+        let (stored_choice, stored_types) = self.stored.lock().clone();
+        if choice == stored_choice && (types.is_none() || types == stored_types) {
             return Ok(());
         }
 
         // Another job of the topic may have dropped further columns meanwhile.
         let change = |entry: &mut WriterEntry| {
+            if let Some(types) = &types {
+                entry.types.clone_from(types);
+            }
             let stored = &mut entry.columns;
             if self.is_correction {
                 add_names(&mut stored.dropped, &choice.dropped);
@@ -182,7 +199,7 @@ impl ChoiceFile {
             }
         };
         self.file.update(change).await?;
-        *self.stored.lock() = choice;
+        *self.stored.lock() = (choice, types);
         Ok(())
     }
 }

@@ -162,7 +162,15 @@ impl WholeInput {
         let sent_ids = deletions.writer.take_ids();
         // First, so that the features are not also missing.
         let named_ids = deletions.delete_named(tally).await?;
-        check_whole(report, missing_pages, deletions.limit)?;
+        check_whole(report, missing_pages)?;
+        // An empty input would delete everything. A limit shows that the caller has considered that. With the
+        // default one, an empty table has passed the judgement only if the topic is empty too.
+        if report.read == 0
+            && deletions.limit == DeleteLimit::default()
+            && !self.columns.has_types()
+        {
+            return Err(without_features());
+        }
 
         let counting = self.gate.with_features(move |features, _| {
             named_ids
@@ -211,7 +219,10 @@ impl InputJudge for WholeInput {
                 return Ok(false);
             }
             // Only now, because a wrong command must not take the topic from a writer that has no name there yet.
-            if report.read > report.rejected + report.failed && !self.deletions.is_dry_run {
+            let has_features = report.read > report.rejected + report.failed;
+            let is_empty_table =
+                report.read == 0 && !report.is_incomplete() && self.columns.has_types();
+            if (has_features || is_empty_table) && !self.deletions.is_dry_run {
                 self.deletions.topic_writer.enter().await?;
                 self.columns.store().await?;
             }
@@ -221,11 +232,7 @@ impl InputJudge for WholeInput {
 }
 
 /// Checks that a run has published a whole dataset, so that all other features are missing.
-fn check_whole(
-    report: &PublishReport,
-    missing_pages: Option<String>,
-    limit: DeleteLimit,
-) -> Result<(), Fault> {
+fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<(), Fault> {
     if report.interrupted {
         return Err(cannot_delete("the run was stopped; hint: publish again"));
     }
@@ -238,10 +245,6 @@ fn check_whole(
         return Err(cannot_delete(&format!(
             "{cause}; hint: name all pages in one command"
         )));
-    }
-    // An empty input would delete everything. A limit shows that the caller has considered that.
-    if report.read == 0 && limit == DeleteLimit::default() {
-        return Err(without_features());
     }
     Ok(())
 }

@@ -374,6 +374,9 @@ async fn write_to_sink(
     {
         guard.check().await?;
     }
+    if let Some(hook) = &context.batch_hook {
+        hook.prepare(changes).await;
+    }
     claim_bookmarks(context).await?;
 
     let effects = context

@@ -26,6 +26,7 @@
 mod applied_check;
 mod apply;
 mod area_labels;
+mod batch_hook;
 mod by_feature;
 mod calls;
 mod check_body;
@@ -66,6 +67,7 @@ use crate::{
     resolve::{BodyBudgets, BodyCache},
     sink::{HandlerCalls, Sink},
 };
+pub use batch_hook::BatchHook;
 pub use ordering::{Admission, OrderingFilter, SubmittedRecord};
 use prefilter::AreaPrefilter;
 pub use prefilter::tombstone_event_id;
@@ -96,6 +98,7 @@ pub struct Consumer {
     pub(crate) closes_sink: bool,
     pub(crate) reports_progress: bool,
     pub(crate) waits_for_room: bool,
+    pub(crate) batch_hook: Option<Arc<dyn BatchHook>>,
     pub(crate) removal_guard: Option<Arc<dyn RemovalGuard>>,
     pub(crate) ordering: Option<Arc<dyn OrderingFilter>>,
     pub(crate) bookmarks: Option<Arc<Bookmarks>>,

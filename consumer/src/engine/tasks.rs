@@ -77,6 +77,7 @@ impl ConsumerTasks {
             applied_check,
             reports_progress: consumer.reports_progress,
             waits_for_room: consumer.waits_for_room,
+            batch_hook: consumer.batch_hook,
             removal_guard: consumer.removal_guard,
             ordering: consumer.ordering,
             bookmarks: consumer.bookmarks,

@@ -5,10 +5,13 @@
 //! a decimal one, and anything else becomes text. A property that has only been null gets a column of
 //! text, which its first value gives its type.
 //!
+//! If the source is a database, its columns have their [own types](source_types) instead of guessed ones.
+//!
 //! A database can refuse such a change, for example because a view needs the old type. Values without
 //! a column that fits are only in the JSON until the change succeeds.
 
 mod names;
+mod source_types;
 
 use std::{
     borrow::Cow,
@@ -16,6 +19,7 @@ use std::{
 };
 
 use geoclaim_common::{
+    schema::ColumnType,
     telemetry,
     values::{PropertyValue, is_long_decimal, members},
 };
@@ -23,6 +27,8 @@ use serde_json::value::RawValue;
 
 pub use names::quoted;
 pub(super) use names::{is_name_for, plain_name};
+pub(super) use source_types::ColumnGoal;
+pub use source_types::unexpected_properties;
 
 /// Maximum length of a property name that gets a column, in bytes.
 const MAX_PROPERTY_BYTES: usize = 255;
@@ -41,10 +47,15 @@ pub(super) enum AttributeType {
     LocalTime,
     /// No value so far.
     Null,
+    /// A type that only the source can tell.
+    Source(ColumnType),
+    /// Array with such elements.
+    Array(ColumnType),
 }
 
 impl AttributeType {
-    pub(super) const ALL: [(Self, &'static str); 8] = [
+    /// The types that have a name of their own.
+    pub(super) const NAMED: [(Self, &'static str); 9] = [
         (Self::Boolean, "boolean"),
         (Self::Integer, "integer"),
         (Self::Real, "real"),
@@ -53,6 +64,7 @@ impl AttributeType {
         (Self::Instant, "instant"),
         (Self::LocalTime, "local time"),
         (Self::Null, "null"),
+        (Self::Source(ColumnType::Date), "calendar date"),
     ];
 
     /// Returns the type of a JSON value: text, unless both databases can store it without loss.
@@ -89,16 +101,24 @@ impl AttributeType {
     }
 
     /// Returns the name under which the sinks store the type.
-    pub(super) fn name(self) -> &'static str {
-        Self::ALL[self as usize].1
+    pub(super) fn name(self) -> String {
+        match (Self::NAMED.iter().find(|(kind, _)| *kind == self), self) {
+            (None, Self::Source(kind)) => kind.to_string(),
+            (None, Self::Array(element)) => format!("{element}[]"),
+            (named, _) => named.map(|(_, name)| *name).unwrap_or_default().to_owned(),
+        }
     }
 
     /// Returns the type with this name; text for an unknown name.
     pub(super) fn of_name(name: &str) -> Self {
-        Self::ALL
-            .iter()
-            .find(|(_, known)| *known == name)
-            .map_or(Self::Text, |(kind, _)| *kind)
+        if let Some((kind, _)) = Self::NAMED.iter().find(|(_, known)| *known == name) {
+            return *kind;
+        }
+        match serde_json::from_value(name.trim_end_matches("[]").into()) {
+            Ok(element) if name.ends_with("[]") => Self::Array(element),
+            Ok(kind) => Self::Source(kind),
+            Err(_) => Self::Text,
+        }
     }
 
     /// Returns the narrowest type for the values of both types.
@@ -116,6 +136,8 @@ impl AttributeType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Attribute<'a> {
     kind: AttributeType,
+    /// Empty for a [placeholder](ColumnGoal::placeholders).
+    pub(super) json: &'a str,
     /// The characters of a string, or the JSON text of any other value.
     pub(super) text: Cow<'a, str>,
 }
@@ -139,7 +161,7 @@ impl<'a> Attribute<'a> {
         if text.contains('\0') {
             text = text.replace('\0', "").into();
         }
-        Self { kind, text }
+        Self { kind, json, text }
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -148,7 +170,12 @@ impl<'a> Attribute<'a> {
 
     /// Returns whether a column of a type can hold the value, which is not null.
     pub(super) fn fits(&self, column: AttributeType) -> bool {
-        !self.is_null() && column.wider(self.kind) == column
+        match column {
+            _ if self.is_null() => false,
+            AttributeType::Source(kind) => self.fits_source(kind),
+            AttributeType::Array(element) => self.fits_array(element),
+            _ => column.wider(self.kind) == column,
+        }
     }
 }
 
@@ -273,10 +300,11 @@ impl AttributeColumns {
 
             let present = self.by_property.get(&**property);
             let column = match present {
+                Some(_) if attribute.json.is_empty() => continue,
                 Some(column) if attribute.is_null() || attribute.fits(column.kind) => continue,
                 Some(column) => AttributeColumn {
                     name: column.name.clone(),
-                    kind: column.kind.wider(attribute.kind),
+                    kind: attribute.widen(column.kind),
                 },
                 // A null leaves half of the columns to properties with values. Also, only a value
                 // shows whether an unlisted column belongs to the property.

@@ -1,7 +1,7 @@
 //! Checks of a layer beyond its rows: the spatial index, and the columns of the properties.
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, schema::DatabaseColumn};
 
 /// Layer whose spatial index and columns can be compared with those of a new copy of its rows.
 #[async_trait]
@@ -22,12 +22,21 @@ pub trait LayerCheck: Send + Sync {
         Ok(false)
     }
 
+    /// Adds the columns of the source, gives them its types if their values fit, and drops other empty ones.
+    /// Returns whether the layer has needed no more than new columns, and has got them.
+    async fn follow_types(&self, types: &[DatabaseColumn]) -> Result<bool, Fault>;
+
     /// Returns the columns that a new copy would have with another type or name. With `repairs`,
-    /// changes them, and returns only those that the database refuses.
+    /// changes them, and returns only those that the database refuses. `types` has the columns of the
+    /// source, if they are known.
     ///
     /// Call it after [`Replica::differences`](super::Replica::differences) has seen all features,
     /// because PostgreSQL does not store whether a number was written as `1e3` or as `1000`.
-    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault>;
+    async fn column_flaws(
+        &self,
+        types: &[DatabaseColumn],
+        repairs: bool,
+    ) -> Result<Vec<ColumnFlaw>, Fault>;
 }
 
 /// Column of a property that has its type or its name from rows that are gone, or that lacks values.

@@ -56,7 +56,7 @@ impl DeclaredTable<'_> {
 
     /// Returns the listed type of a column, unless the declared one stands for another type.
     fn actual_type(&self, listed: AttributeType, declared: &str) -> AttributeType {
-        if self.types(declared).any(|kind| kind == listed) {
+        if (self.type_of)(listed).eq_ignore_ascii_case(declared) {
             return listed;
         }
         self.types(declared).next().unwrap_or(listed)
@@ -73,7 +73,7 @@ impl DeclaredTable<'_> {
 
     /// Returns the types that are declared in this way; none if a user has chosen another one.
     fn types(&self, declared: &str) -> impl Iterator<Item = AttributeType> {
-        AttributeType::ALL
+        AttributeType::NAMED
             .into_iter()
             .map(|(kind, _)| kind)
             .filter(move |kind| (self.type_of)(*kind).eq_ignore_ascii_case(declared))

@@ -9,7 +9,7 @@
 //!   order in the partition decides.
 //! - An older state never restores a feature that has left or was deleted.
 
-#[cfg(any(feature = "gpkg", feature = "postgis"))]
+#[cfg_attr(not(any(feature = "gpkg", feature = "postgis")), allow(unused))]
 pub mod attributes;
 #[cfg(any(feature = "gpkg", feature = "postgis"))]
 mod binding;

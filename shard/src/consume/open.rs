@@ -17,6 +17,7 @@ use geoclaim_consumer::{
 use super::{
     ConsumeJob, GivenSink,
     input::ConsumerInput,
+    kind::JobKind,
     opened::{OpenConsume, OpenJob},
     parts::JobParts,
     run::SinkJob,
@@ -26,7 +27,7 @@ use super::{
 use crate::{
     Notice,
     base::selection::Selection,
-    copy::CopyContext,
+    copy::{CopyContext, CopyTypes},
     handler::{HandlerSink, MAX_CALLS},
     notice::NoticeList,
     sink::{SinkContext, SinkUrl},
@@ -147,6 +148,11 @@ impl ConsumeJob {
             Some(output) => output,
             None => self.open_kind(&context, &state, &name, &group).await?,
         };
+        let mut types = None;
+        if let JobKind::Copy(copy) = &kind {
+            let hook = types.insert(Arc::new(CopyTypes::open(&context, copy, &state).await?));
+            context.engine = context.engine.batch_hook(Arc::clone(hook) as _);
+        }
         if let Some(rewind) = &input.rewind
             && self.begins_anew()
             && self.replay.is_none()
@@ -196,6 +202,7 @@ impl ConsumeJob {
 
         let parts = JobParts {
             kind,
+            types,
             #[cfg(feature = "kafka")]
             route: Arc::new(
                 super::route_watch::RouteWatch::open(&status, &state, &self.areas, self.until_end)

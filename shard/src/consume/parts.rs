@@ -12,7 +12,10 @@ use super::{
     plan::{Reading, StateKind},
     status::ConsumeStatus,
 };
-use crate::{copy::CopyContext, state::CurrentState};
+use crate::{
+    copy::{CopyContext, CopyTypes},
+    state::CurrentState,
+};
 
 /// A consume job with its open topics and its open sink.
 pub(super) struct JobParts {
@@ -22,6 +25,8 @@ pub(super) struct JobParts {
     pub(super) input: ConsumerInput,
     pub(super) context: CopyContext,
     pub(super) kind: JobKind,
+    /// `None` unless the sink is a copy.
+    pub(super) types: Option<std::sync::Arc<CopyTypes>>,
     #[cfg(feature = "kafka")]
     pub(super) route: std::sync::Arc<super::route_watch::RouteWatch>,
     pub(super) status: ConsumeStatus,

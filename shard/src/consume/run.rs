@@ -85,6 +85,7 @@ impl SinkJob {
         let sink = Arc::clone(&self.parts.context.sink);
         let calls = self.parts.context.calls.clone();
         let has_end = job.has_end();
+        let types = self.parts.types.clone();
         // The tables of a template share their file, so the job of the template merges its log.
         let url = job.url().filter(|_| job.share.is_none()).cloned();
         #[cfg(feature = "kafka")]
@@ -106,14 +107,27 @@ impl SinkJob {
             if let Some(calls) = &calls {
                 doubts::wait_out(calls).await;
             }
+            if let Some(types) = &types
+                && outcome.is_ok()
+                && !control.is_stopped()
+            {
+                return types.follow_now().boxed().await;
+            }
             outcome
         };
         #[cfg(feature = "kafka")]
         let router_lag = route.follow_router();
         #[cfg(not(feature = "kafka"))]
         let router_lag = pending::<Infallible>();
+        let following_types = async {
+            match &types {
+                Some(types) => types.watch().await,
+                None => pending().await,
+            }
+        };
         let outcome = tokio::select! {
             outcome = ending => outcome,
+            never = following_types.boxed(), if !has_end => match never {},
             never = stopping => match never {},
             never = Box::pin(control.selection.follow(&status.notices)) => match never {},
             never = stall::watch(&status).boxed() => match never {},

@@ -1,6 +1,6 @@
 //! Job that compares a regional copy with the state of its topic.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, message::unmarked, telemetry};
 
@@ -10,8 +10,8 @@ use crate::state::route::{TopicRoute, routed_state};
 use crate::{
     CopyGap, JobFuture, StateProgress, Verified,
     copy::{
-        BOOKMARK_PATIENCE, CopyContext, Depth, Findings, LoadEnd, LoadKind, RegionalCopy,
-        records_behind, without_applied_changes,
+        BOOKMARK_PATIENCE, CopyContext, CopyTypes, Depth, Findings, LoadEnd, LoadKind,
+        RegionalCopy, records_behind, without_applied_changes,
     },
     notice::{COMPLETING, NoticeList},
     parts::Snapshots,
@@ -181,6 +181,7 @@ async fn verify(
         .sink
         .replica()
         .and_then(|replica| replica.layer_check());
+    let types = CopyTypes::open(context, copy, &state).await?;
     if repairs {
         if let Some(check) = check {
             // A damaged index would make the writes of the load fail.
@@ -189,6 +190,7 @@ async fn verify(
             }
             check.restore_system().await?;
         }
+        types.follow_now().await?;
         loop {
             copy.wait_for_load(&context.notices).await?;
             let end = context
@@ -201,6 +203,8 @@ async fn verify(
                 break;
             }
         }
+        // The load can have replaced the values that kept a column from its type.
+        types.follow_now().await?;
     }
     let repair = context.counters.report(0.0);
 
@@ -230,7 +234,9 @@ async fn verify(
     let (index_flaw, column_flaws) = match check {
         Some(check) => (
             check.index_flaw().await?,
-            check.column_flaws(repairs).await?,
+            check
+                .column_flaws(&types.read(Duration::MAX).await?, repairs)
+                .await?,
         ),
         None => Default::default(),
     };

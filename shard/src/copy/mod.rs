@@ -13,6 +13,7 @@
 //! - `later.rs`: which differences come from events that were published during a comparison.
 //! - `resync.rs`: the same difference for a sink that has no rows to compare, such as a topic.
 //! - `output.rs`: the status of such a topic.
+//! - `types.rs`: the types of the source, for the columns of a copy.
 
 mod context;
 mod diff;
@@ -27,6 +28,7 @@ mod reconcile;
 mod resync;
 mod stamp;
 mod status;
+mod types;
 
 pub(crate) use context::CopyContext;
 pub(crate) use later::without_applied_changes;
@@ -39,3 +41,4 @@ pub(crate) use position::{BOOKMARK_PATIENCE, position_in_tail, records_behind};
 pub(crate) use reconcile::{Depth, Findings};
 pub(crate) use stamp::CopyStamp;
 pub(crate) use status::{DoubtingWriter, RegionalCopy};
+pub(crate) use types::CopyTypes;

@@ -197,7 +197,7 @@ impl SourceBodies {
         self.filter = filter;
         self.run
             .columns
-            .adopt(opening.choice.as_deref())
+            .adopt(opening.choice.as_deref(), opened.table.as_ref())
             .map_err(io::Error::other)?;
         Ok(opened)
     }

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use geoclaim_common::{Fault, Setting, columns::ColumnChoice};
+use geoclaim_common::{Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
 use parking_lot::{Mutex, MutexGuard};
+
+use crate::table::TableFacts;
 
 /// Maximum number of column names that a run records.
 const RECORDED: usize = 10_000;
@@ -35,6 +37,8 @@ pub(super) struct LedgerState {
     seen: BTreeSet<String>,
     /// Names that are no typing errors, also if no source has such a column.
     pub(super) known: BTreeSet<String>,
+    /// See [`ColumnLedger::types`].
+    types: Option<Vec<DatabaseColumn>>,
     /// Whether a source could not be opened, so that its columns are unknown.
     pub(super) is_partial: bool,
     /// What has shown only while the features were read, and refuses a whole input.
@@ -78,6 +82,12 @@ impl ColumnLedger {
         choice
     }
 
+    /// Returns the public columns with their types; `None` before the first source. The list is empty unless
+    /// all sources are in a database, and have the same.
+    pub fn types(&self) -> Option<Vec<DatabaseColumn>> {
+        self.state().types.clone()
+    }
+
     /// Returns the columns of the input that are withheld.
     pub fn withheld(&self) -> Vec<String> {
         let state = self.state();
@@ -98,11 +108,24 @@ impl ColumnLedger {
         self.state().refusal.clone()
     }
 
-    /// Takes over the choice of a source that has passed its checks, and lets it be stored.
-    pub(super) fn adopt(&self, choice: Option<&ColumnChoice>) -> Result<(), Fault> {
+    /// Takes over the choice and the types of a source that has passed its checks, and lets them be stored.
+    pub(super) fn adopt(
+        &self,
+        choice: Option<&ColumnChoice>,
+        table: Option<&TableFacts>,
+    ) -> Result<(), Fault> {
+        let mut types = table
+            .map(|table| table.database_columns.clone())
+            .unwrap_or_default();
         if let Some(choice) = choice {
             self.state().choice.clone_from(choice);
+            types.retain(|column| choice.has(&column.name));
         }
+        if self.types().is_some_and(|earlier| earlier != types) {
+            types.clear();
+        }
+        self.state().types = Some(types);
+
         self.memory
             .as_ref()
             .map_or(Ok(()), |memory| memory.keep(self))

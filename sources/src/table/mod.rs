@@ -16,7 +16,7 @@ pub(crate) use writer::{FeatureWriter, TableOutput};
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::schema::Schema;
+use geoclaim_common::schema::{DatabaseColumn, Schema};
 use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem, wkb::GeometryKind};
 use geoclaim_table::description::TableDescription;
 
@@ -52,6 +52,8 @@ pub struct TableFacts {
     pub decimal_mark: Option<crate::source::DecimalMark>,
     /// `None` for a file.
     pub database_input: Option<DatabaseInput>,
+    /// The properties with their types; empty for a file.
+    pub(crate) database_columns: Vec<DatabaseColumn>,
     /// Empty unless a push wants it.
     pub description: TableDescription,
 }

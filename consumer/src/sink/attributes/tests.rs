@@ -14,7 +14,7 @@ fn fit(columns: &mut AttributeColumns, properties: &str) -> usize {
 fn kinds(columns: &AttributeColumns) -> Vec<(&str, &str)> {
     columns
         .iter()
-        .map(|(_, column)| (&*column.name, column.kind.name()))
+        .map(|(_, column)| (&*column.name, &*column.kind.name().leak()))
         .collect()
 }
 

@@ -1,7 +1,9 @@
 //! Checks and repairs the spatial index and the attribute columns of a GeoPackage.
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, Spool, sort::Sorter, sqlite::is_busy};
+use geoclaim_common::{
+    Fault, Spool, schema::DatabaseColumn, sort::Sorter, sqlite::is_busy, telemetry,
+};
 use geoclaim_geometry::system::WGS_84;
 use rusqlite::{Error, ErrorCode, OptionalExtension as _, Result};
 
@@ -12,10 +14,11 @@ use super::{
     connection::LayerConnection,
     index,
     row::full,
+    values::type_for,
 };
 use crate::sink::{
     ColumnFlaw, LayerCheck,
-    attributes::quoted,
+    attributes::{ColumnChange, ColumnGoal, quoted},
     survey::{ColumnRepair, ValueSurvey},
 };
 
@@ -69,15 +72,56 @@ impl LayerCheck for GeoPackageSink {
         .await
     }
 
-    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
-        self.with(move |connection| column_flaws(connection, repairs))
+    async fn follow_types(&self, types: &[DatabaseColumn]) -> Result<bool, Fault> {
+        let goal = ColumnGoal::new(types, type_for);
+        self.with(move |connection| follow_types(connection, &goal))
+            .await
+    }
+
+    async fn column_flaws(
+        &self,
+        types: &[DatabaseColumn],
+        repairs: bool,
+    ) -> Result<Vec<ColumnFlaw>, Fault> {
+        let goal = ColumnGoal::new(types, type_for).for_verification();
+        self.with(move |connection| column_flaws(connection, &goal, repairs))
             .await
     }
 }
 
+fn follow_types(connection: LayerConnection<'_>, goal: &ColumnGoal) -> Result<bool> {
+    let placeholders = goal.placeholders();
+    let present = columns::load(connection)?;
+    let is_right = goal.differences(&present).is_empty();
+    // Nearly always, this needs no lock of the file.
+    if is_right
+        && !placeholders
+            .iter()
+            .any(|placeholder| present.would_add(placeholder, columns::MAX_COLUMNS))
+    {
+        return Ok(true);
+    }
+
+    let transaction = connection.begin()?;
+    let mut present = columns::restore(connection)?;
+    for placeholder in &placeholders {
+        columns::fit(connection, &mut present, placeholder)?;
+    }
+    for due in due_repairs(connection, goal)? {
+        if let Err(why) = connection.attempt(|| repair(connection, &due))? {
+            telemetry::column_refused(&due.property, &why);
+        }
+    }
+    transaction.commit().map(|()| is_right)
+}
+
 /// Returns the flaws of the SRS and of the attribute columns. With `repairs`, returns only those that
 /// SQLite refuses to repair.
-fn column_flaws(connection: LayerConnection<'_>, repairs: bool) -> Result<Vec<ColumnFlaw>> {
+fn column_flaws(
+    connection: LayerConnection<'_>,
+    goal: &ColumnGoal,
+    repairs: bool,
+) -> Result<Vec<ColumnFlaw>> {
     let transaction = if repairs {
         connection.begin()?
     } else {
@@ -94,7 +138,7 @@ fn column_flaws(connection: LayerConnection<'_>, repairs: bool) -> Result<Vec<Co
         }
     }
 
-    for due in due_repairs(connection)? {
+    for due in due_repairs(connection, goal)? {
         if !repairs {
             flaws.push(due.flaw(None));
         } else if let Err(why) = connection.attempt(|| repair(connection, &due))? {
@@ -242,9 +286,9 @@ fn is_entry_of(entry: Edges, edges: Edges) -> bool {
 }
 
 /// Reads the properties of the rows, and returns the column repairs that would lose no value.
-fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
+fn due_repairs(connection: LayerConnection<'_>, goal: &ColumnGoal) -> Result<Vec<ColumnRepair>> {
     let columns = columns::load(connection)?;
-    let mut survey = ValueSurvey::of(&columns);
+    let mut survey = ValueSurvey::of(&columns, goal);
     let mut statement = connection.prepare_cached("SELECT properties FROM {features}")?;
     let mut rows = statement.query([])?;
     for count in 0_u64.. {
@@ -275,22 +319,38 @@ fn due_repairs(connection: LayerConnection<'_>) -> Result<Vec<ColumnRepair>> {
 }
 
 fn repair(transaction: LayerConnection<'_>, due: &ColumnRepair) -> Result<()> {
+    if due.is_dropped {
+        return drop_column(transaction, &due.before.name);
+    }
     if let Some(replaced) = &due.replaces {
-        let [empty, old, new] =
-            [replaced, &due.before.name, &due.after.name].map(|column| quoted(column));
+        drop_column(transaction, replaced)?;
+        let [old, new] = [&due.before.name, &due.after.name].map(|column| quoted(column));
         let features = transaction.features();
         transaction.file.execute_batch(&format!(
-            "ALTER TABLE {features} DROP COLUMN {empty}; ALTER TABLE {features} RENAME COLUMN {old} TO {new}"
+            "ALTER TABLE {features} RENAME COLUMN {old} TO {new}"
         ))?;
-        let forget = "DELETE FROM {geoclaim_columns} WHERE column_name = ?1";
-        transaction.execute(forget, [replaced])?;
         let rename = "UPDATE {geoclaim_columns} SET column_name = ?2 WHERE property = ?1";
         transaction.execute(rename, [&due.property, &due.after.name])?;
     }
-    if let Some(change) = due.narrowing() {
+    if due.before.kind != due.after.kind {
+        let change = ColumnChange {
+            property: due.property.clone(),
+            column: due.after.clone(),
+            before: Some(due.before.kind),
+        };
         columns::apply(transaction, &change)?;
     }
     Ok(())
+}
+
+fn drop_column(transaction: LayerConnection<'_>, name: &str) -> Result<()> {
+    let features = transaction.features();
+    transaction.file.execute_batch(&format!(
+        "ALTER TABLE {features} DROP COLUMN {}",
+        quoted(name)
+    ))?;
+    let forget = "DELETE FROM {geoclaim_columns} WHERE column_name = ?1";
+    transaction.execute(forget, [name]).map(drop)
 }
 
 #[cfg(test)]

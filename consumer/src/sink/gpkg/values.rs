@@ -1,6 +1,9 @@
 //! Types and values of the attribute columns, and the stored properties that they come from.
 
-use geoclaim_common::values::PropertyValue;
+use geoclaim_common::{
+    schema::{ColumnType, DatabaseColumn},
+    values::PropertyValue,
+};
 use rusqlite::Result;
 
 use super::{connection::LayerConnection, parameter::SqlParameter};
@@ -13,11 +16,30 @@ const PAGE_ROWS: i64 = 500;
 pub(super) fn type_of(kind: AttributeType) -> &'static str {
     match kind {
         AttributeType::Boolean => "BOOLEAN",
-        AttributeType::Integer => "INTEGER",
-        AttributeType::Real => "REAL",
-        AttributeType::Text | AttributeType::Null => "TEXT",
-        AttributeType::Date => "DATE",
+        AttributeType::Source(ColumnType::Int16) => "SMALLINT",
+        AttributeType::Source(ColumnType::Int32) => "MEDIUMINT",
+        AttributeType::Integer | AttributeType::Source(ColumnType::Int64) => "INTEGER",
+        AttributeType::Source(ColumnType::Float32) => "FLOAT",
+        AttributeType::Real | AttributeType::Source(ColumnType::Float64) => "REAL",
+        AttributeType::Source(ColumnType::Binary) => "BLOB",
+        AttributeType::Date | AttributeType::Source(ColumnType::Date) => "DATE",
         AttributeType::Instant | AttributeType::LocalTime => "DATETIME",
+        AttributeType::Text
+        | AttributeType::Null
+        | AttributeType::Source(_)
+        | AttributeType::Array(_) => "TEXT",
+    }
+}
+
+/// Returns the type for a column of the source. A GeoPackage has no decimals, and no infinite times.
+pub(super) fn type_for(column: &DatabaseColumn) -> AttributeType {
+    match column.kind {
+        _ if column.is_array => AttributeType::Text,
+        ColumnType::Decimal => AttributeType::Source(ColumnType::Float64),
+        ColumnType::Date => AttributeType::Date,
+        ColumnType::Timestamp => AttributeType::Instant,
+        ColumnType::LocalTimestamp => AttributeType::LocalTime,
+        kind => AttributeType::of_element(kind),
     }
 }
 
@@ -38,15 +60,23 @@ pub(super) fn value<'a>(
     let Some(attribute) = attribute.filter(|attribute| attribute.fits(kind)) else {
         return SqlParameter::NULL;
     };
-    let text = &*attribute.text;
+    let text = attribute.text_for(kind);
     match kind {
         AttributeType::Boolean => SqlParameter::owned(text == "true"),
-        AttributeType::Integer => SqlParameter::owned(text.parse::<i64>().ok()),
-        AttributeType::Real => SqlParameter::owned(text.parse::<f64>().ok()),
-        AttributeType::Text | AttributeType::Date | AttributeType::Null => SqlParameter::Text(text),
+        AttributeType::Integer
+        | AttributeType::Source(ColumnType::Int16 | ColumnType::Int32 | ColumnType::Int64) => {
+            SqlParameter::owned(attribute.integer())
+        }
+        AttributeType::Real | AttributeType::Source(ColumnType::Float32 | ColumnType::Float64) => {
+            SqlParameter::owned(text.parse::<f64>().ok())
+        }
+        AttributeType::Source(ColumnType::Binary) => {
+            SqlParameter::owned(attribute.bytes().map(Vec::from))
+        }
         AttributeType::Instant | AttributeType::LocalTime => {
             SqlParameter::owned(standard_form(text))
         }
+        _ => SqlParameter::Text(text),
     }
 }
 

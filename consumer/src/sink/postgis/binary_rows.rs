@@ -6,12 +6,13 @@
 use std::fmt::Display;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use geoclaim_common::{Timestamp, values::PropertyValue};
+use geoclaim_common::{Timestamp, schema::ColumnType, values::PropertyValue};
 use geoclaim_geometry::wkb::ewkb_pieces;
-use jiff::civil::{DateTime, datetime};
+use jiff::civil::{DateTime, Time, datetime};
 use tokio_postgres::types::Type;
 
-use crate::sink::attributes::AttributeType;
+use super::types::element_type;
+use crate::sink::attributes::{Attribute, AttributeType};
 
 /// The signature, no flags, and no extension.
 const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
@@ -19,6 +20,9 @@ const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 /// Time from which PostgreSQL counts, and that time in milliseconds since 1970.
 const EPOCH: DateTime = datetime(2000, 1, 1, 0, 0, 0, 0);
 const EPOCH_MILLIS: i64 = 946_684_800_000;
+
+/// Version of the format of `jsonb`.
+const JSONB_VERSION: u8 = 1;
 
 /// Rows for one `COPY`. A value that has no binary form is written empty, so that PostgreSQL refuses it.
 #[derive(Default)]
@@ -113,8 +117,7 @@ impl BinaryRows {
 
     pub(super) fn jsonb(&mut self, json: Option<&str>) {
         self.value(json, |to, json| {
-            // The version of the format.
-            to.put_u8(1);
+            to.put_u8(JSONB_VERSION);
             to.put_slice(json.as_bytes());
         });
     }
@@ -141,34 +144,109 @@ impl BinaryRows {
         });
     }
 
-    /// Adds the text of an attribute that fits a column of this type.
-    pub(super) fn attribute(&mut self, column: AttributeType, text: Option<&str>) {
-        self.value(text, |to, text| match column {
-            AttributeType::Text | AttributeType::Null => to.put_slice(text.as_bytes()),
-            AttributeType::Boolean => to.put_u8((text == "true").into()),
-            AttributeType::Integer => {
-                if let Ok(integer) = text.parse() {
-                    to.put_i64(integer);
-                }
-            }
-            AttributeType::Real => {
-                if let Ok(real) = text.parse() {
-                    to.put_f64(real);
-                }
-            }
-            AttributeType::Date | AttributeType::Instant | AttributeType::LocalTime => {
-                match PropertyValue::of_string(text) {
-                    PropertyValue::Date(date) => {
-                        to.put_i32((date.duration_since(EPOCH.date()).as_hours() / 24) as i32);
-                    }
-                    PropertyValue::Moment { time, .. } => {
-                        to.put_i64(time.duration_since(EPOCH).as_micros() as i64);
-                    }
-                    _ => {}
-                }
-            }
+    /// Adds an attribute that fits a column of this type.
+    pub(super) fn attribute(&mut self, column: AttributeType, attribute: Option<&Attribute<'_>>) {
+        self.value(attribute, |to, attribute| {
+            put_attribute(to, column, attribute);
         });
     }
+}
+
+/// Appends a value. For a rare form, such as a date before Christ, it stops early and returns `None`.
+fn put_attribute(
+    to: &mut BytesMut,
+    column: AttributeType,
+    attribute: &Attribute<'_>,
+) -> Option<()> {
+    use AttributeType::Source;
+    let text = attribute.text_for(column);
+    match column {
+        AttributeType::Boolean => to.put_u8((text == "true").into()),
+        Source(ColumnType::Int16) => to.put_i16(text.parse().ok()?),
+        Source(ColumnType::Int32) => to.put_i32(text.parse().ok()?),
+        AttributeType::Integer | Source(ColumnType::Int64) => to.put_i64(text.parse().ok()?),
+        Source(ColumnType::Float32) => to.put_f32(text.parse().ok()?),
+        AttributeType::Real | Source(ColumnType::Float64) => to.put_f64(text.parse().ok()?),
+        Source(ColumnType::Decimal) => put_decimal(to, text)?,
+        Source(ColumnType::Uuid) => {
+            to.put_u128(u128::from_str_radix(&text.replace('-', ""), 16).ok()?)
+        }
+        Source(ColumnType::Binary) => to.put_slice(&attribute.bytes()?),
+        Source(ColumnType::Json) => {
+            to.put_u8(JSONB_VERSION);
+            to.put_slice(text.as_bytes());
+        }
+        AttributeType::Date
+        | AttributeType::Instant
+        | AttributeType::LocalTime
+        | Source(
+            ColumnType::Date
+            | ColumnType::Time
+            | ColumnType::Timestamp
+            | ColumnType::LocalTimestamp,
+        ) => match PropertyValue::of_string(text) {
+            PropertyValue::Date(date) => {
+                to.put_i32((date.duration_since(EPOCH.date()).as_hours() / 24) as i32);
+            }
+            PropertyValue::Time(time) => {
+                to.put_i64(time.duration_since(Time::midnight()).as_micros() as i64)
+            }
+            PropertyValue::Moment { time, .. } => {
+                to.put_i64(time.duration_since(EPOCH).as_micros() as i64);
+            }
+            _ => return None,
+        },
+        AttributeType::Array(element) => put_array(to, element, attribute)?,
+        AttributeType::Text | AttributeType::Null | Source(_) => to.put_slice(text.as_bytes()),
+    }
+    Some(())
+}
+
+/// Appends a number without an exponent, whose digits PostgreSQL keeps in groups of four.
+fn put_decimal(to: &mut BytesMut, text: &str) -> Option<()> {
+    const NEGATIVE: usize = 0x4000;
+    let (sign, unsigned) = text
+        .strip_prefix('-')
+        .map_or((0, text), |unsigned| (NEGATIVE, unsigned));
+    let (whole, decimals) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let [before, after] =
+        [whole, decimals].map(|part| &"000"[..part.len().next_multiple_of(4) - part.len()]);
+    let digits = [before, whole, decimals, after].concat();
+
+    // The number of groups, the weight of the first one, the sign, and the scale.
+    for number in [
+        digits.len() / 4,
+        (whole.len() - 1) / 4,
+        sign,
+        decimals.len(),
+    ] {
+        to.put_u16(number.try_into().ok()?);
+    }
+    for start in (0..digits.len()).step_by(4) {
+        to.put_u16(digits[start..start + 4].parse().ok()?);
+    }
+    Some(())
+}
+
+/// Appends an array of one dimension.
+fn put_array(to: &mut BytesMut, element: ColumnType, array: &Attribute<'_>) -> Option<()> {
+    let elements = array.elements()?;
+    // One dimension, that it can have nulls, the type, the length, and the first index.
+    for number in [1, 1, element_type(element).oid(), elements.len() as u32, 1] {
+        to.put_u32(number);
+    }
+    for value in elements {
+        if value.json.starts_with('[') {
+            return None;
+        } else if value.is_null() {
+            to.put_i32(-1);
+        } else {
+            with_length(to, |to| {
+                put_attribute(to, AttributeType::of_element(element), &value);
+            });
+        }
+    }
+    Some(())
 }
 
 /// Appends what `write` appends, after its length.

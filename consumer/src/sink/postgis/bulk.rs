@@ -13,11 +13,11 @@ use tokio_postgres::{Error, Transaction};
 
 use super::{
     binary_rows::BinaryRows,
-    columns::type_of,
     decide::{CLAIMED, overrule},
     rows::{EncodedBatch, storable, storable_properties},
     settings::BatchSettings,
     statements::PreparedStatements,
+    types::type_of,
 };
 use crate::sink::{
     Change, Effect, FeatureState,
@@ -309,6 +309,6 @@ fn add_state(
         let attribute = attributes
             .get(property)
             .filter(|attribute| attribute.fits(column.kind));
-        to.attribute(column.kind, attribute.map(|attribute| &*attribute.text));
+        to.attribute(column.kind, attribute);
     }
 }

@@ -3,23 +3,29 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, plumbing::TransactionClient};
+use geoclaim_common::{
+    Fault,
+    plumbing::TransactionClient,
+    schema::{ColumnType, DatabaseColumn},
+    telemetry,
+};
 use tokio_postgres::{Error, Transaction};
 
 use super::{
     PostgisSink,
-    columns::{self, literal, type_of},
-    dependents::{BlockedChange, change_type},
+    columns::{self, ColumnAttempt, literal},
+    dependents::{BlockedChange, change_type, is_used},
     index,
     pool::PoolWork,
-    refill::{count_of_gaps, unfilled_columns},
+    refill::{count_of_gaps, may_add, unfilled_columns},
     rows::storable_properties,
+    types::{cast, type_of},
 };
 use crate::{
     postgres::{WHOLE_TABLE, cannot, fault_of},
     sink::{
         Change, ColumnFlaw, LayerCheck,
-        attributes::{AttributeColumns, AttributeType, attributes, quoted},
+        attributes::{AttributeColumns, AttributeType, ColumnGoal, attributes, quoted},
         survey::{ColumnRepair, ValueSurvey},
         tables::LayerTables,
     },
@@ -30,6 +36,9 @@ const PAGE_ROWS: i32 = 500;
 
 /// Limits the wait of a repair for other users of the table. Meanwhile, new ones wait, too.
 const LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '10s'";
+
+/// The same for a running job, which tries again later.
+const SHORT_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '2s'";
 
 #[async_trait]
 impl LayerCheck for PostgisSink {
@@ -75,10 +84,54 @@ impl LayerCheck for PostgisSink {
             .await
     }
 
-    async fn column_flaws(&self, repairs: bool) -> Result<Vec<ColumnFlaw>, Fault> {
+    async fn follow_types(&self, types: &[DatabaseColumn]) -> Result<bool, Fault> {
+        let goal = &ColumnGoal::new(types, AttributeType::of_column);
+        let tables = &self.tables;
+        if !self
+            .access
+            .run(async |mut client| may_add(&mut client, tables).await)
+            .await?
+        {
+            return Ok(true);
+        }
+
+        let adding = self
+            .access
+            .with_client(PoolWork::Short, async |mut client| {
+                let mut present = columns::load_alone(&mut client, tables)
+                    .await
+                    .map_err(fault_of)?;
+                let mut attempt = ColumnAttempt::patient();
+                for placeholder in goal.placeholders() {
+                    attempt
+                        .fit(&mut client, tables, &mut present, &placeholder)
+                        .await?;
+                }
+                Ok((present, attempt))
+            });
+        let (present, attempt) = adding.await?;
+        if attempt.is_locked || goal.differences(&present).is_empty() {
+            return Ok(attempt.refused.is_empty());
+        }
+
+        let changing = self.access.with_client(PoolWork::Long, async |mut client| {
+            self.wrong_columns(&mut client, goal, true).await
+        });
+        for flaw in changing.await? {
+            telemetry::column_refused(&flaw.column, &flaw.obstacle.unwrap_or_default());
+        }
+        Ok(false)
+    }
+
+    async fn column_flaws(
+        &self,
+        types: &[DatabaseColumn],
+        repairs: bool,
+    ) -> Result<Vec<ColumnFlaw>, Fault> {
+        let goal = &ColumnGoal::new(types, AttributeType::of_column).for_verification();
         self.access
             .with_client(PoolWork::Long, async |mut client| {
-                let mut flaws = self.needlessly_wide_columns(&mut client, repairs).await?;
+                let mut flaws = self.wrong_columns(&mut client, goal, repairs).await?;
                 flaws.extend(
                     unfilled_columns(&mut client, &self.tables)
                         .await
@@ -102,16 +155,17 @@ impl PostgisSink {
             .await
     }
 
-    /// Returns the columns that have their type or their name from rows that are gone. With `repairs`, changes
-    /// them, and returns only those that the server refuses.
-    async fn needlessly_wide_columns(
+    /// Returns the columns that differ from the source, or have their type or their name from rows that are gone.
+    /// With `repairs`, changes them, and returns only those that the server refuses.
+    async fn wrong_columns(
         &self,
         client: &mut TransactionClient,
+        goal: &ColumnGoal,
         repairs: bool,
     ) -> Result<Vec<ColumnFlaw>, Fault> {
         let find = async {
             let transaction = client.transaction().await?;
-            self.due_repairs(&transaction).await
+            self.due_repairs(&transaction, goal).await
         };
         let due = find.await.map_err(fault_of)?;
 
@@ -123,7 +177,7 @@ impl PostgisSink {
         if !repairs || due.is_empty() {
             return Ok(flaws(None));
         }
-        match self.repair_columns(client).await {
+        match self.repair_columns(client, goal).await {
             // An error with an SQLSTATE is a refusal of the server, which each flaw reports.
             Err(error) if error.code().is_some() => Ok(flaws(Some(fault_of(error).one_line()))),
             repaired => repaired.map_err(fault_of),
@@ -131,18 +185,24 @@ impl PostgisSink {
     }
 
     /// Reads the properties of all rows, and returns the repairs that would lose no value.
-    async fn due_repairs(&self, transaction: &Transaction<'_>) -> Result<Vec<ColumnRepair>, Error> {
+    async fn due_repairs(
+        &self,
+        transaction: &Transaction<'_>,
+        goal: &ColumnGoal,
+    ) -> Result<Vec<ColumnRepair>, Error> {
         let tables = &self.tables;
         // The lock of the query keeps the columns as they are.
         let sql = tables.sql("SELECT properties::text FROM {features}");
         let portal = transaction.bind(&*sql, &[]).await?;
         let columns = columns::load(transaction, tables).await?;
 
-        let mut survey = ValueSurvey::of(&columns);
+        let mut survey = ValueSurvey::of(&columns, goal);
         // jsonb prints a decimal such as 1e3 as a whole number. A sample keeps its column from
         // being narrowed to an integer.
         for property in &*self.decimals.lock() {
-            survey.add(Some(&serde_json::json!({ property: 0.5 }).to_string()));
+            survey.guess_from(attributes(Some(
+                &serde_json::json!({ property: 0.5 }).to_string(),
+            )));
         }
         while !survey.is_settled() {
             let page = transaction.query_portal(&portal, PAGE_ROWS).await?;
@@ -167,12 +227,15 @@ impl PostgisSink {
                 "SELECT FROM {features} WHERE (properties IS NULL OR $2 AND consumer <> $1) AND ({}) LIMIT 1",
                 has_value.join(" OR ")
             );
-            let narrows_real =
-                repair.before.kind == AttributeType::Real && repair.narrowing().is_some();
+            let narrows_real = repair.before.kind == AttributeType::Real
+                && repair.after.kind == AttributeType::Integer;
             let blocking_row = transaction
                 .query_opt(&sql, &[&self.consumer, &narrows_real])
                 .await?;
-            if blocking_row.is_none() {
+            // A view, an index or a constraint of the user keeps an empty column.
+            let is_needed =
+                repair.is_dropped && is_used(transaction, tables, &repair.before.name).await?;
+            if blocking_row.is_none() && !is_needed {
                 due.push(repair);
             }
         }
@@ -183,18 +246,24 @@ impl PostgisSink {
     async fn repair_columns(
         &self,
         client: &mut TransactionClient,
+        goal: &ColumnGoal,
     ) -> Result<Vec<ColumnFlaw>, Error> {
         let mut transaction = client.transaction().await?;
         let lock = columns::LOCK;
         let features = self.tables.table("features");
+        let timeout = if goal.is_verification {
+            LOCK_TIMEOUT
+        } else {
+            SHORT_LOCK_TIMEOUT
+        };
         let begin = format!(
-            "{WHOLE_TABLE}; {LOCK_TIMEOUT}; SELECT pg_advisory_xact_lock({lock}); LOCK {features}"
+            "{WHOLE_TABLE}; {timeout}; SELECT pg_advisory_xact_lock({lock}); LOCK {features}"
         );
         transaction.batch_execute(&begin).await?;
 
         // A table cannot be changed while a query on it is open, and this ends the query.
         let reading = transaction.transaction().await?;
-        let repairs = self.due_repairs(&reading).await?;
+        let repairs = self.due_repairs(&reading, goal).await?;
         reading.rollback().await?;
 
         let mut flaws = Vec::new();
@@ -224,19 +293,24 @@ async fn repair(
     let kind = due.after.kind;
     let property = literal(&due.property);
 
+    if due.is_dropped {
+        return Ok(drop_column(transaction, tables, name).await?);
+    }
     if let Some(replaced) = &due.replaces {
-        let [empty, old, new] = [replaced, &due.before.name, name].map(|column| quoted(column));
+        drop_column(transaction, tables, replaced).await?;
+        let [old, new] = [&due.before.name, name].map(|column| quoted(column));
         let features = tables.table("features");
-        let columns = tables.table("geoclaim_columns");
-        let rename = format!(
-            "ALTER TABLE {features} DROP COLUMN {empty}; ALTER TABLE {features} RENAME COLUMN {old} TO {new};
-             DELETE FROM {columns} WHERE column_name = {}",
-            literal(replaced)
-        );
+        let rename = format!("ALTER TABLE {features} RENAME COLUMN {old} TO {new}");
         transaction.batch_execute(&rename).await?;
     }
-    if due.narrowing().is_some() {
-        let using = format!("{0} USING (properties ->> {property})::{0}", type_of(kind));
+    if type_of(due.before.kind) != type_of(kind) {
+        let text = match kind {
+            AttributeType::Source(ColumnType::Json) => {
+                format!("nullif(properties -> {property}, 'null')")
+            }
+            _ => format!("properties ->> {property}"),
+        };
+        let using = format!("{} USING {}", type_of(kind), cast(&text, kind));
         change_type(transaction, tables, name, &using).await?;
     }
 
@@ -245,6 +319,21 @@ async fn repair(
         .execute(&*tables.sql(list), &[&due.property, name, &kind.name()])
         .await?;
     Ok(())
+}
+
+async fn drop_column(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    name: &str,
+) -> Result<(), Error> {
+    let features = tables.table("features");
+    let columns = tables.table("geoclaim_columns");
+    let statements = format!(
+        "ALTER TABLE {features} DROP COLUMN {}; DELETE FROM {columns} WHERE column_name = {}",
+        quoted(name),
+        literal(name)
+    );
+    transaction.batch_execute(&statements).await
 }
 
 /// Adds the properties that have a column, and a decimal number in a batch, to `decimals`.

@@ -5,11 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, plumbing::TransactionClient, telemetry};
+use geoclaim_common::{Fault, plumbing::TransactionClient, schema::ColumnType, telemetry};
 use serde_json::{Map, Value};
 use tokio_postgres::{Error, GenericClient, error::SqlState};
 
-use super::{dependents::change_type, lost_columns::adopt};
+use super::{
+    dependents::change_type,
+    lost_columns::adopt,
+    types::{cast, type_of},
+};
 use crate::{
     omissions::without_nul,
     postgres::fault_of,
@@ -353,6 +357,8 @@ async fn change_column(
                 "coalesce(properties ->> {}, {quoted}::text)",
                 literal(&change.property)
             ),
+            // A direct cast would round a double to 15 digits.
+            AttributeType::Source(ColumnType::Decimal) => format!("{quoted}::text::{sql_type}"),
             _ => format!("{quoted}::{sql_type}"),
         };
         let using = format!("{sql_type} USING {value}");
@@ -370,19 +376,6 @@ async fn change_column(
     Ok(ColumnOutcome::Changed)
 }
 
-/// Returns the type of a column, as `pg_type` names it.
-pub(super) fn type_of(kind: AttributeType) -> &'static str {
-    match kind {
-        AttributeType::Boolean => "bool",
-        AttributeType::Integer => "int8",
-        AttributeType::Real => "float8",
-        AttributeType::Text | AttributeType::Null => "text",
-        AttributeType::Date => "date",
-        AttributeType::Instant => "timestamptz",
-        AttributeType::LocalTime => "timestamp",
-    }
-}
-
 /// Returns the values of the columns as a JSON object by column name. Leaves out values that do not
 /// fit their column.
 pub(super) fn values(columns: &AttributeColumns, properties: Option<&str>) -> String {
@@ -394,7 +387,7 @@ pub(super) fn values(columns: &AttributeColumns, properties: Option<&str>) -> St
             // The text of a number is kept, so that no digit is lost.
             values.insert(
                 column.name.clone(),
-                Value::String(attribute.text.to_string()),
+                Value::String(attribute.text_for(column.kind).to_owned()),
             );
         }
     }
@@ -404,7 +397,7 @@ pub(super) fn values(columns: &AttributeColumns, properties: Option<&str>) -> St
 /// Returns the SQL expression for the value of a column, from the result of [`values`].
 pub(super) fn expression(column: &AttributeColumn) -> String {
     let name = literal(&column.name);
-    format!("(given.members ->> {name})::{}", type_of(column.kind))
+    cast(&format!("given.members ->> {name}"), column.kind)
 }
 
 /// Returns a text in single quotes, for SQL.

@@ -89,6 +89,20 @@ pub(super) async fn would_refresh(
     }))
 }
 
+/// Returns whether anything depends on a column of the features.
+pub(super) async fn is_used(
+    transaction: &Transaction<'_>,
+    tables: &LayerTables,
+    column: &str,
+) -> Result<bool, Error> {
+    const USES: &str = "SELECT FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
+      WHERE refclassid = 'pg_class'::regclass AND attrelid = {features_name}::regclass AND attname = $1::text";
+    Ok(!transaction
+        .query(&*tables.sql(USES), &[&column])
+        .await?
+        .is_empty())
+}
+
 /// Error of a change of a column.
 pub(super) struct BlockedChange {
     pub(super) error: Error,

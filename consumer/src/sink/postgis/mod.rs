@@ -60,6 +60,7 @@ mod rows;
 mod schema;
 mod settings;
 mod statements;
+mod types;
 mod upload;
 mod write;
 

@@ -222,7 +222,10 @@ pub(super) async fn count_of_gaps(
     client.query_one(&sql, &[]).await?.try_get(0)
 }
 
-async fn may_add(client: &mut TransactionClient, tables: &LayerTables) -> Result<bool, Error> {
+pub(super) async fn may_add(
+    client: &mut TransactionClient,
+    tables: &LayerTables,
+) -> Result<bool, Error> {
     let transaction = client.transaction().await?;
     let may_add = columns::may_add(&transaction, tables).await?;
     transaction.commit().await.map(|()| may_add)
@@ -250,8 +253,7 @@ pub(super) async fn unfilled_columns(
             for change in columns.changes(&attributes(row.try_get(1)?), MAX_COLUMNS) {
                 let AttributeColumn { name, kind } = &change.column;
                 if *kind != AttributeType::Null && (may_add || change.before.is_some()) {
-                    let [has, needs] =
-                        [change.before, Some(*kind)].map(|kind| Some(kind?.name().to_owned()));
+                    let [has, needs] = [change.before, Some(*kind)].map(|kind| Some(kind?.name()));
                     flaws.entry(name.clone()).or_insert_with(|| ColumnFlaw {
                         lacks_values: true,
                         ..ColumnFlaw::of_table(name.clone(), has, needs)

@@ -14,8 +14,8 @@ use tokio_postgres::types::{Kind, Type};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DatabaseType {
     /// Type of its values or, in an array, of their elements.
-    element: ColumnType,
-    is_array: bool,
+    pub(super) element: ColumnType,
+    pub(super) is_array: bool,
     /// Whether `element` is the true type of its values or elements, and no fallback to JSON or
     /// text.
     is_exact: bool,

@@ -183,6 +183,7 @@ fn open(
         } else {
             DatabaseInput::Query
         }),
+        database_columns: query.database_columns(),
         key,
         other_columns: vec![geometry_column],
         unreadable_columns: query.unreadable.clone(),

@@ -4,7 +4,7 @@ use geoclaim_common::{
     Fault, FaultKind, Setting,
     plumbing::unshared,
     postgres::fault_of,
-    schema::{ColumnType, Schema, SchemaColumn},
+    schema::{ColumnType, DatabaseColumn, Schema, SchemaColumn},
     values::{self, Cell},
 };
 use geoclaim_geometry::{
@@ -340,6 +340,18 @@ impl TableQuery {
     pub(super) fn geometry_column(&self) -> &str {
         self.geometry
             .map_or("", |index| &self.result_columns[index].name)
+    }
+
+    /// Returns the properties with their types, in the order of the query.
+    pub(super) fn database_columns(&self) -> Vec<DatabaseColumn> {
+        self.properties
+            .iter()
+            .map(|(index, kind)| DatabaseColumn {
+                name: self.result_columns[*index].name.clone(),
+                kind: kind.element,
+                is_array: kind.is_array,
+            })
+            .collect()
     }
 
     /// Returns whether a column has the type `char(n)`.
