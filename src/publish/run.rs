@@ -78,6 +78,12 @@ pub struct Published {
     /// Ids of the first ten of them that [`delete_missing`](super::PublishJob::delete_missing) has caused.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deleted_ids: Vec<String>,
+    /// In a dry run, the ids of the first ten features that it would add.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub added_ids: Vec<String>,
+    /// In a dry run, the ids of the first ten features that it would change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed_ids: Vec<String>,
     /// What was changed or left out while the input was read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub input_notes: Vec<InputNote>,
@@ -90,6 +96,13 @@ impl Published {
     /// Returns whether the whole input was published.
     pub fn is_complete(&self) -> bool {
         !self.report.is_incomplete()
+    }
+
+    /// Returns whether the job has compared its input with the state, and has found no difference.
+    pub fn is_unchanged(&self) -> bool {
+        self.changes.is_some_and(|changes| {
+            changes.added + changes.changed + changes.hidden + self.deleted == 0
+        })
     }
 }
 
@@ -168,11 +181,16 @@ impl PublishStatus {
             .cloned()
             .unwrap_or_else(|| state.counters.report(&state.run, seconds));
         let deleted_ids = state.deleted.first_missing.get();
+        let gate = state.gate.as_ref();
+        let first = gate.map(|gate| gate.first_changes.lock().clone());
+        let first = first.unwrap_or_default();
         Published {
             report: PublishReport { seconds, ..report },
-            changes: state.gate.as_ref().and_then(|gate| gate.counts()),
+            changes: gate.and_then(|gate| gate.counts()),
             deleted: state.deleted.count.load(Ordering::Relaxed),
             deleted_ids: deleted_ids.cloned().unwrap_or_default(),
+            added_ids: first.added,
+            changed_ids: first.changed,
             input_notes: state.input_notes.all(),
             notices: state.notices.all(),
         }

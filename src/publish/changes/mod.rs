@@ -29,6 +29,9 @@ use doubts::InputDoubts;
 /// can read a pipe for years.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Number of added and of changed features that a dry run names.
+const NAMED_CHANGES: usize = 10;
+
 /// Why a change with the version of the published feature is not sent.
 const CORRECTED: &str = "the topic has other values under the same version; hint: raise the version with each change, or publish once without versions";
 
@@ -45,6 +48,13 @@ pub struct ChangeCounts {
     /// Changed features whose version is not above the published one. They are not sent, because
     /// copies would ignore them.
     pub hidden: u64,
+}
+
+/// The first features that a dry run would add, and those that it would change.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FirstChanges {
+    pub(super) added: Vec<String>,
+    pub(super) changed: Vec<String>,
 }
 
 /// What a job does with the state.
@@ -80,6 +90,7 @@ pub(super) struct ChangeGate {
     progress: StateProgress,
     notices: NoticeList,
     counts: parking_lot::Mutex<ChangeCounts>,
+    pub(super) first_changes: parking_lot::Mutex<FirstChanges>,
     inner: Mutex<GateState>,
 }
 
@@ -117,6 +128,7 @@ impl ChangeGate {
             progress,
             notices,
             counts: Default::default(),
+            first_changes: Default::default(),
             inner: Mutex::new(GateState {
                 features: None,
                 knows_whole_state: false,
@@ -197,6 +209,22 @@ impl ChangeGate {
                 "cannot publish {features} of the features, such as {example:?}: {CORRECTED}"
             ))),
             None => Ok(()),
+        }
+    }
+
+    /// Counts a feature that is added or changed.
+    fn note_change(&self, id: &str, encounter: &Encounter) {
+        let mut counts = self.counts.lock();
+        let mut first = self.first_changes.lock();
+        let ids = if encounter.content.is_some() {
+            counts.changed += 1;
+            &mut first.changed
+        } else {
+            counts.added += 1;
+            &mut first.added
+        };
+        if self.mode.is_dry_run && ids.len() < NAMED_CHANGES {
+            ids.push(id.to_owned());
         }
     }
 
@@ -389,13 +417,10 @@ impl ChangeGate {
         {
             self.note_hidden(inner, envelope, entry);
         } else if !is_repeated {
-            let mut counts = self.counts.lock();
             if is_same && !encounter.is_stale {
-                counts.unchanged += 1;
-            } else if encounter.content.is_some() {
-                counts.changed += 1;
+                self.counts.lock().unchanged += 1;
             } else {
-                counts.added += 1;
+                self.note_change(id, &encounter);
             }
         }
 

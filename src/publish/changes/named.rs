@@ -53,9 +53,7 @@ impl ChangeGate {
         };
         let (Some(entry), Ruling::Loses | Ruling::IsLast | Ruling::Repeats) = (entry, ruling)
         else {
-            let mut counts = self.counts.lock();
-            counts.changed += u64::from(encounter.content.is_some());
-            counts.added += u64::from(encounter.content.is_none());
+            self.note_change(id, &encounter);
             return Ok(true);
         };
 

@@ -109,6 +109,9 @@ struct EventArgs {
     /// Only print what would be added, changed and deleted
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run, exit with 1 if the input differs from the topic
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
     /// Property with the version of a feature, which grows with each change: an integer, or a time in
     /// RFC 3339 with an offset
     #[arg(long, value_name = "NAME")]
@@ -346,7 +349,9 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
     }
 
     // The callers of a listener have got the errors of their events.
-    failure.map_or(Ok(status(!is_listener && !published.is_complete())), Err)
+    let is_incomplete = !is_listener && !published.is_complete();
+    let differs = args.events.exit_code && !published.is_unchanged();
+    failure.map_or(Ok(status(is_incomplete || differs)), Err)
 }
 
 fn with_event_options(job: PublishJob, events: &EventArgs) -> PublishJob {

@@ -14,8 +14,8 @@ use crate::{failure::Failure, output};
 /// Maximum number of problems that are printed. The log has the others.
 const MAX_PROBLEMS: u64 = 10;
 
-/// Number of deleted features that the result of a job names.
-const NAMED_DELETIONS: usize = 10;
+/// Number of features that the result of a job names for each action.
+const NAMED_FEATURES: usize = 10;
 
 /// Number of sources that could not be opened. The report counts each as a rejected feature.
 static UNOPENED_SOURCES: AtomicU64 = AtomicU64::new(0);
@@ -248,7 +248,12 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     if is_dry_run {
         let changes = changes.unwrap_or_else(|| format!("{deleted} deleted"));
         output::line(&format!("dry run, nothing is sent: {changes}"));
-        return print_deleted_ids(published, "would delete");
+        if let Some(changes) = published.changes {
+            print_ids("would add", &published.added_ids, changes.added);
+            print_ids("would change", &published.changed_ids, changes.changed);
+        }
+        let action = "would delete what the input lacks";
+        return print_ids(action, &published.deleted_ids, deleted);
     }
 
     print_counts(&published.report, changes.as_deref(), unopened);
@@ -261,23 +266,26 @@ pub(super) fn print(published: &Published, is_dry_run: bool, can_continue: bool)
     if deleted > 0 && changes.is_none() {
         output::line(&format!("deleted features: {deleted}"));
     }
-    print_deleted_ids(published, "deleted");
+    print_ids(
+        "deleted what the input lacks",
+        &published.deleted_ids,
+        deleted,
+    );
 }
 
-/// Names the first features that the input lacks.
-fn print_deleted_ids(published: &Published, action: &str) {
-    let ids = &published.deleted_ids;
+/// Names the first of the `count` features of an action.
+fn print_ids(action: &str, ids: &[String], count: u64) {
     if ids.is_empty() {
         return;
     }
 
-    let more = if ids.len() == NAMED_DELETIONS && published.deleted > ids.len() as u64 {
+    let more = if ids.len() == NAMED_FEATURES && count > ids.len() as u64 {
         ", …"
     } else {
         ""
     };
     let ids = output::one_line(&ids.join(", "));
-    output::line(&format!("{action} what the input lacks: {ids}{more}"));
+    output::line(&format!("{action}: {ids}{more}"));
 }
 
 fn print_patches(report: &PatchReport) {
