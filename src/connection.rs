@@ -44,6 +44,7 @@ use crate::{OpenAudit, OpenSweep, Referrers, SourceTopic};
 /// | `delete(ids)`, `publish_topic(…)` | `publish --delete`, `publish --from` |
 /// | `hand_over(name)`, `confirm_deletions()` | `writer --hand-over`, `writer --confirm-deletions` |
 /// | `consume(URL).verify()`, `pull(URL).verify()`, `verify_dataset()` | `verify` |
+/// | `consume_with(…).verify_rows(table_rows(…))` | `verify --rows` |
 /// | `filter`, `read_area_set`, `everything` | `--where`, `--aoi-where`, `pull --all` |
 /// | `PullJob::of_copy(URL)` | `pull`, `diff` and `status` of a copy |
 /// | `read().diff(from, to)`, `read().log(id)`, `read().export(FILE)` | `diff`, `log`, `export` |

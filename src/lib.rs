@@ -155,6 +155,7 @@ pub use {
     base::{
         areas_file::{read_area_set, read_areas, reload_areas},
         new_feature::NewFeature,
+        table_rows::table_rows,
     },
     connection::Connection,
     maintenance::{EraseJob, Erased},
@@ -188,11 +189,11 @@ pub use geoclaim_shard::kafka;
 pub use geoclaim_shard::{
     AreaSet, BodyCache, ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeOrder,
     ConsumeReport, ConsumeSettings, ConsumeStatus, Consumed, ConsumedLayer, CopyGap, Fault,
-    FaultKind, FeatureChange, FeatureFilter, InputNote, JobFuture, LayerOwners, NoteKind, Notice,
-    Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature, ReplayFrom, RetrySettings,
-    SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner, SnapshotJob, SnapshotReport,
-    Spool, StateProgress, Timestamp, Verified, VerifyJob, areas, common, dead_letters, envelope,
-    lease,
+    FaultKind, FeatureChange, FeatureFilter, HandlerTable, InputNote, JobFuture, LayerOwners,
+    NoteKind, Notice, Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature, ReplayFrom,
+    RetrySettings, SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner, SnapshotJob,
+    SnapshotReport, Spool, StateProgress, Timestamp, Verified, VerifiedRows, VerifyJob,
+    VerifyRowsJob, areas, common, dead_letters, envelope, lease,
     plumbing::{GroupLag, GroupStatus, RouterStatus},
     schema, sink, store, topics,
 };

@@ -139,7 +139,10 @@ pub use {
     },
     changes::{ChangeBatch, ChangeBatches, ChangeEvent},
     connection::Connection,
-    consume::{ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, OpenConsume, VerifyJob},
+    consume::{
+        ConsumeJob, ConsumeStatus, Consumed, ConsumedLayer, HandlerTable, OpenConsume,
+        VerifiedRows, VerifyJob, VerifyRowsJob,
+    },
     feature::{FeatureChange, RegionFeature, new::NewFeature},
     handler::{RegionEvent, SendHandler},
     notice::{CopyGap, Notice, Shortfall},

@@ -21,7 +21,7 @@ pub use crate::{
         worker::{OrderedWork, Worker},
     },
     connection::directory_of,
-    consume::{FeatureQuestion, FeatureVerdict},
+    consume::{FeatureQuestion, FeatureVerdict, RowCollector, RowContents},
     datasets::{POINTER_FILE, ReleaseAhead, ReleaseReader, is_dataset},
     feature::new::id_of,
     groups::{GroupLag, GroupStatus, RouterStatus, groups_of, running::running_groups},

@@ -2,6 +2,7 @@
 
 pub(crate) mod areas_file;
 pub(crate) mod new_feature;
+pub(crate) mod table_rows;
 
 use std::sync::Arc;
 

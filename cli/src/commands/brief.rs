@@ -71,7 +71,7 @@ const COMMANDS: [Brief; 28] = [
     ]),
     ("verify", "Check that a copy is complete and current", &[
         "copy: FILE.gpkg or postgres://…", "aoi", "sink: The copy, as for consume", "layer", "group", "clip", "local", "brokers", "topic: Name, or URL: STORE/releases/NAME/", "store: Directory, bucket or https://…",
-        "repair: Repair what differs",
+        "repair: Repair what differs", "rows: A handler's table, instead of a copy",
     ]),
     ("export", "Write the features of a region to a file", &[
         "file: FILE.gpkg, FILE.parquet or FILE.geojson", "aoi", "filter", "columns", "to_crs", "clip", "local", "brokers",

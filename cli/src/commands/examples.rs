@@ -61,7 +61,9 @@ pub(super) const VERIFY: &str = "Examples:
   geoclaim verify --local data --aoi=5,45,11,48 --sink alps.gpkg
   geoclaim verify https://example.org/releases/trees/ pulled.gpkg
   geoclaim verify --group alps --aoi alps.geojson --sink postgres://me@db/gis \\
-    --repair";
+    --repair
+  geoclaim verify --group west --aoi west.wkt --rows postgres://me@db/service \\
+    --sql 'SELECT id, risk, geom FROM parcels'";
 
 pub(super) const EXPORT: &str = "Examples:
   geoclaim export --local data --aoi=5,45,11,48 alps.parquet

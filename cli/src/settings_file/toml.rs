@@ -336,11 +336,15 @@ fn general_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         return None;
     }
 
-    command.get_arguments().find(|argument| {
-        argument
-            .get_long()
-            .is_some_and(|long| long == name || general_name(long) == name)
-    })
+    command
+        .get_arguments()
+        // The settings for the input of a publisher do not describe the table of a handler.
+        .filter(|argument| argument.get_help_heading() != Some("Rows of your own table"))
+        .find(|argument| {
+            argument
+                .get_long()
+                .is_some_and(|long| long == name || general_name(long) == name)
+        })
 }
 
 /// Returns the name of an option in the commands that have not renamed it.

@@ -38,6 +38,7 @@ mod replayed;
 mod route_watch;
 #[cfg(feature = "kafka")]
 mod routing;
+mod rows;
 mod run;
 #[cfg(feature = "http")]
 mod service;
@@ -74,6 +75,7 @@ use crate::{
 };
 pub use layers::ConsumedLayer;
 pub use opened::OpenConsume;
+pub use rows::{HandlerTable, RowCollector, RowContents, VerifiedRows, VerifyRowsJob};
 pub use status::{ConsumeStatus, Consumed};
 pub use verdict::{FeatureQuestion, FeatureVerdict};
 pub use verify::VerifyJob;

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Number of features of each kind that the result names.
-const EXAMPLES: usize = 100;
+pub(super) const EXAMPLES: usize = 100;
 
 /// Job that answers whether a copy is complete and current. It compares the values of all rows, so
 /// it downloads the stored bodies of the region. It also checks the spatial index and the types of the
@@ -167,16 +167,7 @@ async fn verify(
     copy: &RegionalCopy,
     repairs: bool,
 ) -> Result<Verified, Fault> {
-    let mut state = CurrentState::find(&context.connection, &context.store).await?;
-    if !state.is_complete() {
-        return Err(incomplete_state(state));
-    }
-    #[cfg(feature = "kafka")]
-    {
-        check_route(context, &state).await?;
-        state = routed_state(state).await?;
-    }
-
+    let mut state = complete_state(context).await?;
     let check = context
         .sink
         .replica()
@@ -271,6 +262,20 @@ async fn verify(
     })
 }
 
+/// Returns the state to compare with, or refuses an incomplete one. Waits for the router of a regional topic.
+pub(super) async fn complete_state(context: &CopyContext) -> Result<CurrentState, Fault> {
+    let state = CurrentState::find(&context.connection, &context.store).await?;
+    if !state.is_complete() {
+        return Err(incomplete_state(state));
+    }
+    #[cfg(feature = "kafka")]
+    let state = {
+        check_route(context, &state).await?;
+        routed_state(state).await?
+    };
+    Ok(state)
+}
+
 /// Refuses a regional topic whose state is not that of the source within the areas.
 #[cfg(feature = "kafka")]
 async fn check_route(context: &CopyContext, state: &CurrentState) -> Result<(), Fault> {
@@ -295,7 +300,7 @@ fn no_replica() -> Fault {
 }
 
 /// Returns the fault for a state that a copy cannot be compared with.
-fn incomplete_state(state: CurrentState) -> Fault {
+pub(super) fn incomplete_state(state: CurrentState) -> Fault {
     let why = if state.is_kept() {
         CopyGap::IncompleteState.to_string()
     } else {

@@ -133,6 +133,9 @@ pub(super) struct SinkGaps {
     /// Their changes before this offset get that id, because the sink can know the plain one.
     #[serde(skip_serializing_if = "Option::is_none")]
     late_before: Option<i64>,
+    /// Whether a [repair](super::repair) has listed features that no retry has been through.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_retry: bool,
     /// Offset from which on the stored `failed` can lack features.
     pub(super) failed_from: Option<i64>,
     /// Offset from which on the group lists its failures. Before it, the group was unordered.

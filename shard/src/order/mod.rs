@@ -31,6 +31,7 @@
 //! - `takeover.rs`, `topic_check.rs`, `acquire.rs`, `resync.rs`, `release.rs`, `retry.rs`,
 //!   `upkeep.rs`: the work beside the engine.
 //! - `from_state.rs`, `uncommitted.rs`: the offsets of a start from the state, and of a job without a group.
+//! - `repair.rs`: adds features to the checkpoints from outside the group, for a table that is wrong.
 
 mod acquire;
 mod assignment;
@@ -51,6 +52,7 @@ mod outline;
 mod own_offset;
 mod partition;
 mod release;
+mod repair;
 mod repeats;
 mod resync;
 mod retry;
@@ -69,6 +71,7 @@ pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 #[cfg(feature = "kafka")]
 pub(crate) use journal::JournalEntry;
 pub(crate) use outline::name_of;
+pub(crate) use repair::GroupRepair;
 pub(crate) use run::OrderedRun;
 pub(crate) use state::Halt;
 pub(crate) use suffix::without_suffixes;

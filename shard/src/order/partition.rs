@@ -292,7 +292,10 @@ impl OwnedPartition {
     /// The list of failed features is empty, or a retry has been through it. Its next write lacks no
     /// feature, so a kill after that needs no resync.
     pub(super) fn list_settled(&mut self) {
-        self.now.checkpoint.gaps.failed_from = None;
+        let gaps = &mut self.now.checkpoint.gaps;
+        gaps.failed_from = None;
+        // The retry can have begun before this partition was taken over.
+        gaps.awaits_retry &= self.is_retry_due;
         self.is_save_due = true;
     }
 

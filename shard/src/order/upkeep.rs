@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use geoclaim_common::{Fault, telemetry};
+use geoclaim_common::{Fault, clock::TEST_SPEED, telemetry};
 
 use super::{partition::OwnedPartition, run::OrderedRun, state::Halt};
 
@@ -30,7 +30,7 @@ impl OrderedRun {
     /// Finds the lists of late members that have ended, and so cause no rebalance.
     pub(super) async fn watch_checkpoints(&self) -> Infallible {
         loop {
-            tokio::time::sleep(WATCH_INTERVAL).await;
+            tokio::time::sleep(WATCH_INTERVAL / *TEST_SPEED).await;
             let ids = self.state.lock().owned_ids();
             for id in ids {
                 if let Err(fault) = self.check_owner(id).await {

@@ -44,6 +44,8 @@ pub struct FileOptions {
     pub download_bytes: Option<u64>,
     /// Whether the response of a URL counts as the whole table although it shows a sign of further pages.
     pub accepts_page: bool,
+    /// Whether the table may lack geometries, as one of which only the other columns are verified.
+    pub allows_no_geometry: bool,
     /// Column of a GeoPackage that identifies its rows, whose primary key then only counts them.
     pub(crate) id_column: Option<String>,
     /// Codes that a service has had for the reference system of its layer.
@@ -94,7 +96,8 @@ pub(super) fn choose_layer<L>(
     options: &FileOptions,
 ) -> Result<L, String> {
     let is_named = |layer: &L| options.layer.as_ref() == Some(name(layer));
-    if !options.is_for_push
+    let takes_plain = options.is_for_push || options.allows_no_geometry;
+    if !takes_plain
         && layers
             .iter()
             .any(|layer| is_named(layer) && rank(layer) != LayerRank::Spatial)
@@ -105,7 +108,7 @@ pub(super) fn choose_layer<L>(
     let has_spatial = layers.iter().any(|layer| rank(layer) == LayerRank::Spatial);
     layers.retain(|layer| match rank(layer) {
         LayerRank::Spatial => true,
-        LayerRank::Plain => options.is_for_push && (options.layer.is_some() || !has_spatial),
+        LayerRank::Plain => takes_plain && (options.layer.is_some() || !has_spatial),
         LayerRank::Hidden => is_named(layer),
     });
 

@@ -19,6 +19,8 @@ pub struct InputRun {
     pub wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
     pub takes_any_system: bool,
+    /// Whether a Parquet file without geometries also gives lines.
+    pub allows_no_geometry: bool,
     /// Whether the features enter a stream, which does not remember where its ids come from.
     pub is_stream: bool,
     /// What earlier runs have published.

@@ -1,5 +1,7 @@
 //! `geoclaim verify`.
 
+mod rows;
+
 use std::{path::Path, process::ExitCode};
 
 use clap::{Arg, Args};
@@ -27,7 +29,8 @@ pub(crate) struct VerifyArgs {
     #[arg(value_name = "COPY")]
     copy: Option<SinkUrl>,
     /// Repair the copy, and then verify it. A running consumer pauses meanwhile. Without a copy,
-    /// rebuild the dataset's damaged files where the store has the data for that
+    /// rebuild the dataset's damaged files where the store has the data for that. With --rows, let the
+    /// group deliver the wrong features again, and wait for that
     #[arg(long)]
     repair: bool,
     /// Repair the dataset at URL, and abandon the earlier releases that remain damaged, so that
@@ -40,6 +43,8 @@ pub(crate) struct VerifyArgs {
     no_copy: bool,
     #[command(flatten)]
     consume: ConsumeArgs,
+    #[command(flatten)]
+    rows: rows::RowsArgs,
 }
 
 /// Hides an option of `consume` that has no effect here. It is accepted, so that one command line
@@ -87,8 +92,12 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
         give_up_damaged,
         no_copy,
         mut consume,
+        rows,
     } = args;
     consume.report.verdict_on_stdout();
+    if !rows.rows.is_empty() {
+        return rows::run(&rows, &consume, repair).await;
+    }
     if copy.is_none() && verify_store::is_meant(&consume, no_copy || give_up_damaged) {
         return verify_store::run(&consume, repair, give_up_damaged).await;
     }
@@ -206,10 +215,10 @@ fn report(mut verified: Verified, consume: &ConsumeArgs, repair: bool) -> Result
     }
 
     if verified.tables.is_empty() {
-        print_differences(&verified);
+        print_differences("the copy", &verified);
     }
     for table in &verified.tables {
-        print_differences(table);
+        print_differences("the copy", table);
     }
     print_advice(&verified, repair);
     Ok(is_equal)
@@ -219,10 +228,10 @@ fn features(count: u64) -> String {
     output::counted(count, "feature", "features")
 }
 
-fn print_differences(verified: &Verified) {
+fn print_differences(subject: &str, verified: &Verified) {
     let copy = match &verified.layer {
         Some(layer) => format!("the layer {}", output::one_line(layer)),
-        None => "the copy".to_owned(),
+        None => subject.to_owned(),
     };
     output::line(&if verified.is_equal() {
         format!(

@@ -92,7 +92,7 @@ impl CsvLayout {
         if let Some(layout) = with_geometry {
             return layout;
         }
-        if options.is_for_push
+        if (options.is_for_push || options.allows_no_geometry)
             && options.geometry_columns.is_empty()
             && let Some(layout) = Self::without_geometry(&samples, likely_column)
         {

@@ -63,11 +63,13 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         (Some(sql), None) => {
             let sql = sql.trim_end_matches([';', ' ', '\t', '\r', '\n']);
             // A query without geometry is more likely a mistake than a table.
-            let needs_geometry = true;
+            let needs_geometry = !options.allows_no_geometry || !geometry_columns.is_empty();
             TableQuery::describe(client, sql.to_owned(), geometry_columns, needs_geometry).await
         }
         (None, layer) => {
-            let relation = relations::choose(client, layer, options.is_for_push).await?;
+            let takes_plain =
+                options.is_for_push || (options.allows_no_geometry && layer.is_some());
+            let relation = relations::choose(client, layer, takes_plain).await?;
             table_address = Some(TableAddress::new(database, &relation, geometry_columns));
             relation.query(client, geometry_columns).await
         }
