@@ -70,6 +70,7 @@ pub(super) async fn run(
     for table in &tables {
         if let Some(published) = &table.published {
             is_wrong |= !published.is_complete();
+            is_wrong |= args.events.exit_code && !published.is_unchanged();
             if !is_json && (table.failure.is_none() || args.events.dry_run) {
                 output::line(&format!("{}:", output::strong(&table.topic)));
                 report::print(published, args.events.dry_run, false);

@@ -78,6 +78,12 @@ pub(super) async fn run(
     consume: &ConsumeArgs,
     repairs: bool,
 ) -> Result<ExitCode, Failure> {
+    if consume.areas.value().is_none() {
+        return Err(Failure::misuse(
+            "cannot verify the rows: no areas are given; hint: give the --aoi of the handler",
+        ));
+    }
+
     let mut rows = verify(args, consume, repairs).await?;
     let repaired = rows.verified.repaired;
     // Only a database is known to show what the group has delivered. A file can be a dump.
