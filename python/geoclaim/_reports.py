@@ -36,7 +36,7 @@ class Published(Report):
     unchanged: int | None = None
 
     @classmethod
-    def _of_tables(cls, text: str) -> "Published":
+    def _of_tables(cls, text: str) -> Published:
         tables = json.loads(text)
         report = cls()
         vars(report).update(tables=tables, seconds=max(table["seconds"] for table in tables))

@@ -65,3 +65,29 @@ def test_a_new_dataset_and_a_column_beside_withheld_ones_are_warnings(caplog: py
     created, withheld = [it.message for it in caplog.records if it.levelname == "WARNING"]
     assert "created the dataset town" in created
     assert '["phone"] are withheld' in withheld
+
+
+def test_the_layers_of_a_file_are_published_to_a_topic_each() -> None:
+    parcels().to_file("town.gpkg", layer="parcels")
+    parcels().to_file("town.gpkg", layer="old parcels")
+    town = geoclaim.connect(local="feed", topic="town.{table}")
+    tables = ["parcels", "old parcels=archive"]
+
+    published = town.publish(
+        "town.gpkg", tables=tables, id={"parcels": "number"}, drop_columns={"parcels": ["owner"]}, delete_missing=True
+    )
+
+    assert published.added == 6
+    assert [(it["topic"], it["added"]) for it in vars(published)["tables"]] == [("town.archive", 3), ("town.parcels", 3)]
+    public = geoclaim.connect(local="feed", topic="town.parcels").read().to_geopandas()
+    assert (list(public.index), "owner" in public) == (["7", "8", "9"], False)
+    assert "owner" in geoclaim.connect(local="feed", topic="town.archive").read().to_geopandas()
+
+    parcels().head(1).to_file("town.gpkg", layer="parcels")
+    with pytest.raises(geoclaim.InputError, match=r"town\.parcels"):
+        town.publish("town.gpkg", tables=tables, id={"parcels": "number"}, delete_missing=True)
+    limits = {"parcels": "100%"}
+    assert (
+        town.publish("town.gpkg", tables=tables, id={"parcels": "number"}, delete_missing=True, table_max_delete=limits).deleted
+        == 2
+    )
