@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use geoclaim_common::clock::Stopwatch;
+use geoclaim_common::{FaultKind, clock::Stopwatch};
 use geoclaim_producer::plumbing::FollowSetback;
 use geoclaim_shard::{
     plumbing::{SnapshotRule, Upkeep, span},
@@ -145,8 +145,11 @@ impl TableFollower {
             return Ok(());
         }
 
-        if !view.records.matches(&span(&self.job.connection).await?) {
-            return Err(FollowSetback::Outdated(FOREIGN_RECORDS));
+        match span(&self.job.connection).await {
+            Ok(now) if view.records.matches(&now) => {}
+            Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault.into()),
+            // A comparison creates a deleted topic again, or says why it cannot.
+            _ => return Err(FollowSetback::Outdated(FOREIGN_RECORDS)),
         }
         if has_changes {
             self.status.followed.complete &= view

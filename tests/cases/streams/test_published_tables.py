@@ -171,7 +171,7 @@ def test_a_change_of_the_columns_alone_arrives_and_a_recreated_topic_is_filled_a
 
 def test_the_layers_of_a_file_reach_a_copy_through_a_local_directory(program):
     agency = Agency(program).add("zones", "trees", "secrets")
-    tool("ogr2ogr", "town.gpkg", f"PG:{agency.database.url}", "-lco", "FID=fid")
+    tool("ogr2ogr", "town.gpkg", agency.database.url.replace("postgres:", "postgresql:", 1), "-lco", "FID=fid")
     program.env = {name: value for name, value in program.env.items() if not name.startswith("GEOCLAIM")}
     stream = ["--local=feed", "--topic={table}"]
     copy = Copy.in_file((0, 0, 8, 4))
