@@ -101,7 +101,7 @@ def test_two_consumers_create_the_same_layers_at_once_with_a_few_connections_eac
     command = [*CONSUME, f"--sink=postgres://{role}@{database.url.partition('@')[2]}", "--until-end"]
     publish(program, TABLES, "first")
 
-    with program.start(*command, "--group=west") as west, program.start(*command, "--group=east", "--consumer=east") as east:
+    with program.start(*command, "--group=west") as west, program.start(*command, "--group=east", "--aoi=5,0,9,4") as east:
         for consumer in [west, east]:
             assert "too many connections" not in consumer.end().said
 
