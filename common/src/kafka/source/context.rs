@@ -231,7 +231,8 @@ impl GroupContext {
             && waiting.elapsed() < WAIT_BEFORE_PAUSE
             && !stop.load(Ordering::Acquire)
         {
-            std::thread::sleep(Duration::from_millis(1));
+            // The pause grows, or the threads of many topics would take the processor from their sink.
+            std::thread::sleep(Duration::from_millis(1).max(waiting.elapsed() / 16));
             self.store_offsets(consumer);
         }
     }

@@ -191,7 +191,8 @@ impl Poller {
                 return Ok(());
             }
             if is_busy {
-                std::thread::sleep(BUSY_PAUSE);
+                // The pause grows, or the threads of many topics would take the processor from their sink.
+                std::thread::sleep((waited / 16).clamp(BUSY_PAUSE, IDLE_PAUSE));
                 continue;
             }
 
