@@ -177,7 +177,7 @@ def test_the_layers_of_a_file_reach_a_copy_through_a_local_directory(program):
     copy = Copy.in_file((0, 0, 8, 4))
 
     # Without --delete-missing, the consumer must find the topics too.
-    program.run("publish", "town.gpkg", "--tables=zones,trees", *stream).answers("zones", "trees")
+    program.run("publish", "town.gpkg", "--tables=zones,trees", *stream).says("zones", "trees")
     program.run("consume", *copy.options, *stream, "--until-end")
 
     for table in ["zones", "trees"]:
