@@ -1,6 +1,7 @@
 """One follower for the tables of a database, and one consumer for each region. PostgreSQL says what each must have."""
 
 import contextlib
+import itertools
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -34,6 +35,7 @@ class History:
         self.regions = [self.postgis, self.file, self.service]
         # What each region had of a table when that was dropped.
         self.dropped = {}
+        self.numbers = itertools.count()
 
         self.follower = self.start_follower()
         wait_until(lambda: self.follower.run.has_ended() or len(list(self.agency.store.glob("topics/state/writers/*"))) == 5)
@@ -113,6 +115,9 @@ class History:
             expected |= {table: had[region] for table, had in self.dropped.items()}
             region.wait_for(expected, self.follower.run, *(run for _, run in self.members))
 
+    def add(self):
+        self.agency.add(f"wells_{next(self.numbers)}", rows=IDS)
+
     def drop(self):
         """Its copies must keep their rows, because a missing table can be a migration that has failed."""
         table = self.random.choice(self.tables)
@@ -141,7 +146,7 @@ def killed_consumers(history):
 
 
 def an_added_table(history):
-    history.agency.add(f"wells_{len(history.agency.tables)}", rows=IDS)
+    history.add()
     with history.amid_writes():
         history.restart_follower()
 
@@ -219,16 +224,24 @@ def a_sweep(history):
         history.program.run("sweep", "--delete", "--keep-events=0s")
 
 
+def much_at_once(history):
+    """The second follower has a further table. All else happens while the first one's lease runs out."""
+    history.drop()
+    history.add()
+    a_second_follower_after_a_kill(history)
+    killed_consumers(history)
+    history.alter(f"ALTER TABLE {history.random.choice(history.tables)} ADD depth int DEFAULT 7")
+
+
 STEPS = [a_second_follower_after_a_kill, killed_consumers, an_added_table, a_dropped_table_that_returns, changed_columns]
-OTHER_STEPS = [a_kill_of_all_jobs, a_member_that_leaves_and_returns, a_second_member_for_the_service, a_locked_table]
-OTHER_STEPS += [a_reload, a_table_that_is_given_up, a_sweep]
+STEPS += [a_kill_of_all_jobs, a_member_that_leaves_and_returns, a_second_member_for_the_service, a_locked_table]
+STEPS += [a_reload, a_table_that_is_given_up, a_sweep]
 
 
-@pytest.mark.parametrize("seed", seeds(1))
-def test_each_region_equals_the_database_at_each_quiet_moment(program, seed):
+def play(program, seed, usual_steps):
     with contextlib.ExitStack() as stack:
         history = History(program, seed, stack)
-        for step in [History.write, *chosen_steps(history.random, STEPS, OTHER_STEPS, usual=len(STEPS))]:
+        for step in [History.write, *chosen_steps(history.random, [much_at_once], STEPS, usual_steps)]:
             print(step.__name__, flush=True)
             step(history)
             history.check()
@@ -236,6 +249,15 @@ def test_each_region_equals_the_database_at_each_quiet_moment(program, seed):
         for region in [history.postgis, history.file]:
             [report] = program.run("verify", *region.options, "--report=json").reports
             assert [layer["table"] for layer in report["tables"]] == sorted(history.agency.tables)
+
+
+@pytest.mark.parametrize("seed", seeds(1))
+def test_each_region_equals_the_database_at_each_quiet_moment(program, seed):
+    play(program, seed, usual_steps=1)
+
+
+def test_at_full_size_each_region_equals_the_database_after_each_kind_of_step(program):
+    play(program, seed=1, usual_steps=1 + len(STEPS))
 
 
 def row_versions(copy, table):
@@ -259,7 +281,7 @@ def test_the_jobs_of_single_tables_move_into_the_template_and_nothing_is_sent_ag
 
         with (
             agency.following() as follower,
-            program.start("consume", *copy.options) as copier,
+            program.start("consume", *copy.options, "--report=json") as copier,
             program.start("consume", aoi(EAST), f"--sink={service.sink}", f"--group={service.group}-{{table}}") as caller,
         ):
             follower.wait_for_log("compared the whole table", 2)
@@ -280,6 +302,7 @@ def test_the_jobs_of_single_tables_move_into_the_template_and_nothing_is_sent_ag
         ("/features/parcels", "3"),
         ("/features/zones", "3"),
     ]
+    assert copier.reports[-1]["consumed"] == 2, "the new groups begin where the copy is"
     for table in agency.tables:
         assert sum(agency.ends(table)) == ends[table] + 1, "only the edit is a new record"
         assert [name for name, version in row_versions(copy, table).items() if version != versions[table][name]] == ["3"]

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import shapely
 
+from copies import PostGis
 from followed_database import Copy
 from listener import StoreLine, padded, point
 from places import Bucket
@@ -78,7 +79,17 @@ def test_a_template_that_fits_no_topic_is_no_success(local, command):
 
 @pytest.mark.parametrize(
     "command",
-    [["snapshot"], ["writer"], ["redrive"], ["export", "a.gpkg"], ["inspect"], ["watch"], ["pull", "a.gpkg"], ["push", "a.csv"]],
+    [
+        ["snapshot"],
+        ["erase"],
+        ["writer"],
+        ["redrive"],
+        ["export", "a.gpkg"],
+        ["inspect"],
+        ["watch"],
+        ["pull", "a.gpkg"],
+        ["push", "a.csv"],
+    ],
     ids=lambda command: command[0],
 )
 def test_a_command_for_one_topic_refuses_a_template_and_names_the_way(program, command):
@@ -97,13 +108,14 @@ def test_a_typed_topic_overrules_the_template_of_the_settings_file(local):
     local.run("writer", "--topic=agency.zones")
 
 
+@pytest.mark.postgis
 @pytest.mark.parametrize(
     "names",
     [[], ["--group=west"], ["--group=west-{table}", "--layer=west_{table}"], ["--group=west", "--consumer=of-{table}"]],
     ids=["defaults", "group", "group_and_layer", "consumer"],
 )
-def test_verify_finds_each_layer_under_the_names_of_its_consumer(local, copy, names):
-    options = ["--aoi=0,0,4,4", f"--sink={copy}", *names]
+def test_verify_finds_each_layer_under_the_names_of_its_consumer(local, names):
+    options = ["--aoi=0,0,4,4", f"--sink={PostGis(has_extension=True)}", *names]
     local.run("consume", *options, "--until-end")
 
     [report] = local.run("verify", *options, "--report=json").reports
