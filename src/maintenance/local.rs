@@ -114,32 +114,31 @@ async fn clean(connection: &Connection, checks_bodies: bool) -> Result<(), Fault
     if !unused.is_empty()
         && let Some(_turns) = lock_other_datasets(directory, &store).await?
     {
-        let unused = unreferenced_bodies(connection, directory, &store, &kept, unused).await?;
+        let unused =
+            unreferenced_bodies(connection, directory, &store, Some(&kept), unused).await?;
         delete_bodies(&store, &unused.unwrap_or_default()).await?;
     }
     Ok(())
 }
 
 /// Deletes all patches, and the bodies that nothing needs. Returns the number of these bodies. The caller holds the
-/// [`PublisherLock`], and `kept` has all snapshots of the topic.
+/// [`PublisherLock`].
 pub(super) async fn erase_bodies(
     connection: &Connection,
     directory: &LocalDirectory,
     store: &Store,
-    kept: &KeptSnapshots,
 ) -> Result<u64, Fault> {
     let refusal = || {
         Fault::unavailable(
-            "cannot erase bodies: a push is running, or topics outside the directory use its store; hint: erase again after the push, or give those topics another store",
+            "cannot erase bodies: topics or datasets outside the directory can use its store; hint: give them another store, and erase again",
         )
     };
     let _turns = lock_other_datasets(directory, store)
         .await?
         .filter(|_| directory.owns(connection.store_url()))
         .ok_or_else(refusal)?;
-    let (mut unused, patches) = stored_bodies(store, Duration::ZERO).await?;
-    keep_snapshot_bodies(kept, &mut unused).await?;
-    let unused = unreferenced_bodies(connection, directory, store, kept, unused)
+    let (unused, patches) = stored_bodies(store, Duration::ZERO).await?;
+    let unused = unreferenced_bodies(connection, directory, store, None, unused)
         .await?
         .ok_or_else(refusal)?;
 
@@ -293,7 +292,7 @@ async fn unreferenced_bodies(
     connection: &Connection,
     directory: &LocalDirectory,
     store: &Store,
-    checked: &KeptSnapshots,
+    checked: Option<&KeptSnapshots>,
     mut unused: HashSet<Digest>,
 ) -> Result<Option<HashSet<Digest>>, Fault> {
     let mut other_topics = topics(store).await?;
@@ -307,8 +306,8 @@ async fn unreferenced_bodies(
         let snapshots = Snapshots::of(store, &name, Some(&span(&topic_connection).await?.id));
         other_states.retain(|folder| Some(&**folder) != snapshots.folder.filename());
 
-        let is_checked = name == connection.topic_name();
-        let kept = if is_checked {
+        let checked = checked.filter(|_| name == connection.topic_name());
+        let kept = if checked.is_some() {
             None
         } else {
             KeptSnapshots::find(&snapshots, KeepRule::ALL).await?
@@ -327,7 +326,7 @@ async fn unreferenced_bodies(
             Ok(unused)
         })
         .await?;
-        if let Some(kept) = kept.as_ref().or(is_checked.then_some(checked)) {
+        if let Some(kept) = kept.as_ref().or(checked) {
             kept.check_log(&topic_connection).await?;
         }
     }

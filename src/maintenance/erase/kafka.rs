@@ -124,22 +124,14 @@ impl EraseSweeps<'_> {
             _ => fault,
         })?;
 
-        let mut listed = None;
-        if erasure.job.deletes {
-            listed = Some(bodies::list(erasure).await?);
+        if !erasure.job.deletes {
+            records::erase(erasure, erased).await?;
+            return letters::erase(erasure, erased).await;
         }
-        for topic in &erasure.topics {
-            let cut = records::cut(erasure, topic, erased).await?;
-            if erasure.job.deletes {
-                records::delete(erasure, topic, cut).await?;
-            }
-        }
-        records::name_stopped_groups(erasure, erased).await?;
-        letters::erase(erasure, erased).await?;
 
-        let Some(listed) = listed else {
-            return Ok(());
-        };
+        let listed = bodies::list(erasure).await?;
+        records::erase(erasure, erased).await?;
+        letters::erase(erasure, erased).await?;
         self.with_least_boundary(erased).await?;
         bodies::name_left(erasure, listed, erased).await
     }

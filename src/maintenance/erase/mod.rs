@@ -124,7 +124,7 @@ impl EraseJob {
             let why = "it is a template; hint: erase the topic of each table";
             return Err(refusal(topic, FaultKind::Configuration, why).about(Setting::Topic));
         }
-        connection.place().validate()?;
+        connection.validate()?;
 
         let erasure = Erasure {
             store: connection.readable_store().await?,

@@ -5,6 +5,8 @@
 
 use std::{collections::BTreeMap, future::ready};
 
+#[cfg(feature = "gpkg")]
+use geoclaim_common::lock::FileLock;
 use geoclaim_common::{Fault, FaultKind};
 #[cfg(feature = "kafka")]
 use geoclaim_shard::plumbing::{RouteRecord, wait_for_transactions};
@@ -16,19 +18,22 @@ use crate::{
     topics::{TopicPlace, blocking},
 };
 
-/// Where the past of a topic ends.
-pub(super) struct TopicCut {
-    offsets: BTreeMap<i32, i64>,
-    /// Numbers of the two new snapshots.
-    snapshots: [u64; 2],
+/// Erases the records and the snapshots of each topic, and names the stopped groups that have not read them.
+pub(super) async fn erase(erasure: &Erasure, erased: &mut Erased) -> Result<(), Fault> {
+    for topic in &erasure.topics {
+        erase_in(erasure, topic, erased).await?;
+    }
+
+    let (_, rows) = groups_of(&erasure.job.connection, &erasure.store).await?;
+    for row in rows {
+        if row.lag > Some(0) && row.members.unwrap_or(0) == 0 {
+            erased.stopped_groups.extend(row.group);
+        }
+    }
+    Ok(())
 }
 
-/// Writes two snapshots, and waits until the running groups have passed the cut. Counts what is before it.
-pub(super) async fn cut(
-    erasure: &Erasure,
-    topic: &str,
-    erased: &mut Erased,
-) -> Result<TopicCut, Fault> {
+async fn erase_in(erasure: &Erasure, topic: &str, erased: &mut Erased) -> Result<(), Fault> {
     let connection = erasure.connection(topic);
     // An open transaction hides the records after its first one.
     #[cfg(feature = "kafka")]
@@ -39,29 +44,57 @@ pub(super) async fn cut(
     }
 
     let state = erasure.check(topic).await?;
-    let mut cut = TopicCut {
-        offsets: state.span.ends(),
-        snapshots: [0; 2],
-    };
-    if erasure.job.deletes {
-        for number in &mut cut.snapshots {
-            let job = connection.snapshot().within(&erasure.job.progress);
-            job.if_due_by(SnapshotRule::Always).await?;
-            // If another job has written a later one, that serves as well.
-            *number = erasure.check(topic).await?.list.numbers.pop().unwrap_or(0);
-        }
-        cut.offsets = state.snapshots.manifest(cut.snapshots[0]).await?.offsets;
+    erased.snapshots += state.list.numbers.len() as u64;
+    for range in state.span.offsets.values() {
+        erased.records += range.end.abs_diff(range.start);
+    }
+    if !erasure.job.deletes {
+        return wait_for_readers(erasure, topic, &state.span.ends(), erased).await;
     }
 
-    erased.snapshots += state.list.numbers.len() as u64;
-    for (id, range) in &state.span.offsets {
-        erased.records += cut
-            .offsets
-            .get(id)
-            .map_or(0, |end| end.abs_diff(range.start));
+    let first = write_snapshot(erasure, topic).await?;
+    let second = write_snapshot(erasure, topic).await?;
+    let cut = state.snapshots.manifest(first).await?.offsets;
+    wait_for_readers(erasure, topic, &cut, erased).await?;
+
+    #[cfg(feature = "gpkg")]
+    let _readers = lock_out_readers(erasure, topic).await?;
+    let kept = KeptSnapshots::find(&state.snapshots, KeepRule::From(first)).await?;
+    let mut kept = kept
+        .filter(|kept| kept.manifests[0].number == first && kept.newest().complete)
+        .ok_or_else(|| {
+            let why = "another job has changed its snapshots; hint: erase again";
+            refusal(topic, FaultKind::Unavailable, why)
+        })?;
+    // The new snapshots are about to be all that is left, so each part is verified.
+    kept.read(&erasure.job.progress, |_| ready(Ok(()))).await?;
+    kept.erase_obsolete(&connection, second).await?;
+    // The request names the topic only by its name, so this check comes last.
+    kept.check_log(&connection).await?;
+    delete_before(erasure, topic, cut).await
+}
+
+/// Writes a snapshot, and returns its number. If another job has written a later one, that serves as well.
+async fn write_snapshot(erasure: &Erasure, topic: &str) -> Result<u64, Fault> {
+    let job = erasure.connection(topic).snapshot();
+    job.within(&erasure.job.progress)
+        .if_due_by(SnapshotRule::Always)
+        .await?;
+    // The check refuses a snapshot that has skipped unreadable records.
+    Ok(erasure.check(topic).await?.list.numbers.pop().unwrap_or(0))
+}
+
+/// In a local directory, waits until no load or comparison reads a snapshot, and keeps further ones waiting.
+#[cfg(feature = "gpkg")]
+async fn lock_out_readers(erasure: &Erasure, topic: &str) -> Result<Option<FileLock>, Fault> {
+    while let Some(directory) = erasure.job.connection.place().directory() {
+        if let Ok(lock) = FileLock::try_new(directory.reading_file(topic)?) {
+            return Ok(Some(lock));
+        }
+        let cause = "for a job that reads a snapshot".to_owned();
+        erasure.wait(cause, PAUSE).await;
     }
-    wait_for_readers(erasure, topic, &cut.offsets, erased).await?;
-    Ok(cut)
+    Ok(None)
 }
 
 /// Waits until the running groups and routers have passed the cut, and names each stopped router that has not.
@@ -108,31 +141,6 @@ async fn wait_for_readers(
     }
 }
 
-/// Verifies the snapshots from the cut on, and deletes the snapshots and records before it. Returns those that stay.
-pub(super) async fn delete(
-    erasure: &Erasure,
-    topic: &str,
-    cut: TopicCut,
-) -> Result<KeptSnapshots, Fault> {
-    let connection = erasure.connection(topic);
-    let [first, second] = cut.snapshots;
-    let snapshots = erasure.check(topic).await?.snapshots;
-    let kept = KeptSnapshots::find(&snapshots, KeepRule::From(first)).await?;
-    let mut kept = kept
-        .filter(|kept| kept.manifests[0].number == first && kept.manifests[0].complete)
-        .ok_or_else(|| {
-            let why = "another job has changed its snapshots; hint: erase again";
-            refusal(topic, FaultKind::Unavailable, why)
-        })?;
-    kept.read(&erasure.job.progress, |_| ready(Ok(()))).await?;
-    kept.erase_obsolete(&connection, second).await?;
-
-    // The request names the topic only by its name, so this check comes last.
-    kept.check_log(&connection).await?;
-    delete_before(erasure, topic, cut.offsets).await?;
-    Ok(kept)
-}
-
 /// Deletes the records before some offsets, which were the ends of the topic.
 pub(super) async fn delete_before(
     erasure: &Erasure,
@@ -153,18 +161,4 @@ pub(super) async fn delete_before(
         }
     })
     .await
-}
-
-/// Names the groups without members that have not read all records.
-pub(super) async fn name_stopped_groups(
-    erasure: &Erasure,
-    erased: &mut Erased,
-) -> Result<(), Fault> {
-    let (_, rows) = groups_of(&erasure.job.connection, &erasure.store).await?;
-    for row in rows {
-        if row.lag > Some(0) && row.members.unwrap_or(0) == 0 {
-            erased.stopped_groups.extend(row.group);
-        }
-    }
-    Ok(())
 }
