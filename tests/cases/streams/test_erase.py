@@ -8,12 +8,25 @@ import shapely
 from confluent_kafka.admin import ConfigResource
 
 from copies import GeoPackage
-from erasure import ANNOUNCEMENT, PRIVATE, SHORT_TIMES, body_keys, erase, files_in, files_with, stored_keys, topics_with, zone
+from erasure import (
+    ANNOUNCEMENT,
+    PRIVATE,
+    SHORT_TIMES,
+    TrimmedTopic,
+    body_keys,
+    erase,
+    files_in,
+    files_with,
+    stored_keys,
+    topics_with,
+    zone,
+)
+from followed_table import Zones, following, handling, spot
 from handler_group import HandlerGroup
 from judged import PLACES, JudgedTopic, points
 from listener import EVERYWHERE, listening, point
 from program import PATIENCE, wait_until
-from regional import SCALED, RoutedTopic, upsert
+from regional import SCALED, upsert
 
 WEST = shapely.box(0, 0, 5, 5)
 kafka = pytest.mark.kafka
@@ -21,7 +34,7 @@ kafka = pytest.mark.kafka
 
 @pytest.fixture
 def world(program):
-    return RoutedTopic(program, {"west": WEST}).create()
+    return TrimmedTopic(program, {"west": WEST}).create()
 
 
 def plant(publish):
@@ -253,7 +266,7 @@ def test_with_default_times_it_announces_the_least_boundary_and_a_sweep_heals_a_
     announced = json.loads((world.store / ANNOUNCEMENT).read_text())
     assert (announced["boundary_seconds"], announced["timing"]["grace_seconds"]) == (1200, 910)
 
-    wait_until(lambda: program.run("sweep", code=(0, 1)).code == 0, 2)
+    wait_until(lambda: program.run("sweep", "--lease=7s", code=(0, 1)).code == 0, 2)
     assert json.loads((world.store / ANNOUNCEMENT).read_text())["timing"] == json.loads(usual)["timing"]
     assert len(stored_keys(world.store)) == 1
 
@@ -280,7 +293,7 @@ def test_a_template_a_plain_topic_and_an_incomplete_one_are_refused(world):
     plain = f"{world.name}-plain"
     world.create_plain(plain)
     world.publish([point("mill")], f"--topic={plain}")
-    erase(world, "--topic=agency.{table}", code=2).says("it is a template")
+    erase(world, "--topic=agency.{table}", code=2).says("template", "each table")
     erase(world, f"--topic={plain}", code=2).says("it is plain")
 
     world.recreate_topic(world.name)
@@ -296,3 +309,27 @@ def test_each_new_topic_bounds_the_age_of_a_segment(world):
     for topic in [world.name, world.topic_of("west"), f"{world.name}.dead-letters"]:
         [settings] = world.admin().describe_configs([ConfigResource("topic", topic)]).values()
         assert settings.result(PATIENCE)["segment.ms"].value == "86400000"
+
+
+@pytest.mark.postgis
+@pytest.mark.parametrize("place", PLACES)
+def test_a_corrected_value_is_erased_beside_a_follower_and_a_handler(program, place):
+    topic, zones = JudgedTopic(program, place), Zones()
+    zones.execute(f"INSERT INTO zones VALUES (1, '{PRIVATE}', {spot()}), (2, 'mill', {spot()}), (3, 'farm', {spot()})")
+
+    with following(program, zones.url, "--max-delete=100%", *topic.options) as follower:
+        follower.wait_for_log("compared the whole table")
+        with handling(program) as handler:
+            zones.execute("UPDATE zones SET name = 'corrected' WHERE id = 1")
+            handler.wait_for(zones.region(), follower)
+            follower.wait_for_rounds()
+            program.run("snapshot")
+
+            program.run("erase", "--delete")
+
+            assert not files_with(PRIVATE, program.folder)
+            zones.execute(f"DELETE FROM zones WHERE id = 2; UPDATE zones SET geom = {spot(2, 2)} WHERE id = 3")
+            handler.wait_for(zones.region(), follower)
+        follower.stop()
+    assert topic.table().keys() == {"1", "3"}
+    assert PRIVATE not in topic.written()[0]

@@ -9,10 +9,10 @@ import pytest
 import shapely
 from confluent_kafka import TopicPartition
 
-from erasure import ANNOUNCEMENT, SHORT_TIMES, body_keys, make_bodies_old, stored_keys, zone
+from erasure import ANNOUNCEMENT, SHORT_TIMES, TrimmedTopic, body_keys, make_bodies_old, stored_keys, zone
 from listener import listening, table_of
 from program import PATIENCE, wait_until
-from regional import PARTITIONS, SCALED, RoutedTopic
+from regional import PARTITIONS, SCALED
 from seeds import seeds
 
 pytestmark = pytest.mark.kafka
@@ -130,7 +130,7 @@ class EraseHistory:
 @pytest.mark.parametrize("seed", seeds(1))
 @pytest.mark.parametrize("kills", [(1, 1), (len(EARLY_STEPS), len(LATE_STEPS))], ids=["short", "at_full_size"])
 def test_no_envelope_lacks_its_body_and_the_next_erase_heals_a_kill(program, seed, kills):
-    world = RoutedTopic(program, {"west": shapely.box(0, 0, 5, 5)}).create()
+    world = TrimmedTopic(program, {"west": shapely.box(0, 0, 5, 5)}).create()
     world.create_plain(f"{world.name}.dead-letters")
     program.run("sweep", *SCALED)
     usual = (world.store / ANNOUNCEMENT).read_bytes()

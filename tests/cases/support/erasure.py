@@ -11,11 +11,18 @@ import zstandard
 
 from decoding import decoded
 from listener import padded
+from regional import RoutedTopic
 
 PRIVATE = "+41 79 555 01 23"
 # With these, the least boundary is 10 seconds, and the least grace period 5.
 SHORT_TIMES = ["--publish-deadline=2s", "--settle=2s", "--delete-deadline=1s", "-Xmessage.timeout.ms=900"]
 ANNOUNCEMENT = "sweep/boundary.json"
+
+
+class TrimmedTopic(RoutedTopic):
+    def client(self, **others):
+        """By default, a client that asks for a trimmed offset jumps to the end, and finds no record."""
+        return super().client(**{"auto.offset.reset": "earliest", "log_level": 3} | others)
 
 
 def zone(name, **properties):

@@ -9,8 +9,10 @@
 //! order of the publishers count as one.
 //!
 //! The values in [`model::ModelTimes`] are chosen so that the protocol fails without any one of its
-//! rules. [`snapshots`] is a second model, of a topic with a state.
+//! rules. [`snapshots`] is a second model, of a topic with a state. [`erase`] adds a job that shortens
+//! the boundary for a while.
 
+mod erase;
 mod model;
 mod publisher;
 mod snapshots;
