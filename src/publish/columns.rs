@@ -79,6 +79,8 @@ struct ChoiceFile {
     is_whole: bool,
     /// Whether the job only corrects features of another writer, whose public columns must stay.
     is_correction: bool,
+    /// Whether the input is a feed or a topic. It has no types, and those of an earlier input would become outdated.
+    is_endless: bool,
     forgets: bool,
     /// The choice and the types that need no request.
     stored: Mutex<(ColumnChoice, Option<Vec<DatabaseColumn>>)>,
@@ -113,6 +115,7 @@ impl TopicColumns {
             runtime: Handle::current(),
             is_whole: job.deletes_missing,
             is_correction: !writer.has_name() && entry.name.is_some(),
+            is_endless: !matches!(job.input, JobInput::Sources(_) | JobInput::Nothing),
             forgets: job.forgets_columns,
             stored: Mutex::new((entry.columns.clone(), Some(types))),
             has_stored: AtomicBool::new(false),
@@ -175,7 +178,11 @@ impl TopicColumns {
 impl ChoiceFile {
     async fn store(&self, ledger: &ColumnLedger) -> Result<(), Fault> {
         let choice = ledger.choice(self.is_whole);
-        let types = ledger.types().filter(|_| !self.is_correction);
+        let types = if self.is_endless {
+            Some(Vec::new())
+        } else {
+            ledger.types().filter(|_| !self.is_correction)
+        };
         let (stored_choice, stored_types) = self.stored.lock().clone();
         if choice == stored_choice && (types.is_none() || types == stored_types) {
             return Ok(());

@@ -280,6 +280,14 @@ def test_a_file_that_replaces_a_query_takes_its_types_away(local):
     assert dict(types(copy)) == {"id": "bigint", "code": "bigint"}
 
 
+def test_a_listener_takes_the_types_of_its_first_load_away(local):
+    publish(local, table("code text", "'A-17'"), "--writer=changes")
+    assert "code" in writer_file(local).read_text()
+
+    with local.start("publish", "--listen=0"):
+        wait_until(lambda: "code" not in writer_file(local).read_text())
+
+
 @pytest.mark.kafka
 def test_a_copy_behind_a_router_gets_the_types_without_a_request_for_each_batch(program):
     world = RoutedTopic(program, {"west": shapely.box(0, 0, 4, 4)})
