@@ -5,6 +5,8 @@
 #
 # `increase` misses what a process has counted before its first scrape. So the rules about single events also take the
 # whole count of a process that is younger than their range.
+#
+# The series of a job with {table} in its topic have the label "topic", so each table has its own alerts.
 
 groups:
   - name: geoclaim
@@ -21,18 +23,23 @@ groups:
         expr: geoclaim_consumer_stalled_seconds > 300
         labels: { severity: critical }
         annotations:
-          summary: "A job of {{ $labels.instance }} reports that it has waited {{ $value | humanizeDuration }} for one step; its log names the cause"
+          summary: "A job of {{ $labels.instance }} reports that it has waited {{ $value | humanizeDuration }} for one step{{ with $labels.topic }} in {{ . }}{{ end }}; its log names the cause"
           runbook_url: docs/guides/monitoring.md#geoclaimstalled
 
       - alert: GeoclaimStuck
         # After a transaction, one record of a partition always counts as unread.
         expr: |
-          max by (job, instance) (geoclaim_consumer_lag_records) > 1
-          and sum by (job, instance) (rate(geoclaim_consumer_events_total[5m])) == 0
+          (
+            max by (job, instance) (geoclaim_consumer_lag_records) > 1
+            and sum by (job, instance) (rate(geoclaim_consumer_events_total{topic=""}[5m])) == 0
+          ) or (
+            max by (job, instance, topic) (geoclaim_consumer_lag_records) > 1
+            and sum by (job, instance, topic) (rate(geoclaim_consumer_events_total{topic!=""}[5m])) == 0
+          )
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Kafka has unread records for {{ $labels.instance }}, which finishes none; without GeoclaimStalled, restart it"
+          summary: "Kafka has unread records{{ with $labels.topic }} in {{ . }}{{ end }} for {{ $labels.instance }}, which finishes none; without GeoclaimStalled, restart it"
           runbook_url: docs/guides/monitoring.md#geoclaimstuck
 
       - alert: GeoclaimLate
@@ -40,7 +47,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Consumer {{ $labels.instance }} processes events that are {{ $value | humanizeDuration }} old"
+          summary: "Consumer {{ $labels.instance }} processes events{{ with $labels.topic }} in {{ . }}{{ end }} that are {{ $value | humanizeDuration }} old"
           runbook_url: docs/guides/monitoring.md#geoclaimlate
 
       - alert: GeoclaimRecordsExpired
@@ -49,7 +56,7 @@ groups:
           or (geoclaim_consumer_expired_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600)
         labels: { severity: critical }
         annotations:
-          summary: "Kafka deleted records before consumer {{ $labels.instance }} read them"
+          summary: "Kafka deleted records{{ with $labels.topic }} in {{ . }}{{ end }} before consumer {{ $labels.instance }} read them"
           runbook_url: docs/guides/monitoring.md#geoclaimrecordsexpired
 
       - alert: GeoclaimCopyIncomplete
@@ -58,7 +65,7 @@ groups:
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: "The copy of consumer {{ $labels.instance }} may differ from the published state"
+          summary: "The copy of consumer {{ $labels.instance }} may differ from the published state{{ with $labels.topic }} in {{ . }}{{ end }}"
           runbook_url: docs/guides/monitoring.md#geoclaimcopyincomplete
 
       - alert: GeoclaimDeadLetters
@@ -67,7 +74,7 @@ groups:
           or (geoclaim_consumer_events_total{outcome="dead_lettered"} > 0 and on (job, instance) time() - process_start_time_seconds < 900)
         labels: { severity: warning }
         annotations:
-          summary: "Consumer {{ $labels.instance }} could not apply {{ $value | humanize }} records"
+          summary: "Consumer {{ $labels.instance }} could not apply {{ $value | humanize }} records{{ with $labels.topic }} in {{ . }}{{ end }}"
           runbook_url: docs/guides/monitoring.md#geoclaimdeadletters
 
       - alert: GeoclaimRejected
@@ -76,7 +83,7 @@ groups:
           or (geoclaim_consumer_events_total{outcome="rejected"} > 0 and on (job, instance) time() - process_start_time_seconds < 900)
         labels: { severity: warning }
         annotations:
-          summary: "The sink of consumer {{ $labels.instance }} rejected {{ $value | humanize }} features"
+          summary: "The sink of consumer {{ $labels.instance }} rejected {{ $value | humanize }} features{{ with $labels.topic }} in {{ . }}{{ end }}"
           runbook_url: docs/guides/monitoring.md#geoclaimrejected
 
       - alert: GeoclaimPublishFailed
@@ -86,7 +93,7 @@ groups:
           or (geoclaim_publisher_events_total{outcome="failed"} > 0 and on (job, instance) time() - process_start_time_seconds < 900)
         labels: { severity: warning }
         annotations:
-          summary: "Publisher {{ $labels.instance }} could not publish {{ $value | humanize }} events"
+          summary: "Publisher {{ $labels.instance }} could not publish {{ $value | humanize }} events{{ with $labels.topic }} in {{ . }}{{ end }}"
           runbook_url: docs/guides/monitoring.md#geoclaimpublishfailed
 
       - alert: GeoclaimRecordsSkipped
@@ -117,11 +124,11 @@ groups:
           runbook_url: docs/guides/monitoring.md#geoclaimfollowerbehind
 
       - alert: GeoclaimRetrying
-        expr: sum by (job, instance, operation, reason) (rate(geoclaim_retries_total[5m])) > 0.05
+        expr: sum by (job, instance, topic, operation, reason) (rate(geoclaim_retries_total[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} keeps retrying: {{ $labels.operation }} fails with {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} keeps retrying{{ with $labels.topic }} in {{ . }}{{ end }}: {{ $labels.operation }} fails with {{ $labels.reason }}"
           runbook_url: docs/guides/monitoring.md#geoclaimretrying
 
       - alert: GeoclaimRebalancing
@@ -131,5 +138,5 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "The consumer group of {{ $labels.instance }} rebalances too often"
+          summary: "The consumer group of {{ $labels.instance }} rebalances too often{{ with $labels.topic }} in {{ . }}{{ end }}"
           runbook_url: docs/guides/monitoring.md#geoclaimrebalancing

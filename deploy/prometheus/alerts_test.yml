@@ -82,6 +82,31 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="GeoclaimStuck",alertstate="firing"})', eval_time: 15m, exp_samples: [{ value: 1 }] }
 
+  - name: a busy table does not hide a stuck one, and the alerts name its topic
+    interval: 1m
+    input_series:
+      - { series: 'geoclaim_consumer_lag_records{job="geoclaim",instance="a",topic="zones",partition="0"}', values: "5x20" }
+      - { series: 'geoclaim_consumer_lag_records{job="geoclaim",instance="a",topic="roads",partition="0"}', values: "5x20" }
+      - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="a",topic="zones",outcome="applied"}', values: "60x20" }
+      - { series: 'geoclaim_consumer_events_total{job="geoclaim",instance="a",topic="roads",outcome="applied"}', values: "0+60x20" }
+      - { series: 'geoclaim_copy_incomplete{job="geoclaim",instance="a",topic="zones"}', values: "1x20" }
+      - { series: 'geoclaim_copy_incomplete{job="geoclaim",instance="a",topic="roads"}', values: "0x20" }
+    alert_rule_test:
+      - alertname: GeoclaimStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: geoclaim, instance: a, topic: zones, severity: critical }
+            exp_annotations:
+              summary: Kafka has unread records in zones for a, which finishes none; without GeoclaimStalled, restart it
+              runbook_url: docs/guides/monitoring.md#geoclaimstuck
+      - alertname: GeoclaimCopyIncomplete
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: geoclaim, instance: a, topic: zones, severity: critical }
+            exp_annotations:
+              summary: The copy of consumer a may differ from the published state in zones
+              runbook_url: docs/guides/monitoring.md#geoclaimcopyincomplete
+
   - name: a publisher fires only for failed events, and only for 15 minutes
     interval: 1m
     input_series:
