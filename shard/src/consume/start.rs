@@ -92,6 +92,22 @@ impl RunStart {
         }
 
         start.positions = parts.status.positions().await?;
+        if job.share.is_some()
+            && job.replay.is_none()
+            && start
+                .positions
+                .values()
+                .all(|position| position.next == position.missed)
+            && let Some(bookmarks) = parts.context.bookmarks(&start.state).await?
+            && !bookmarks.all().is_empty()
+        {
+            // The group of a table is new to a copy that a job for its topic has filled. It would count as
+            // one that was set back, and read all records again.
+            let ends = start.state.span.ends().into_iter();
+            let reached = ends.map(|(id, end)| (id, bookmarks.reached(id).min(end)));
+            parts.commit(reached.collect()).await;
+            start.positions = parts.status.positions().await?;
+        }
         start.group_positions.clone_from(&start.positions);
         if let Some((mut bookmarks, cause)) =
             open_bookmarks(parts, &start.state, &start.positions).await?
