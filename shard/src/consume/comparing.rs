@@ -81,6 +81,7 @@ impl<'a> LiveComparisons<'a> {
         let unsure = parts.context.counters.unsure();
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
+        let turns = parts.job.turns.clone();
 
         // After an upgrade of the brokers, only a load gives the bookmarks the new id of the topic.
         let has_new_id = state.span.id != self.start.state.span.id;
@@ -88,7 +89,7 @@ impl<'a> LiveComparisons<'a> {
 
         let comparing = async move {
             let mut identity = state.identity();
-            let end = Box::pin(async {
+            let checking = Box::pin(async {
                 if has_new_id {
                     return Ok(LiveCheckEnd::Different);
                 }
@@ -103,8 +104,8 @@ impl<'a> LiveComparisons<'a> {
                         }
                     })
                     .await
-            })
-            .await;
+            });
+            let end = turns.take(&context.progress, checking).await;
             EndedComparison {
                 kind,
                 unsure,

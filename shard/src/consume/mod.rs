@@ -48,6 +48,7 @@ mod start;
 mod status;
 mod steps;
 mod tables;
+mod turns;
 mod unfilled;
 mod verdict;
 mod verify;
@@ -136,6 +137,7 @@ pub struct ConsumeJob {
     tables: Option<BTreeSet<String>>,
     /// `None` unless the job serves one table of a template.
     share: Option<TableShare>,
+    turns: turns::LoadTurns,
 }
 
 /// What the job of a table gets from that of its template.
@@ -260,6 +262,7 @@ impl ConsumeJob {
             token: None,
             tables: None,
             share: None,
+            turns: turns::LoadTurns::default(),
         }
     }
 

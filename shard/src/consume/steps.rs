@@ -115,7 +115,14 @@ impl JobParts {
         kind: LoadKind,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Fault> {
-        let end = Box::pin(self.context.load(copy, kind, stop)).await?;
+        // A job that waits for the loads of other tables is not stalled.
+        let shown_step = &self.status.copy.step;
+        let step = shown_step.lock().replace(Step::Wait);
+        let loading = Box::pin(async {
+            *shown_step.lock() = step;
+            self.context.load(copy, kind, stop).await
+        });
+        let end = self.job.turns.take(&self.context.progress, loading).await?;
         self.loads
             .lock()
             .add(kind, end.clone(), &self.context.counters);

@@ -19,6 +19,7 @@ use super::{
     live::LiveSelection,
     questions::QuestionsEnd,
     status::{ConsumeStatus, Consumed, TableStatus, TableStatuses},
+    turns::LoadTurns,
 };
 use crate::{
     SelectionHandle,
@@ -67,6 +68,7 @@ impl TableJobs {
         example.check_group()?;
 
         job.connection = job.connection.for_tables();
+        job.turns = LoadTurns::shared();
         if job.connection.place().is_local() && !job.has_end() {
             // The publisher, which creates the directory, can come later.
             job.connection.open_store(store::open)?;
@@ -80,7 +82,7 @@ impl TableJobs {
         let began_with_tables = !listed.is_empty();
         if !began_with_tables && job.has_end() {
             return Err(Fault::configuration(format!(
-                "cannot consume the topics {template}: the store lists none of them; hint: check the template and the store, or publish first"
+                "cannot consume the topics {template}: the store lists none of them; hint: check the template and the store; hint: a topic is listed once it has a writer: a follower, a listener, or a whole input that deletes missing features"
             )).about(Setting::Topic));
         }
         if let Some(chosen) = &job.tables {
@@ -88,7 +90,9 @@ impl TableJobs {
                 tracing::warn!("the store lists no topic of the table {table} yet; waiting for it");
             }
         } else if !began_with_tables {
-            tracing::warn!("the store lists no topic that fits {template} yet; waiting for one");
+            tracing::warn!(
+                "the store lists no topic that fits {template} and has a writer yet; waiting for one"
+            );
         }
 
         if let GivenSink::Url(SinkUrl::StandardOutput) = job.sink {
