@@ -13,7 +13,7 @@ import pytest
 import shapely
 
 from copies import GeoPackage, PostGis
-from listener import metrics_url
+from listener import Call, announced, metrics_url
 from places import fetch
 from program import PATIENCE, wait_until
 from regional import RoutedTopic, feature
@@ -236,3 +236,30 @@ def test_a_deleted_topic_is_named_stops_no_other_and_heals_when_it_returns(progr
         wait_until(lambda: gauge(run, "geoclaim_copy_incomplete", zones) == 0, 0.2)
         run.process.terminate()
         run.end().says(f'table{{topic="{zones}"}}: the job of the table has failed')
+
+
+def test_more_tables_load_the_state_than_have_a_turn_at_once(program):
+    agency, copy = Agency(program), GeoPackage("west.gpkg")
+    names = [f"t{number}" for number in range(6)]
+    for name in names:
+        agency.publish(name, name)
+        program.run("snapshot", "--topic", agency.topic(name))
+
+    run = agency.consume(f"--sink={copy}", "--from-state")
+
+    assert [ids(copy, name) for name in names] == [{name} for name in names]
+    run.says(*(f"{agency.topic(name)}: loaded" for name in names))
+
+
+def test_the_topic_of_a_listener_counts_as_a_table(program):
+    agency, copy = Agency(program), GeoPackage("west.gpkg")
+    with program.start("publish", "--listen=0", "--topic", agency.topic("warnings")) as run:
+        call = Call(int(announced(run, r"http://127\.0\.0\.1:(\d+)")))
+        body = json.dumps(feature("storm", HERE)).encode()
+        headers = {"Content-Type": "application/geo+json", "Content-Length": len(body)}
+        with contextlib.closing(call):
+            call.begin("PUT", "/features/storm", headers, body).answer().is_durable()
+
+        agency.consume(f"--sink={copy}")
+
+    assert ids(copy, "warnings") == {"storm"}

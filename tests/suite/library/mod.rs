@@ -18,6 +18,7 @@ mod selection;
 mod service;
 mod shard;
 mod tables;
+mod templates;
 mod typed;
 
 use std::path::Path;
