@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from random import Random
 from urllib.parse import urlsplit
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from database import Database, execute
 from figures import Figures
@@ -65,7 +65,10 @@ class Stream:
             def is_full(topic: str) -> bool:
                 # As a time, -1 asks for the end of a partition.
                 ends = [TopicPartition(topic, it, -1) for it in client.list_topics(topic, PATIENCE).topics[topic].partitions]
-                return bool(ends) and sum(end.offset for end in client.offsets_for_times(ends, PATIENCE)) >= self.rows
+                # The partitions of a new topic have no leader yet.
+                with contextlib.suppress(KafkaException):
+                    return bool(ends) and sum(end.offset for end in client.offsets_for_times(ends, PATIENCE)) >= self.rows
+                return False
 
             for table in self.tables:
                 wait_until(f"the records of {table}", functools.partial(is_full, f"{self.site.topic}.{table}"), follower)
