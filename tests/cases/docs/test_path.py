@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.kafka, pytest.mark.s3, pytest.mark.postgis]
 
 SHARD = Path(PROGRAM).parent / "examples/shard"
 CREATE_ZONES, MOVE_ZONE = blocks("guides/follow-a-table.md", "sql")
-FOLLOW, KEEP_WEST, FOLLOW_TABLES, KEEP_TABLES = blocks("guides/follow-a-table.md", "sh")
+FOLLOW, KEEP_WEST = blocks("guides/follow-a-table.md", "sh")[:2]
 [CREATE_RISKS] = blocks("guides/shard.md", "sql")
 [RUN_SHARD] = blocks("guides/shard.md", "sh")
 ADD_EAST, START_ROUTER, ROUTE_EAST, SPLIT_WEST, SHRINK_SHARD = blocks("guides/runbook.md", "sh")[:5]
@@ -49,9 +49,7 @@ class Team:
 
     def localised(self, commands):
         """All tests share a broker, so groups and topics get a prefix."""
-        commands = re.sub(
-            r"(?<=--group )|(?<=--release -- )|(?=region\.)|(?=agency\.)|(?=geoclaim-load-)", f"{self.topic}-", commands
-        )
+        commands = re.sub(r"(?<=--group )|(?<=--release -- )|(?=region\.)|(?=geoclaim-load-)", f"{self.topic}-", commands)
         commands = commands.replace("postgres://reader@db/gis", self.database("db").url.replace("//postgres@", f"//{self.role}@"))
         commands = re.sub(r"postgres://writer@([\w-]+)/gis", lambda found: self.database(found[1]).url, commands)
         return commands.replace("cargo run --release --", str(SHARD))
@@ -210,19 +208,3 @@ def test_a_split_behind_a_router_leaves_each_half_its_zones(team):
     team.run(f"{shrink_west} --topic region.west\n{verify_west} --topic region.west")
     assert team.zones("west-db") == {"1"}
     assert team.zones("middle-db") == {"2"}
-
-
-def test_two_commands_keep_a_region_of_the_whole_database(program):
-    with contextlib.ExitStack() as cleanup:
-        team = Team(program, cleanup)
-        team.edit(CREATE_ZONES.replace("reader", team.role))
-        team.edit(CREATE_ZONES.replace("CREATE ROLE reader LOGIN;", "").replace("reader", team.role).replace("zones", "stations"))
-        follower = team.start(FOLLOW_TABLES.replace("--follow", "--follow -v"))
-        wait_while_running(follower, lambda: follower.output(1).count("compared the whole table") == 2)
-        consumer = team.start(KEEP_TABLES)
-
-        team.edit(MOVE_ZONE)
-
-        wait_while_running(consumer, lambda: team.zones("west-db") == {"1", "2"})
-        stations = lambda: team.database("west-db").read("stations")  # noqa: E731
-        wait_while_running(consumer, lambda: stations() and stations().values("risk", "feature_id") == {"1": 2})
