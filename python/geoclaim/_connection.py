@@ -124,7 +124,7 @@ def _event_options(
 
 
 def _column_options(columns: Columns | None, drop_columns: Columns, *, all_columns: bool) -> dict[str, object]:
-    return {"columns": _chosen(columns), "drop_columns": _names_of(drop_columns), "all_columns": bool(all_columns)}
+    return {"columns": _public(columns), "drop_columns": _names_of(drop_columns), "all_columns": bool(all_columns)}
 
 
 def _names_of(names: Columns) -> list[str]:
@@ -161,6 +161,18 @@ def _chosen(names: Columns | None) -> list[str] | None:
     return None if names is None else _names_of(names)
 
 
+def _public(columns: Columns | None) -> list[str] | None:
+    """Returns the public columns. A table without an entry keeps all, so an empty entry must not look like none."""
+    if isinstance(columns, Mapping):
+        columns = {table: _names_of(own) for table, own in columns.items()}
+        for table, own in columns.items():
+            if not own:
+                raise ConfigurationError(
+                    f"cannot keep no column of the table {table!r}: its list is empty; list at least its key"
+                )
+    return _chosen(columns)
+
+
 def _input_options(
     columns: Columns | None,
     drop_columns: Columns,
@@ -177,7 +189,7 @@ def _input_options(
     if max_download is not None and not (isinstance(max_download, int) and 0 <= max_download < 2**63):
         raise ConfigurationError(f"cannot use max_download={max_download!r}: it is no size; give a number of bytes")
     return {
-        "columns": _chosen(columns),
+        "columns": _public(columns),
         "drop_columns": _names_of(drop_columns),
         "input_layer": input_layer,
         "max_download": max_download,

@@ -83,6 +83,9 @@ def test_the_layers_of_a_file_are_published_to_a_topic_each() -> None:
     assert (list(public.index), "owner" in public) == (["7", "8", "9"], False)
     assert "owner" in geoclaim.connect(local="feed", topic="town.archive").read().to_geopandas()
 
+    with pytest.raises(geoclaim.ConfigurationError, match="list is empty"):
+        town.publish("town.gpkg", tables=tables, columns={"parcels": ["use"], "archive": []})
+
     parcels().head(1).to_file("town.gpkg", layer="parcels")
     with pytest.raises(geoclaim.InputError, match=r"town\.parcels"):
         town.publish("town.gpkg", tables=tables, id={"parcels": "number"}, delete_missing=True)

@@ -30,7 +30,7 @@ pub mod plumbing {
     pub use crate::source::{
         column_filter::ColumnFilter,
         column_ledger::{ChoiceMemory, ColumnLedger},
-        named_table::NamedTable,
+        streamed_table::StreamedTable,
     };
     pub use crate::table_columns::{columns_by_table, id_rules_of, listed, split_column};
 }

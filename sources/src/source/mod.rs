@@ -19,7 +19,6 @@ mod id_list;
 mod id_values;
 mod layer_ids;
 mod layers;
-pub(crate) mod named_table;
 mod names;
 #[cfg(feature = "parquet")]
 mod parquet;
@@ -29,6 +28,7 @@ mod renamed_columns;
 mod run;
 mod schema;
 mod size;
+pub(crate) mod streamed_table;
 mod system;
 mod tables;
 mod text;

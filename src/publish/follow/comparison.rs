@@ -81,7 +81,7 @@ impl TableFollower {
             return Ok(Arc::clone(gate));
         }
 
-        let _permit = self.share.long_task().await;
+        let _permit = self.share.permits(view.list.count()).acquire_owned().await;
         let started = Stopwatch::start();
         let store = &self.deletions.store;
         let state = CurrentState::find(&self.job.connection, store).await?;
@@ -156,7 +156,7 @@ impl TableFollower {
         }
         if self.hold.is_none() && (view.records.sent() > 0 || lacks_state) {
             let gate = self.gate_of(view).await?;
-            let _permit = self.share.long_task().await;
+            let _permit = self.share.permits(view.list.count()).acquire_owned().await;
             // The check uses the gate up if it fails. One that has read an incomplete state sends each row.
             view.gate = None;
             if let Err(fault) = confirm(&self.upkeep(), &gate, lacks_state).await {

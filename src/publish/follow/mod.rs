@@ -81,6 +81,8 @@ pub struct TableFollower {
     /// Delays the next reading of the whole state.
     state_pause: RepeatPause,
     budget: ScanBudget,
+    /// Number of rows that the last listing has found.
+    row_count: u64,
     /// Time since a round has looked at the topic and at the deletions that wait.
     since_check: Stopwatch,
     rejected: RejectedRows,

@@ -153,6 +153,7 @@ impl TableFollower {
             comparison_pause: RepeatPause::new(),
             state_pause: RepeatPause::new(),
             budget: ScanBudget::new(&share.weights),
+            row_count: 0,
             since_check: Stopwatch::start(),
             named_columns: Arc::default(),
             hold: None,

@@ -41,6 +41,7 @@ impl TableFollower {
 
         // Only now, because a comparison writes its own snapshot.
         let upkeep = self.upkeep();
+        let permits = share.permits(self.row_count);
         let rounds = async {
             loop {
                 if share.tables == 1 {
@@ -54,7 +55,7 @@ impl TableFollower {
         };
         tokio::select! {
             setback = Box::pin(rounds) => setback,
-            never = keep_regularly(&upkeep, SnapshotRule::Table, &share.long_tasks) => match never {},
+            never = keep_regularly(&upkeep, SnapshotRule::Table, &permits) => match never {},
         }
     }
 
@@ -114,6 +115,7 @@ impl TableFollower {
         let may_probe = self.share.tables > 1 && !is_check_due;
         let updating = blocking(move || Ok((view.list.update(may_probe), view)));
         let (listing, mut view) = updating.await?;
+        self.row_count = view.list.count();
         let has_changes = view.list.has_batch() || !view.list.gone().is_empty();
         self.budget.spend(&listing?, has_changes);
 

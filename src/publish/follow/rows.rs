@@ -65,10 +65,11 @@ impl TableFollower {
         batch: &KeyBatch,
     ) -> Result<(), FollowSetback> {
         let gate = self.gate_of(view).await?;
-        let _permit = match batch.keys().len() {
-            ..LONG_BATCH => None,
-            _ => Some(self.share.long_task().await),
-        };
+        let is_long = batch.keys().len() >= LONG_BATCH;
+        let mut _permit = None;
+        if is_long {
+            _permit = Some(self.share.permits(view.list.count()).acquire_owned().await);
+        }
         let losses = GeometryLosses {
             released: view.released_geometries.clone(),
             ..GeometryLosses::default()
@@ -81,11 +82,13 @@ impl TableFollower {
         let mut publisher = Publisher::builder(store, Arc::clone(&self.deletions.writer))
             .settings(self.settings.clone())
             .order(self.job.order)
-            .room(Arc::clone(&self.share.room))
             .columns(view.columns.ledger.clone())
             .without_registration()
             .gate(Arc::clone(&gate) as _)
             .on_problem(move |problem| found.lock().push(problem.clone()));
+        if !is_long {
+            publisher = publisher.room(Arc::clone(&self.share.room));
+        }
         if self.job.makes_patches {
             publisher = publisher.patches_from(Arc::new(GateBases(Arc::clone(&gate))));
         }

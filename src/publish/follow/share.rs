@@ -8,9 +8,12 @@ use std::{
 use geoclaim_producer::{EventOrder, PublishSettings, publish::BodyRoom};
 use tokio::sync::{Semaphore, watch};
 
-/// Number of tables that do long work at the same time. That leaves a connection for the edits of the others, and
-/// limits the clients that read topics.
-const LONG_TASKS: usize = 3;
+/// Numbers of the small and of the large tables that do *long work* at the same time: they open their topics, read or
+/// write their states, or publish long batches. That limits the memory, and the clients that read topics.
+const LONG_TASKS: [usize; 2] = [3, 1];
+
+/// Number of rows from which a table is large, so that no small one waits for it.
+const LARGE_ROWS: u64 = 50_000;
 
 /// Time between two checks of a table that does not change: of its shape, its topic and its deletions that wait.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,9 +33,9 @@ pub(super) struct FollowerShare {
     pub(super) interval: Duration,
     /// The last answer, if there are several tables; `None` after a failure. A single one asks for itself.
     pub(super) commits: watch::Sender<Option<[String; 2]>>,
+    /// Memory for the short batches. A long one has its own, because it can be stuck with all of it.
     pub(super) room: Arc<BodyRoom>,
-    /// A table has a permit while it opens its topic, reads or writes its state, or publishes a large batch.
-    pub(super) long_tasks: Arc<Semaphore>,
+    long_tasks: [Arc<Semaphore>; 2],
     /// Sum of the weights of all [budgets](super::ScanBudget).
     pub(super) weights: Arc<AtomicU64>,
 }
@@ -49,14 +52,14 @@ impl FollowerShare {
             interval: interval.max(LEAST_PAUSE),
             commits: watch::Sender::default(),
             room: BodyRoom::new(settings, order),
-            long_tasks: Arc::new(Semaphore::new(LONG_TASKS)),
+            long_tasks: LONG_TASKS.map(|count| Arc::new(Semaphore::new(count))),
             weights: Arc::default(),
         })
     }
 
-    /// Waits until a table may do long work. It may until it drops the result.
-    pub(super) async fn long_task(&self) -> impl Send + use<> {
-        Arc::clone(&self.long_tasks).acquire_owned().await
+    /// Returns the permits for the long work of a table with so many rows.
+    pub(super) fn permits(&self, rows: u64) -> Arc<Semaphore> {
+        Arc::clone(&self.long_tasks[usize::from(rows >= LARGE_ROWS)])
     }
 
     pub(super) fn check_interval(&self) -> Duration {

@@ -12,10 +12,11 @@ use std::{
 
 use futures_util::{
     FutureExt as _,
-    future::{Shared, try_join_all},
+    future::{Shared, join, try_join_all},
 };
 use geoclaim_common::{
     Fault, FaultKind,
+    clock::Stopwatch,
     task::{blocking, in_task},
     telemetry::TopicScope,
 };
@@ -25,7 +26,7 @@ use geoclaim_shard::{
     plumbing::{Shutdown, run_until_refused},
 };
 
-use super::{Followed, FollowerShare, FollowerStatus, TableFollower, failure_pause};
+use super::{Followed, FollowerShare, FollowerStatus, RepeatPause, TableFollower, failure_pause};
 use crate::{
     JobFuture,
     publish::tables::{PublishTablesJob, TablePlan},
@@ -151,30 +152,35 @@ impl FollowedDatabase {
         status: &mut FollowerStatus,
         shutdown: Shared<Shutdown>,
     ) -> Result<(), Fault> {
-        let mut failures = 0;
-        while let Err(fault) = self
-            .follow_once(plan, status, failures > 0, &shutdown)
-            .await
-        {
+        for failures in 0.. {
+            let started = Stopwatch::start();
+            let following = self.follow_once(plan, status, failures > 0, &shutdown);
+            let Err(fault) = following.await else {
+                break;
+            };
             status.followed.complete = false;
             let refusals = usize::from(fault.kind != FaultKind::Unavailable);
             let refused = self.refused_tables.fetch_add(refusals, Ordering::Relaxed) + refusals;
             if refused == self.share.tables || self.session.is_refused() {
                 return Err(fault);
             }
-
             tracing::warn!(
                 cause = fault.one_line(),
                 "the table has failed; the others go on"
             );
-            if tokio::time::timeout(failure_pause(failures), shutdown.clone())
-                .await
-                .is_ok()
-            {
-                break;
+
+            // An attempt can have listed the whole table, and have read the whole state.
+            let mut repetition = RepeatPause::new();
+            repetition.add(started.elapsed());
+            let pause = join(
+                tokio::time::sleep(failure_pause(failures)),
+                repetition.wait(),
+            );
+            tokio::select! {
+                _ = pause => {}
+                () = shutdown.clone() => break,
             }
             self.refused_tables.fetch_sub(refusals, Ordering::Relaxed);
-            failures += 1;
         }
         Ok(())
     }
@@ -200,7 +206,7 @@ impl FollowedDatabase {
     }
 
     async fn open(&self, plan: &TablePlan) -> Result<TableFollower, Fault> {
-        let _permit = self.share.long_task().await;
+        let _permit = self.share.permits(0).acquire_owned().await;
         let mut job = plan.job.without_own_input();
         let settings = job.followable_settings()?;
         let (input, id_rule) = (plan.input.clone(), settings.id_rule.clone());

@@ -16,7 +16,7 @@ use geoclaim_common::{
 };
 use geoclaim_producer::{
     IdRule,
-    plumbing::{NamedTable, id_rules_of},
+    plumbing::{StreamedTable, id_rules_of},
 };
 use geoclaim_shard::{
     Connection,
@@ -28,8 +28,12 @@ use super::{JobInput, PublishJob, Published, SourceList, writer::FILES};
 use crate::JobFuture;
 use names::TableNames;
 
-/// Number of tables that are published at the same time. They divide the memory.
+/// Number of tables that are published at the same time.
 const TABLES_AT_ONCE: usize = 4;
+
+/// Number of parts into which the tables divide their memory. A follower has one for each of its long batches, and
+/// one for all short ones.
+const MEMORY_PARTS: usize = 5;
 
 /// Job that publishes several tables, each to its own topic. Await it, or [follow](Self::follow) the tables.
 ///
@@ -61,7 +65,7 @@ pub struct PublishedTable {
 /// One table, and the job for it.
 pub(super) struct TablePlan {
     pub(super) table: String,
-    pub(super) input: NamedTable,
+    pub(super) input: StreamedTable,
     /// It has no input yet.
     pub(super) job: PublishJob,
 }
@@ -146,15 +150,12 @@ impl PublishTablesJob {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Vec<PublishedTable>> {
         Box::pin(async move {
             let (_, plans) = self.plans()?;
-            let at_once = plans.len().min(TABLES_AT_ONCE);
             let shutdown = shutdown.shared();
-            let runs = stream::iter(plans).map(move |mut plan| {
-                let memory = &mut plan.job.settings.in_flight_bytes;
-                *memory = memory.div_ceil(at_once as u64);
+            let runs = stream::iter(plans).map(move |plan| {
                 let scope = TopicScope::new(plan.job.connection.topic_name());
                 in_task(scope.around(plan.publish(shutdown.clone())))
             });
-            let mut tables: Vec<_> = runs.buffer_unordered(at_once).collect().await;
+            let mut tables: Vec<_> = runs.buffer_unordered(TABLES_AT_ONCE).collect().await;
             tables.sort_by(|a, b| a.table.cmp(&b.table));
             Ok(tables)
         })
@@ -184,6 +185,9 @@ impl PublishTablesJob {
         };
         let id_rules: Vec<_> = self.id_rules.iter().map(with_aliases).collect();
 
+        let memory = &mut self.job.settings.in_flight_bytes;
+        *memory = memory.div_ceil(self.tables.len().min(MEMORY_PARTS) as u64);
+
         let mut plans = Vec::new();
         for (name, table) in names.names.iter().zip(&names.aliases) {
             let mut job = self.job.without_own_input();
@@ -198,7 +202,7 @@ impl PublishTablesJob {
 
             let mut plan = TablePlan {
                 table: table.clone(),
-                input: NamedTable::of(&sources, name)?,
+                input: StreamedTable::of(&sources, name)?,
                 job,
             };
             plan.choose_columns(&names)?;
@@ -212,7 +216,7 @@ impl TablePlan {
     /// Keeps the columns of this table, of those that the input names for all.
     fn choose_columns(&mut self, names: &TableNames) -> Result<(), Fault> {
         let own = |columns: &[String]| names.columns_of(&self.table, columns);
-        let NamedTable {
+        let StreamedTable {
             choice, options, ..
         } = &mut self.input;
         choice.dropped = own(&choice.dropped)?.unwrap_or_default();
@@ -223,15 +227,8 @@ impl TablePlan {
         // `TABLE.*` takes all columns of this table again.
         self.job.forgets_columns |= choice.kept.take_if(|kept| *kept == ["*"]).is_some();
 
-        let (mut general, mut named) = (Vec::new(), Vec::new());
-        for column in options.geometry_columns.drain(..) {
-            let list = if column.contains('.') {
-                &mut named
-            } else {
-                &mut general
-            };
-            list.push(column);
-        }
+        let given = options.geometry_columns.drain(..);
+        let (named, general): (Vec<_>, _) = given.partition(|column| column.contains('.'));
         options.geometry_columns = own(&named)?.unwrap_or(general);
         Ok(())
     }

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     identity::IdRule,
-    source::{Source, database::DatabaseName, is_database, named_table::NamedTable},
+    source::{Source, database::DatabaseName, is_database, streamed_table::StreamedTable},
 };
 pub(super) use batch::BatchProgress;
 pub use batch::{KeyBatch, ReadRow};
@@ -98,7 +98,7 @@ fn not_followable() -> Fault {
     Fault::configuration(detail).about(Setting::InputLayer)
 }
 
-fn database_of(table: &NamedTable) -> Result<DatabaseName, Fault> {
+fn database_of(table: &StreamedTable) -> Result<DatabaseName, Fault> {
     let path = table.path.to_str().filter(|path| is_database(path));
     DatabaseName::parse(path.ok_or_else(not_followable)?).map_err(Fault::configuration)
 }
@@ -108,7 +108,7 @@ impl TableSession {
     ///
     /// # Errors
     /// Returns an error if the table is in no database, or if that does not answer.
-    pub fn open(table: &NamedTable, tables: usize) -> Result<Arc<Self>, Fault> {
+    pub fn open(table: &StreamedTable, tables: usize) -> Result<Arc<Self>, Fault> {
         let name = database_of(table)?;
         let cannot = |fault| unreadable(&name, fault);
         let session = Self::new(
@@ -146,7 +146,7 @@ impl FollowedTable {
     /// # Errors
     /// Returns an error if the database does not answer, or lacks the table.
     pub fn find(
-        table: &NamedTable,
+        table: &StreamedTable,
         session: &Arc<TableSession>,
         id_rule: IdRule,
     ) -> Result<Self, Fault> {
@@ -181,7 +181,7 @@ impl FollowedTable {
 
     /// Returns whether each connection for five minutes has failed at the password or at a certificate.
     pub fn is_refused(&self) -> bool {
-        self.session.is_refused()
+        self.session.pool.is_refused()
     }
 
     /// Names the table in the fault of a setback.

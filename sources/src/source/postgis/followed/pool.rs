@@ -80,6 +80,7 @@ impl ReaderPool {
 
         if let Some(connection) = idle {
             if let Ok(result) = check(&connection) {
+                self.state.lock().refused = None;
                 return Ok((TakenReader { connection, slot }, result));
             }
             // Each of the others could hang as long.

@@ -8,7 +8,7 @@ use super::{FileOptions, Source, files::unreadable};
 
 /// Says where a table is, and how it is read. The table need not exist.
 #[derive(Clone)]
-pub struct NamedTable {
+pub struct StreamedTable {
     pub(super) path: PathBuf,
     /// The options of the input, with the table as their layer.
     pub options: FileOptions,
@@ -18,7 +18,7 @@ pub struct NamedTable {
     declares_wgs84: bool,
 }
 
-impl NamedTable {
+impl StreamedTable {
     /// Takes the settings of the only one of some sources, which must be from [`Source::tables`].
     ///
     /// # Errors
