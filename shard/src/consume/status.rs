@@ -27,7 +27,7 @@ use crate::{
     order::{OrderedRun, UncommittedOffsets},
     sink::SinkUrl,
 };
-pub(super) use tables::{TableStatus, TableStatuses};
+pub(super) use tables::{TableJobStatus, TableStatuses};
 
 /// Result of a consume job. The copy can be incomplete although the job has no error, so
 /// [check](Self::check) it.
@@ -348,7 +348,7 @@ impl ConsumeStatus {
     /// assignment.
     pub fn has_joined(&self) -> bool {
         if let Some(tables) = &self.tables {
-            return tables.lock().values().all(TableStatus::has_joined);
+            return tables.lock().values().all(TableJobStatus::has_joined);
         }
         #[cfg(feature = "kafka")]
         if let Some(membership) = &self.membership {

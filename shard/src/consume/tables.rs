@@ -18,7 +18,7 @@ use super::{
     control::RunControl,
     live::LiveSelection,
     questions::QuestionsEnd,
-    status::{ConsumeStatus, Consumed, TableStatus, TableStatuses},
+    status::{ConsumeStatus, Consumed, TableJobStatus, TableStatuses},
     turns::LoadTurns,
 };
 use crate::{
@@ -198,7 +198,7 @@ impl TableJobs {
         futures_util::future::join_all(tasks).await;
     }
 
-    fn status_of(&self, table: &str) -> MappedMutexGuard<'_, TableStatus> {
+    fn status_of(&self, table: &str) -> MappedMutexGuard<'_, TableJobStatus> {
         MutexGuard::map(self.statuses.lock(), |all| {
             all.entry(table.to_owned()).or_default()
         })
@@ -253,8 +253,12 @@ impl TableJobs {
         // A further start from the state would not remove what the last run has passed on.
         let needs_empty_sink =
             self.job.uncommitted.is_some() && !self.status_of(table).cannot_start();
-        let has_no_start =
-            self.began_with_tables && self.statuses.lock().values().all(TableStatus::cannot_start);
+        let has_no_start = self.began_with_tables
+            && self
+                .statuses
+                .lock()
+                .values()
+                .all(TableJobStatus::cannot_start);
         !self.job.has_end() && (needs_empty_sink || has_no_start)
     }
 

@@ -248,7 +248,7 @@ def test_more_tables_load_the_state_than_have_a_turn_at_once(program):
     run = agency.consume(f"--sink={copy}", "--from-state")
 
     assert [ids(copy, name) for name in names] == [{name} for name in names]
-    run.says(*(f"{agency.topic(name)}: loaded" for name in names))
+    run.says(*(f"{agency.topic(name)}: compared the copy" for name in names))
 
 
 def test_the_topic_of_a_listener_counts_as_a_table(program):

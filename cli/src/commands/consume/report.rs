@@ -35,12 +35,12 @@ pub(super) struct ConsumeOutput {
     retried_feature: Option<String>,
     /// For a template, the result of each table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    tables: Vec<TableOutput>,
+    tables: Vec<ConsumedTableOutput>,
 }
 
 /// Result of one table in JSON.
 #[derive(Serialize)]
-struct TableOutput {
+struct ConsumedTableOutput {
     table: String,
     topic: String,
     #[serde(flatten)]
@@ -55,7 +55,7 @@ impl ConsumeOutput {
         let tables = consumed
             .tables
             .into_iter()
-            .map(|(table, result)| TableOutput {
+            .map(|(table, result)| ConsumedTableOutput {
                 topic: status.topic_of(&table),
                 table,
                 error: result

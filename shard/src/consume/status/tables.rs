@@ -11,11 +11,11 @@ use geoclaim_common::{
 use super::{ConsumeStatus, Consumed};
 
 /// The tables of a job, by their names.
-pub(in crate::consume) type TableStatuses = BTreeMap<String, TableStatus>;
+pub(in crate::consume) type TableStatuses = BTreeMap<String, TableJobStatus>;
 
 /// What is known of one table, through all the runs of its job.
 #[derive(Debug, Default)]
-pub(in crate::consume) struct TableStatus {
+pub(in crate::consume) struct TableJobStatus {
     pub(in crate::consume) running: Option<ConsumeStatus>,
     /// Result of the runs that have ended; `None` if none has.
     ended: Option<Consumed>,
@@ -33,7 +33,7 @@ struct TableFailure {
     gauges: JobGauges,
 }
 
-impl TableStatus {
+impl TableJobStatus {
     fn now(&self) -> Consumed {
         let ended = self.ended.clone().unwrap_or_default();
         let mut now = ended.clone();
@@ -101,7 +101,7 @@ impl Consumed {
     }
 
     /// Adds the result of a table. A wrong setting is worse than another failure, because it needs a person.
-    pub(super) fn add_table(&mut self, table: &str, status: &TableStatus) {
+    pub(super) fn add_table(&mut self, table: &str, status: &TableJobStatus) {
         let part = status.now();
         self.add_counts(&part);
         self.gap = self.gap.or(part.gap);
