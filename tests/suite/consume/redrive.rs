@@ -335,17 +335,17 @@ fn a_ledger_that_would_forget_too_early_is_refused_at_the_start() {
         binary::run(&args, &place.env, b"")
     };
     let run = consume("7");
-    // The dead-letter topic needs 38 days: 30 of retention, 7 of segment time, 1 of margin. The
+    // The dead-letter topic needs 32 days: 30 of retention, 1 of segment time, 1 of margin. The
     // input topic needs only 15: 7 + 7 + 1.
     assert_eq!(run.code(), 2);
     assert!(
         run.stderr.contains("after 7d:")
-            && run.stderr.contains("keep them for 38d or more")
+            && run.stderr.contains("keep them for 32d or more")
             && run.stderr.contains("(--ledger-retention)"),
         "{}",
         run.stderr
     );
-    assert_eq!(consume("38").code(), 0, "{}", run.stderr);
+    assert_eq!(consume("32").code(), 0, "{}", run.stderr);
     let forever = format!("{}-forever", place.name);
     real.kafka
         .create_topic(&forever, 1, &[("retention.ms", "-1")])
