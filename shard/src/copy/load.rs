@@ -97,6 +97,12 @@ impl CopyContext {
         let is_precaution =
             matches!(kind, LoadKind::Events | LoadKind::Routine) && current.ahead.is_none();
         match self.compare(&current, copy, turn, kind).await {
+            // An erase does not leave a replaced snapshot for a day.
+            Err(fault) if fault.kind == FaultKind::Corrupt && current.is_deleted().await? => {
+                Err(Fault::unavailable(
+                    "cannot compare the copy: its snapshot was replaced and deleted meanwhile; hint: try again",
+                ))
+            }
             Err(fault) if fault.kind == FaultKind::Corrupt && is_precaution => {
                 let cause = fault.one_line();
                 self.notices.give(Notice::NotCompared { cause });

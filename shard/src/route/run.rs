@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
-    Fault,
+    Fault, FaultKind,
     stream::{
         EnvelopeSource as _, IncomingRecord, IntoSource as _, PolledSource, PositionKeeper as _,
         SourceItem,
@@ -166,7 +166,11 @@ impl RouterRun {
             self.router.progress.note_attempt(&result);
             match result {
                 Ok(()) => failures = 0,
-                Err(fault) if self.router.outlives(&fault, failures) => {
+                // A snapshot seems damaged if an erase deletes it meanwhile. The next attempt takes a newer one.
+                Err(fault)
+                    if self.router.outlives(&fault, failures)
+                        || (fault.kind == FaultKind::Corrupt && failures == 0) =>
+                {
                     failures += 1;
                     telemetry::back_off("read the state of the topic", &fault, failures).await;
                 }

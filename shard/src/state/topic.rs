@@ -127,6 +127,12 @@ impl CurrentState {
         Self::of(self.connection.clone(), self.snapshots.clone(), list, None).await
     }
 
+    /// Returns whether later snapshots have replaced all those of this state, which are gone.
+    pub(crate) async fn is_deleted(&self) -> Result<bool, Fault> {
+        let now = self.snapshots.list().await?;
+        Ok(now.numbers.first() > self.list.numbers.last())
+    }
+
     /// Keeps the snapshots and records of a local topic until the lock is dropped. Returns a newer
     /// state if they are gone already. With Kafka, the sweep keeps a replaced snapshot long enough.
     pub async fn pin(self) -> Result<(Self, Option<FileLock>), Fault> {

@@ -1,7 +1,9 @@
 """`erase` leaves only the present state of a topic, or names what is left."""
 
+import contextlib
 import json
 import signal
+import threading
 
 import pytest
 import shapely
@@ -24,9 +26,10 @@ from erasure import (
 from followed_table import Zones, following, handling, spot
 from handler_group import HandlerGroup
 from judged import PLACES, JudgedTopic, points
-from listener import EVERYWHERE, listening, point
+from listener import EVERYWHERE, Stream, listening, point
 from program import PATIENCE, wait_until
 from regional import SCALED, upsert
+from store_proxy import StoreProxy
 
 WEST = shapely.box(0, 0, 5, 5)
 kafka = pytest.mark.kafka
@@ -333,3 +336,51 @@ def test_a_corrected_value_is_erased_beside_a_follower_and_a_handler(program, pl
         follower.stop()
     assert topic.table().keys() == {"1", "3"}
     assert PRIVATE not in topic.written()[0]
+
+
+@contextlib.contextmanager
+def losing_its_snapshot(program, args):
+    """Starts a job, whose first request for a part of an index waits until an erase has deleted that."""
+    is_asked, is_erased = threading.Event(), threading.Event()
+
+    class HoldingProxy(StoreProxy):
+        def note(self, _method, path):
+            if "/index-" in path:
+                is_asked.set()
+                is_erased.wait(PATIENCE)
+
+    with HoldingProxy(program) as proxy, proxy.program.start(*args) as run:
+        assert is_asked.wait(PATIENCE)
+        program.run("erase", "--delete")
+        is_erased.set()
+        yield run
+
+
+@kafka
+@pytest.mark.s3
+def test_a_copy_whose_snapshot_is_erased_during_its_load_begins_again(program):
+    world, copy = Stream(program, has_bucket=True), GeoPackage("copy.gpkg")
+    consume = ["consume", "--aoi=0,0,5,5", f"--sink={copy}", f"--group={world.name}"]
+    world.publish([point("station"), point("mill")])
+    program.run(*consume, "--until-end")
+    program.run("publish", "--delete=station")
+    program.run("erase", "--delete")
+
+    with losing_its_snapshot(program, consume) as run:
+        wait_until(lambda: run.has_ended() or copy.query("SELECT feature_id FROM features") == [("mill",)], 0.2)
+        assert not run.has_ended(), run.output(1)
+
+
+@kafka
+@pytest.mark.s3
+def test_a_router_whose_snapshot_is_erased_during_its_start_begins_again(program):
+    world = Stream(program, has_bucket=True)
+    world.areas = {"west": WEST}
+    world.publish([point("mill", event="1")])
+    program.run("snapshot")
+    world.route()
+
+    with losing_its_snapshot(program, world.router()) as router:
+        world.publish([point("later", event="1")])
+        world.wait_for(router)
+    assert world.copy_of("west") == {"mill": "1", "later": "1"}
