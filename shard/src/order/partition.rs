@@ -264,6 +264,7 @@ impl OwnedPartition {
         let checkpoint = &mut self.now.checkpoint;
         checkpoint.selection.earlier.clear();
         checkpoint.gaps.missed_from = None;
+        checkpoint.gaps.awaits_retry = false;
         checkpoint.gaps.failed_from = None;
     }
 

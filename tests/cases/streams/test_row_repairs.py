@@ -9,9 +9,11 @@ from pathlib import Path
 import pytest
 import shapely
 
+from listener import Stream
 from own_table import AREA, QUERY, differences, own_table, parcel
 from program import wait_until
 from regional import RARE_FETCHES, RoutedTopic, deletion, feature
+from store_proxy import Forwarder, StoreProxy
 from web_service import publish, web_service
 
 LOCAL = ["--local=feed", "--group=west", AREA]
@@ -253,3 +255,35 @@ def test_an_incomplete_state_is_refused(program, service):
 
     for options in [], ["--repair"]:
         verify_dump(program, service, *group, *options, code=1).says("incomplete")
+
+
+class ReadOnlyStore(Forwarder):
+    def do_PUT(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_error(403)
+
+
+@pytest.mark.kafka
+def test_a_refused_write_is_an_error(program, service):
+    world = Stream(program, has_bucket=True)
+    world.publish([parcel(1), parcel(2)])
+    group = [AREA, f"--group={world.group}"]
+    consume(program, service, *group)
+    del service.table["1"]
+
+    with StoreProxy(program) as proxy:
+        proxy.RequestHandlerClass = ReadOnlyStore
+        verify_dump(proxy.program, service, *group, code=1).answers("1 missing")
+        verify_dump(proxy.program, service, *group, "--repair", code=2).says("cannot be stored", "topics/")
+
+
+def test_a_table_of_a_template_is_repaired_by_its_topic_and_its_group(program, service):
+    source = publish(program, "ab", "--topic=agency.zones", "--delete-missing")
+    consume(program, service, *LOCAL, "--topic=agency.{table}")
+    del service.table["a"]
+
+    one_table = ["--local=feed", "--topic=agency.zones", "--group=west.zones", AREA]
+    verify_dump(program, service, *one_table, "--repair", code=1).answers("1 missing", "the group is stopped")
+    consume(program, service, *LOCAL, "--topic=agency.{table}")
+
+    assert service.table == source

@@ -18,7 +18,7 @@ from regional import feature
 
 WORLD = ["--local=feed", "--aoi=-180,-90,180,90"]
 VALUES = {
-    "name": "Zürich, 'Nord'",
+    "label": "Zürich, 'Nord'",
     "code": "007",
     "count": 2**53 + 1,
     "share": 0.123456789,
@@ -35,7 +35,7 @@ SHAPES = {
     3: shapely.Point(9, 48).buffer(0.1).difference(shapely.Point(9, 48).buffer(0.01)),
 }
 FEATURES = [feature(*it, **VALUES) for it in SHAPES.items()]
-COLUMNS = """name varchar(20), code text, count bigint, share real, amount numeric(8, 3), is_open boolean, day timestamp,
+COLUMNS = """label varchar(20), code text, count bigint, share real, amount numeric(8, 3), is_open boolean, day timestamp,
     seen timestamptz, tags jsonb, note text"""
 
 
@@ -87,7 +87,7 @@ def test_the_types_and_the_crs_of_a_database_make_no_difference(program, databas
 
 @pytest.mark.postgis
 def test_a_small_edit_of_any_column_is_found(program, database):
-    database.execute("""UPDATE parcels SET name = lower(name), code = '7', count = count - 1, share = 0.1234569, amount = 10.501,
+    database.execute("""UPDATE parcels SET label = lower(label), code = '7', count = count - 1, share = 0.1234569, amount = 10.501,
         is_open = false, day = day + '1 day', seen = seen + '1 ms', tags = tags - 'a', note = 'x',
         geom = ST_Translate(geom, 0, 0.02) WHERE id = '2'""")
 
@@ -103,13 +103,14 @@ def test_a_small_edit_of_any_column_is_found(program, database):
 
 @pytest.mark.postgis
 def test_the_dumps_of_a_right_table_are_equal(program, database):
-    database.execute("CREATE VIEW plain AS SELECT id AS key, name, seen FROM parcels")
-    for name, query in [("copied", "TABLE parcels"), ("plain", "SELECT id, name, is_open FROM parcels")]:
+    database.execute("CREATE VIEW plain AS SELECT id AS key, label, seen FROM parcels")
+    for name, query in [("copied", "TABLE parcels"), ("plain", "SELECT id, label, is_open FROM parcels")]:
         Path(f"{name}.csv").write_text(database.execute(f"COPY ({query}) TO STDOUT (FORMAT csv, HEADER)"))
-    tool("ogr2ogr", "rfc.geojson", database, "parcels", "-lco", "RFC7946=YES")
-    tool("ogr2ogr", "utm.gpkg", database, "parcels")
-    tool("ogr2ogr", "wkt.csv", database, "parcels", "-lco", "GEOMETRY=AS_WKT")
-    tool("ogr2ogr", "plain.gpkg", database, "plain")
+    url = database.url.replace("postgres:", "postgresql:")
+    tool("ogr2ogr", "rfc.geojson", url, "parcels", "-lco", "RFC7946=YES")
+    tool("ogr2ogr", "utm.gpkg", url, "parcels")
+    tool("ogr2ogr", "wkt.csv", url, "parcels", "-lco", "GEOMETRY=AS_WKT")
+    tool("ogr2ogr", "plain.gpkg", url, "plain")
     pyarrow.parquet.write_table(pyarrow.table({"id": [1, 2, 3], "amount": [10.5] * 3}), "plain.parquet")
 
     for rows, options, columns in [
@@ -117,10 +118,10 @@ def test_the_dumps_of_a_right_table_are_equal(program, database):
         ("rfc.geojson", ["--id-property=id"], [*VALUES, "geometry"]),
         ("utm.gpkg", ["--id-property=id"], [*VALUES, "geometry"]),
         ("wkt.csv", ["--crs=EPSG:25832", "--drop-columns=note"], [*VALUES.keys() - {"note"}, "geometry"]),
-        ("plain.csv", [], ["name", "is_open"]),
-        ("plain.gpkg", ["--id-property=key"], ["name", "seen"]),
+        ("plain.csv", [], ["label", "is_open"]),
+        ("plain.gpkg", ["--id-property=key"], ["label", "seen"]),
         ("plain.parquet", [], ["amount"]),
-        (database, ["--input-layer=plain", "--id-property=key"], ["name", "seen"]),
+        (database, ["--input-layer=plain", "--id-property=key"], ["label", "seen"]),
     ]:
         report = verify(program, rows, *options)
         assert (report["equal"], set(report["columns"])) == (3, set(columns)), rows
