@@ -1,6 +1,8 @@
 //! Reads any input of a publisher as the rows of a table, for a comparison with the state.
 
-use geoclaim_common::Fault;
+use std::collections::BTreeSet;
+
+use geoclaim_common::{Fault, Setting};
 use geoclaim_consumer::sink::wkb_of_body;
 use geoclaim_geometry::geojson::ScanOptions;
 use geoclaim_producer::{
@@ -25,7 +27,7 @@ fn read(
     worker: &Worker,
 ) -> Result<RowCollector, Fault> {
     let mut run = InputRun::new(settings.id_rule.clone(), None);
-    run.allows_no_geometry = true;
+    run.is_verified = true;
     let options = ReadOptions {
         max_bytes: settings.body_bytes,
         crs: settings.measure.scan.crs,
@@ -34,7 +36,9 @@ fn read(
     };
     let notes = InputNotes::default();
     let mut table = RowCollector::new(worker);
-    let mut key = settings.id_rule.columns().to_vec();
+    let mut key = BTreeSet::from_iter(settings.id_rule.columns().to_vec());
+    // The GeoJSON that databases write has the key among the properties.
+    let id_column = IdRule::Property("id".to_owned());
 
     worker.begin("rows read");
     for source in sources {
@@ -44,7 +48,7 @@ fn read(
             // A column in which all geometries are null is compared too.
             table.content.has_geometry |= !facts.geometries.is_absent;
             if settings.id_rule == IdRule::Member {
-                key.extend_from_slice(&facts.key.columns);
+                key.extend(facts.key.columns.clone());
             }
         }
 
@@ -68,10 +72,18 @@ fn read(
                 .map_err(unreadable)?;
 
             let InputBody { raw, crs, .. } = body;
-            let id = settings
-                .id_rule
+            let mut rule = &settings.id_rule;
+            if *rule == IdRule::Member && members.id.is_none() {
+                rule = &id_column;
+                key.insert("id".to_owned());
+            }
+            let id = rule
                 .feature_id(&raw.bytes, &members, raw.place.index)
-                .map_err(|problem| unreadable(ReadProblem::new(raw.place, problem)))?;
+                .map_err(|problem| {
+                    unreadable(ReadProblem::new(raw.place, problem))
+                        .advising("name the column that has the ids of the features")
+                        .about(Setting::IdColumns)
+                })?;
             let properties =
                 String::from_utf8_lossy(&raw.bytes[members.properties.unwrap_or_default()]);
             table

@@ -146,7 +146,7 @@ fn open_parquet<F: ChunkReader + 'static>(
         is_in_wgs84: !matches!(opening.rule.declared, BodyCrs::Epsg(_)),
         wraps_longitudes: opening.run.wraps_longitudes(),
         reports_crs_separately: opening.rule.accepts_any_crs,
-        needs_geometry: !(opening.run.wants_batches || opening.run.allows_no_geometry),
+        needs_geometry: !(opening.run.wants_batches || opening.run.is_verified),
         id_columns: opening.run.id_rule.columns(),
         keeps_dask_index: opening.needs_column(DASK_INDEX),
         takes_export: &|export| opening.takes_export(export),

@@ -19,8 +19,9 @@ pub struct InputRun {
     pub wants_batches: bool,
     /// Whether a table keeps its reference system, also if geoclaim cannot transform that.
     pub takes_any_system: bool,
-    /// Whether a Parquet file without geometries also gives lines.
-    pub allows_no_geometry: bool,
+    /// Whether the rows are only compared with a state. A text may then be empty or have a single column, and a
+    /// Parquet file may lack geometries.
+    pub is_verified: bool,
     /// Whether the features enter a stream, which does not remember where its ids come from.
     pub is_stream: bool,
     /// What earlier runs have published.

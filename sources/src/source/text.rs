@@ -58,7 +58,9 @@ fn detect_csv(mut text: PlainText, opening: &Opening) -> io::Result<(bool, Plain
 
     let mut start = Vec::new();
     let first = first_content_byte(&mut text, &mut start)?;
-    if first.is_none() && start.len() < START_BYTES && role == InputRole::Upserts {
+    let is_verified = opening.run.is_verified;
+    let may_be_empty = is_verified || role == InputRole::Upserts;
+    if first.is_none() && start.len() < START_BYTES && may_be_empty {
         if opening.name == "-" {
             let warning = "standard input is empty, so it has no upserts; check that its writer has succeeded";
             opening.note_choice(warning);
@@ -74,11 +76,11 @@ fn detect_csv(mut text: PlainText, opening: &Opening) -> io::Result<(bool, Plain
             .read_to_end(&mut start)?;
     }
     // One column has no separator. A single line is more likely the message of a failed download.
-    let is_single_column = opening.run.wants_batches
+    let has_rows = start.trim_ascii().iter().any(|byte| b"\r\n".contains(byte));
+    let is_single_column = (is_verified || (opening.run.wants_batches && has_rows))
         && !is_json
         && !start.contains(&0)
-        && !has_json_below_title(&start)
-        && start.trim_ascii().iter().any(|byte| b"\r\n".contains(byte));
+        && !has_json_below_title(&start);
     let is_csv =
         OtherFormat::of(&start).map_or(is_single_column, |format| format.remedy == Remedy::Csv);
     Ok((is_csv, Box::new(io::Cursor::new(start).chain(text))))

@@ -115,7 +115,7 @@ def test_the_dumps_of_a_right_table_are_equal(program, database):
 
     for rows, options, columns in [
         ("copied.csv", [], [*VALUES, "geometry"]),
-        ("rfc.geojson", ["--id-property=id"], [*VALUES, "geometry"]),
+        ("rfc.geojson", [], [*VALUES, "geometry"]),
         ("utm.gpkg", ["--id-property=id"], [*VALUES, "geometry"]),
         ("wkt.csv", ["--crs=EPSG:25832", "--drop-columns=note"], [*VALUES.keys() - {"note"}, "geometry"]),
         ("plain.csv", [], ["label", "is_open"]),
@@ -129,10 +129,18 @@ def test_the_dumps_of_a_right_table_are_equal(program, database):
 
 def test_an_empty_dump_lacks_all_features(program, topic):
     Path("empty.csv").write_text("id,name\n")
+    Path("ids.csv").write_text("id\n")
+    Path("empty.geojsonl").touch()
     Path("empty.geojson").write_text('{"type": "FeatureCollection", "features": []}')
 
-    for rows in "empty.csv", "empty.geojson":
+    for rows in "empty.csv", "ids.csv", "empty.geojsonl", "empty.geojson":
         assert differences(verify(program, rows, code=1)) == {"missing": {"1", "2", "3"}}
+
+
+def test_a_list_of_ids_is_enough(program, topic):
+    Path("ids.csv").write_text("id\n1\n2\n9\n")
+
+    assert differences(verify(program, "ids.csv", code=1)) == {"missing": {"3"}, "extra": {"9"}}
 
 
 def test_an_id_with_two_rows_is_different_although_both_are_right(program, topic):

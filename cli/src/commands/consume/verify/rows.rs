@@ -169,7 +169,7 @@ fn open(path: &Path, options: &FileOptions) -> Result<Vec<Source>, geoclaim::Fau
 
 fn print(rows: &VerifiedRows) {
     print_differences("the table", &rows.verified);
-    let mut columns = "id".to_owned();
+    let mut columns = "the ids".to_owned();
     for (name, count) in &rows.columns {
         columns += &match count {
             0 => format!(", {name}"),
