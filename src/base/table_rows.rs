@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{Fault, Setting};
+use geoclaim_common::{Fault, Setting, schema::ColumnType};
 use geoclaim_consumer::sink::wkb_of_body;
 use geoclaim_geometry::geojson::ScanOptions;
 use geoclaim_producer::{
@@ -49,6 +49,11 @@ fn read(
             table.content.has_geometry |= !facts.geometries.is_absent;
             if settings.id_rule == IdRule::Member {
                 key.extend(facts.key.columns.clone());
+            }
+        }
+        for column in bodies.declared().unwrap_or_default().0.columns {
+            if column.kind == ColumnType::Float32 {
+                table.content.real_columns.insert(column.name);
             }
         }
 

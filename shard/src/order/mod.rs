@@ -71,7 +71,7 @@ pub(crate) use checkpoint_store::{CheckpointStore, GroupPast};
 #[cfg(feature = "kafka")]
 pub(crate) use journal::JournalEntry;
 pub(crate) use outline::name_of;
-pub(crate) use repair::GroupRepair;
+pub(crate) use repair::{GroupRepair, has_members};
 pub(crate) use run::OrderedRun;
 pub(crate) use state::Halt;
 pub(crate) use suffix::without_suffixes;

@@ -107,21 +107,24 @@ impl GroupRepair {
         Ok((features.len() - pending) as u64)
     }
 
-    /// Returns whether a member runs. Blocks.
     pub(crate) fn has_members(&self) -> Result<bool, Fault> {
-        let place = self.connection.place();
-        #[cfg(feature = "kafka")]
-        if let Some(kafka) = place.kafka() {
-            let state = geoclaim_common::kafka::group_state(kafka, &self.group)?;
-            return Ok(state.is_some_and(|state| state.members > 0));
-        }
-        #[cfg(feature = "gpkg")]
-        if let Some(directory) = place.directory() {
-            let topic = directory.open(self.connection.topic_name())?;
-            return Ok(topic.group(&self.group).check_group().is_err());
-        }
-        Ok(false)
+        has_members(&self.connection, &self.group)
     }
+}
+
+/// Returns whether a member of a group runs. Blocks.
+pub(crate) fn has_members(connection: &Connection, group: &str) -> Result<bool, Fault> {
+    #[cfg(feature = "kafka")]
+    if let Some(kafka) = connection.place().kafka() {
+        let state = geoclaim_common::kafka::group_state(kafka, group)?;
+        return Ok(state.is_some_and(|state| state.members > 0));
+    }
+    #[cfg(feature = "gpkg")]
+    if let Some(directory) = connection.place().directory() {
+        let topic = directory.open(connection.topic_name())?;
+        return Ok(topic.group(group).check_group().is_err());
+    }
+    Ok(false)
 }
 
 fn without_checkpoints() -> Fault {

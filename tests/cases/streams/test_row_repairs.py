@@ -168,8 +168,9 @@ def test_a_repair_in_a_local_directory_ends_when_the_running_handler_has_refused
         repair.answers("2 features delivered again", "1 feature not yet delivered, because the handler has failed")
 
         service.answer = lambda _: 200
-        verify_dump(program, service, *LOCAL, "--repair").answers("1 feature delivered again")
+        verify_dump(program, service, *LOCAL, "--repair", code=1).answers("1 feature delivered again").says("a new dump")
     assert service.table == source
+    verify_dump(program, service)
 
 
 @pytest.mark.kafka
@@ -237,6 +238,30 @@ def test_a_repair_is_refused_before_it_lists_a_feature(program, service):
     assert checkpoints() != before
 
 
+@pytest.mark.parametrize(("name", "spelled"), [("01234", 1234), ("1.50", 1.5), ("{AB-12}", "ab-12")])
+def test_a_repair_does_not_remove_the_row_of_a_feature_whose_id_the_table_spells_differently(program, service, name, spelled):
+    publish(program, [name, "10", "b", "c"])
+    consume(program, service)
+    service.table[name]["id"] = spelled
+    before = checkpoints()
+
+    verify_dump(program, service, *LOCAL, "--repair", code=1).says(f'row "{spelled}" can be that of the missing feature "{name}"')
+    assert checkpoints() == before
+
+    service.table[name]["id"] = name
+    service.table["10"]["id"] = 100
+    verify_dump(program, service, *LOCAL, "--repair", code=1).answers("2 features not yet delivered")
+
+
+def test_a_stopped_group_that_leaves_each_feature_undecided_does_not_pass(program, service):
+    publish(program, "ab", level=1)
+    consume(program, service)
+    publish(program, "ab", level=2)
+    service.table.clear()
+
+    verify_dump(program, service, code=1).says("is stopped", "let it catch up")
+
+
 def test_a_misspelled_group_does_not_pass(program, service):
     publish(program, "ab")
     consume(program, service)
@@ -258,7 +283,7 @@ def test_an_incomplete_state_is_refused(program, service):
 
 
 class ReadOnlyStore(Forwarder):
-    def do_PUT(self):
+    def do_PUT(self):  # noqa: N802
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.send_error(403)
 
@@ -303,7 +328,7 @@ def test_at_full_size_an_emptied_table_is_delivered_in_lists_of_100_000_features
 
     with program.start("consume", "--sink=stdout:", *LOCAL) as member:
         wait_until(lambda: member.output(0).count("\n") == 100_000, 1)
-        [report] = program.run(*repair).reports
+        [report] = program.run(*repair, code=1).reports
         delivered = [json.loads(line)["id"] for line in member.output(0).splitlines()[100_000:]]
 
     assert (report["repaired"], report["pending"]) == (count, 0)

@@ -74,7 +74,7 @@ def test_the_types_and_the_crs_of_a_database_make_no_difference(program, databas
     assert report["columns"] == dict.fromkeys([*VALUES, "geometry"], 0)
 
     for query in [
-        "SELECT id::int, count::text, is_open::int, tags::text, code::int, share::float8, ST_Transform(geom, 4326) FROM parcels",
+        "SELECT id::int, count::text, is_open::int, tags::text, code::int, ST_Transform(geom, 4326) FROM parcels",
         "SELECT id::numeric(5, 1) AS id, ST_Reverse(ST_Transform(geom, 2154)) FROM parcels WHERE id = '3'"
         " UNION ALL SELECT id::int, ST_Transform(geom, 2154) FROM parcels WHERE id <> '3'",
         "SELECT id, amount FROM parcels",
@@ -87,8 +87,8 @@ def test_the_types_and_the_crs_of_a_database_make_no_difference(program, databas
 
 @pytest.mark.postgis
 def test_a_small_edit_of_any_column_is_found(program, database):
-    database.execute("""UPDATE parcels SET label = lower(label), code = '7', count = count - 1, share = 0.1234569, amount = 10.501,
-        is_open = false, day = day + '1 day', seen = seen + '1 ms', tags = tags - 'a', note = 'x',
+    database.execute("""UPDATE parcels SET label = lower(label), code = '7', count = count - 1, share = 0.1234569,
+        amount = 10.501, is_open = false, day = day + '1 day', seen = seen + '1 ms', tags = tags - 'a', note = 'x',
         geom = ST_Translate(geom, 0, 0.02) WHERE id = '2'""")
 
     report = verify(program, database, "--input-layer=parcels", code=1)
@@ -103,6 +103,7 @@ def test_a_small_edit_of_any_column_is_found(program, database):
 
 @pytest.mark.postgis
 def test_the_dumps_of_a_right_table_are_equal(program, database):
+    database.execute(f"ALTER TABLE parcels ALTER share TYPE float8 USING {VALUES['share']}")
     database.execute("CREATE VIEW plain AS SELECT id AS key, label, seen FROM parcels")
     for name, query in [("copied", "TABLE parcels"), ("plain", "SELECT id, label, is_open FROM parcels")]:
         Path(f"{name}.csv").write_text(database.execute(f"COPY ({query}) TO STDOUT (FORMAT csv, HEADER)"))
@@ -135,6 +136,15 @@ def test_an_empty_dump_lacks_all_features(program, topic):
 
     for rows in "empty.csv", "ids.csv", "empty.geojsonl", "empty.geojson":
         assert differences(verify(program, rows, code=1)) == {"missing": {"1", "2", "3"}}
+
+
+def test_a_cent_in_a_million_and_an_empty_point_are_differences(program):
+    point = shapely.Point(1, 1)
+    write("source.geojsonl", [feature(1, point, amount=1_000_000.01), feature(2, point)])
+    program.run("publish", "source.geojsonl", "--local=feed")
+    write("dump.geojsonl", [feature(1, point, amount=1_000_000.0), feature(2, shapely.Point())])
+
+    assert verify(program, "dump.geojsonl", code=1)["columns"] == {"amount": 1, "geometry": 1}
 
 
 def test_a_list_of_ids_is_enough(program, topic):

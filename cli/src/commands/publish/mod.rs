@@ -109,8 +109,8 @@ struct EventArgs {
     /// Only print what would be added, changed and deleted
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, exit with 1 if the input differs from the topic
-    #[arg(long, requires = "dry_run")]
+    /// With --delete-missing and --dry-run, exit with 1 if the input differs from the topic
+    #[arg(long, requires_all = ["dry_run", "delete_missing"])]
     exit_code: bool,
     /// Property with the version of a feature, which grows with each change: an integer, or a time in
     /// RFC 3339 with an offset

@@ -69,7 +69,7 @@ pub(super) struct RowFindings {
 /// A feature whose row is wrong.
 pub(super) struct WrongRow {
     pub(super) id: String,
-    kind: RowDifference,
+    pub(super) kind: RowDifference,
     columns: Vec<String>,
 }
 
@@ -221,7 +221,7 @@ impl RowTally {
         let (properties, wkb) = self.content.read(row, &mut buffer)?;
         let compared = &mut self.report.columns;
         let wanted = feature.properties().unwrap_or("{}");
-        let mut columns = differing_columns(properties, wanted, &self.content.columns, compared);
+        let mut columns = differing_columns(properties, wanted, &self.content, compared);
         if !self.content.has_geometry {
             return Ok(columns);
         }

@@ -20,9 +20,12 @@ fn is_same_tree(held: &GeometryTree, wanted: &GeometryTree, tolerance: f64) -> b
     }
 
     let has_heights = held.kind.has_heights && wanted.kind.has_heights;
-    // A missing height is not a number, and so exceeds no tolerance.
     let is_near = |held: &Vertex, wanted: &Vertex| {
-        !(0..2 + usize::from(has_heights)).any(|axis| (held[axis] - wanted[axis]).abs() > tolerance)
+        (0..2 + usize::from(has_heights)).all(|axis| {
+            // An empty point and a missing height are not numbers.
+            (held[axis] - wanted[axis]).abs() <= tolerance
+                || (wanted[axis].is_nan() && (axis == 2 || held[axis].is_nan()))
+        })
     };
     let is_polygon = held.kind.base == WkbType::Polygon;
 

@@ -11,12 +11,17 @@ mod geometry;
 mod table;
 mod values;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use geoclaim_common::{
-    Clock as _, Fault, Setting,
+    Clock as _, Fault, FaultKind, Setting,
     clock::{Stopwatch, SystemClock},
+    values::without_last_zeros,
 };
+use geoclaim_consumer::sink::RowDifference;
 use serde::Serialize;
 
 use super::{ConsumeJob, GivenSink, verify::complete_state};
@@ -24,7 +29,7 @@ use crate::{
     JobFuture, StateProgress, Verified,
     base::worker::Worker,
     notice::NoticeList,
-    order::GroupRepair,
+    order::{GroupRepair, has_members},
     publishers::delete_limit::{DeleteLimit, is_within_limit},
     state::positions,
 };
@@ -143,8 +148,20 @@ impl VerifyRowsJob {
         let state = complete_state(&context).await?;
         let findings = comparer.compare(&context, table, state, passed).await?;
 
+        let group = self.job.group;
         Worker::run(&context.progress, move |worker| {
             let mut report = findings.report()?;
+            let is_blind = report.verified.equal == 0 && report.verified.is_equal();
+            // Under a running group, each feature of a small and busy table can be undecided too.
+            if is_blind
+                && report.undecided > 0
+                && let Some(group) = &group
+                && !has_members(&connection, group)?
+            {
+                return Err(Fault::new(FaultKind::Missing, format!(
+                    "cannot verify the rows: the group {group} is stopped, and has passed the last change of no feature; hint: let it catch up"
+                )));
+            }
             if let Some((repair, limit)) = repair {
                 deliver(&findings, &repair, limit, &mut report, worker)?;
             }
@@ -165,6 +182,7 @@ fn deliver(
     report: &mut VerifiedRows,
     worker: &Worker,
 ) -> Result<(), Fault> {
+    check_spelling(findings)?;
     let verified = &mut report.verified;
     let extra = verified.extra;
     let rows = verified.equal + verified.different + extra;
@@ -189,6 +207,38 @@ fn deliver(
         if delivered < list.len() as u64 {
             report.is_group_stopped = !repair.has_members()?;
             break;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses an extra id that the type of a column can have made of a missing one, as `1234` of `01234`. Its
+/// removal would delete the row of that feature.
+fn check_spelling(findings: &RowFindings) -> Result<(), Fault> {
+    let plain = |id: &str| {
+        let id = id.trim_start_matches([' ', '{', '+', '0']);
+        without_last_zeros(id.trim_end_matches([' ', '}'])).to_lowercase()
+    };
+    let mut extra_ids = HashMap::new();
+    for row in findings.wrong()? {
+        let row = row?;
+        if row.kind == RowDifference::Extra {
+            extra_ids.insert(plain(&row.id), row.id);
+        }
+    }
+
+    for row in findings.wrong()? {
+        let row = row?;
+        if row.kind == RowDifference::Missing
+            && let Some(extra) = extra_ids.get(&plain(&row.id))
+        {
+            return Err(Fault::new(
+                FaultKind::Rejected,
+                format!(
+                    "cannot repair the table: its extra row {extra:?} can be that of the missing feature {:?}; hint: give the ids as the features spell them, or delete that row yourself",
+                    row.id
+                ),
+            ));
         }
     }
     Ok(())

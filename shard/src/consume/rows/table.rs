@@ -37,6 +37,8 @@ pub struct RowContents {
     file: ScratchFile,
     /// Names of the properties that any row has.
     pub columns: BTreeSet<String>,
+    /// Those of them whose type rounds a number to 32 bits.
+    pub real_columns: BTreeSet<String>,
     /// Whether the table keeps geometries.
     pub has_geometry: bool,
     /// The tolerance in the unit of each CRS, by its code.

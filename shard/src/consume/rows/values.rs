@@ -1,11 +1,10 @@
 //! Compares the properties of a feature with the values that the types of a database have made of them.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use geoclaim_common::values::{members, parse_time, properties_digest, respelled_time};
+
+use super::table::RowContents;
 
 /// Name of a column that has all properties as one JSON object.
 const ALL_PROPERTIES: &str = "properties";
@@ -13,12 +12,12 @@ const ALL_PROPERTIES: &str = "properties";
 /// Relative error of a double that is printed with 15 digits, as SQLite does.
 const PRINTING_ERROR: f64 = 1e-14;
 
-/// Returns those `columns` of a table in which a row differs from the `wanted` properties. Both are JSON objects,
+/// Returns those columns of a table in which a row differs from the `wanted` properties. Both are JSON objects,
 /// and an absent member is null. Adds the columns that the feature has to `compared`.
 pub(super) fn differing_columns(
     row: &str,
     wanted: &str,
-    columns: &BTreeSet<String>,
+    table: &RowContents,
     compared: &mut BTreeMap<String, u64>,
 ) -> Vec<String> {
     // The value of the row and that of the feature, by the name.
@@ -27,7 +26,7 @@ pub(super) fn differing_columns(
         pairs.insert(name, ["null", value.get()]);
     }
     for name in pairs.keys() {
-        if columns.contains(&**name) && !compared.contains_key(&**name) {
+        if table.columns.contains(&**name) && !compared.contains_key(&**name) {
             compared.insert(name.to_string(), 0);
         }
     }
@@ -35,11 +34,15 @@ pub(super) fn differing_columns(
         pairs.entry(name).or_insert(["null"; 2])[0] = value.get();
     }
 
-    pairs
-        .into_iter()
-        .filter(|(name, [held, wanted])| !is_same_value(held, wanted) && columns.contains(&**name))
-        .map(|(name, _)| name.into_owned())
-        .collect()
+    let mut differing = Vec::new();
+    for (name, [held, wanted]) in pairs {
+        let is_same = is_same_value(held, wanted)
+            || (table.real_columns.contains(&*name) && is_same_real(held, wanted));
+        if !is_same && table.columns.contains(&*name) {
+            differing.push(name.into_owned());
+        }
+    }
+    differing
 }
 
 /// Returns whether a column can have made the `held` value of the `wanted` one. Both are JSON.
@@ -88,9 +91,11 @@ fn is_same_number(held: &str, wanted: &str) -> bool {
     let (Ok(held), Ok(wanted)) = (held.parse::<f64>(), wanted.parse::<f64>()) else {
         return false;
     };
-    // A column of the type `real` gives its value with the digits of 32 or of 64 bits.
-    let single = wanted as f32;
     (held - wanted).abs() <= PRINTING_ERROR * wanted.abs()
-        || held == f64::from(single)
-        || single.to_string().parse() == Ok(held)
+}
+
+/// Returns whether two numbers are the same in 32 bits.
+fn is_same_real(held: &str, wanted: &str) -> bool {
+    let real = |text: &str| text.parse::<f32>().ok();
+    real(held).is_some_and(|held| real(wanted) == Some(held))
 }

@@ -91,28 +91,26 @@ pub(super) async fn run(
         .rows
         .iter()
         .all(|input| is_database(&input.to_string_lossy()));
-    let mut is_right = rows.verified.is_equal();
     if repaired > 0 && rows.pending == 0 {
         if is_live {
             rows = verify(args, consume, false).await?;
             rows.verified.repaired = repaired;
-            is_right = rows.verified.is_equal();
         } else {
-            output::note("to see the result, verify the rows of the table again");
-            is_right = rows.repeated + rows.verified.unreadable == 0;
+            output::note("the repair has ended; to see its result, verify a new dump");
         }
     }
 
+    let is_equal = rows.verified.is_equal();
     if consume.report.is_json() {
         rows.verified.seconds = output::seconds_waited();
         output::json(&RowsOutput {
-            is_equal: rows.verified.is_equal(),
+            is_equal,
             rows: &rows,
         })?;
-    } else if !repairs && !is_right {
+    } else if !repairs && !is_equal {
         output::line("to let the group deliver these features again, repeat with --repair");
     }
-    Ok(status(!is_right))
+    Ok(status(!is_equal))
 }
 
 /// Runs one job, and prints its result for people.
