@@ -17,7 +17,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct EraseArgs {
-    /// Delete. By default, the command only says what it would delete
+    /// Delete. By default, the command only says what it would delete. Give it the --archive,
+    /// --also-topic and --dead-letter-topic of your sweep, because it deletes all unreferenced bodies
     #[arg(long)]
     delete: bool,
     /// Time after which another sweep or erase can start if this one is killed

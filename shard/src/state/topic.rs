@@ -134,7 +134,8 @@ impl CurrentState {
     }
 
     /// Keeps the snapshots and records of a local topic until the lock is dropped. Returns a newer
-    /// state if they are gone already. With Kafka, the sweep keeps a replaced snapshot long enough.
+    /// state if they are gone already. With Kafka, the sweep keeps a replaced snapshot long enough, but an
+    /// erase does not.
     pub async fn pin(self) -> Result<(Self, Option<FileLock>), Fault> {
         #[cfg(feature = "gpkg")]
         if let Some(directory) = self.connection.place().directory().cloned()

@@ -118,6 +118,14 @@ pub(super) fn write(
     };
 
     let is_first = worker.wait(state.snapshots.commit(&manifest))?;
+    if !is_first {
+        // The parts can have values that an erase has deleted meanwhile. Without the permission, a sweep deletes them.
+        let _ = worker.wait(
+            state
+                .snapshots
+                .delete_parts(&state.snapshots.below(&folder)),
+        );
+    }
     Ok(is_first.then_some(manifest))
 }
 

@@ -73,7 +73,13 @@ pub(super) async fn erase(mut erasure: Erasure, erased: &mut Erased) -> Result<(
 
 /// Adds the topics that routers fill from the erased one, also through further routers. Names those of removed areas.
 async fn add_regional_topics(erasure: &mut Erasure, erased: &mut Erased) -> Result<(), Fault> {
-    let mut routes = RouteRecord::all(&erasure.store).await?;
+    // A damaged route is an error, because its topic can be one of them.
+    let mut routes = Vec::new();
+    for topic in erasure.store_topics().await? {
+        let route = RouteRecord::read(&erasure.store, &topic).await?;
+        routes.extend(route.map(|route| (topic, route)));
+    }
+
     while let Some(index) = routes
         .iter()
         .position(|(_, route)| erasure.topics.contains(&route.source))
@@ -114,7 +120,7 @@ impl EraseSweeps<'_> {
         let erasure = self.erasure;
         // A record of these topics that is no envelope is about to be deleted.
         let mut skipped = erasure.topics.clone();
-        skipped.extend(letters::own_topics(erasure).into_keys());
+        skipped.extend(letters::own_topics(erasure));
         let sweep = self.open().await?;
         let checked = sweep.run_step(|sweep| sweep.check_evidence(&skipped)).await;
         checked.map_err(|fault| match fault.kind {

@@ -3,7 +3,7 @@
 //! A topic loses records only at its start. So the letters that stay are first appended again.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     ops::ControlFlow,
 };
 
@@ -20,40 +20,49 @@ type LetterPosition = (i32, i64);
 /// The letters of one topic, by their feature id and event id.
 type LettersByEvent = BTreeMap<(String, String), Vec<LetterPosition>>;
 
-/// Returns the names of the topics for the dead letters of the erased ones, each with its source.
-pub(super) fn own_topics(erasure: &Erasure) -> BTreeMap<String, Option<&String>> {
-    let mut own = BTreeMap::new();
+/// Returns the names of the topics for the dead letters of the erased ones.
+pub(super) fn own_topics(erasure: &Erasure) -> BTreeSet<String> {
+    let defaults = erasure
+        .topics
+        .iter()
+        .map(|topic| default_dead_letters(topic));
     let named = erasure.job.connection.dead_letter_topic_name();
-    own.insert(named, erasure.topics.first());
-    for topic in &erasure.topics {
-        own.insert(default_dead_letters(topic), Some(topic));
-    }
-    own
+    defaults.chain([named]).collect()
 }
 
 /// Deletes the outdated letters in those topics, and in each other one of the store that has only dead letters.
 pub(super) async fn erase(erasure: &Erasure, erased: &mut Erased) -> Result<(), Fault> {
-    let mut topics = own_topics(erasure);
-    for topic in erasure.store_topics().await? {
-        topics.entry(topic).or_default();
-    }
-    for (topic, source) in topics {
-        if !erasure.topics.contains(&topic)
-            && erasure.job.connection.place().has_topic(&topic).await?
+    let own = own_topics(erasure);
+    let mut topics = own.clone();
+    topics.extend(erasure.store_topics().await?);
+    for topic in topics {
+        let is_own = own.contains(&topic);
+        if erasure.job.connection.place().has_topic(&topic).await?
+            && !erase_in(erasure, &topic, is_own, erased).await?
+            && is_own
         {
-            erase_in(erasure, &topic, source, erased).await?;
+            erased.left.push(format!(
+                "cannot erase the dead letters in topic {topic}: it has a state, or records that are no dead letters; hint: check its name, or delete its records yourself"
+            ));
         }
     }
     Ok(())
 }
 
-/// A record without the headers of a letter counts as one of `source`. If that is `None`, the topic stays as it is.
+/// Returns `false`, and changes nothing, if the topic is not one of dead letters.
 async fn erase_in(
     erasure: &Erasure,
     topic: &str,
-    source: Option<&String>,
+    is_own: bool,
     erased: &mut Erased,
-) -> Result<(), Fault> {
+) -> Result<bool, Fault> {
+    if !erasure.state(topic).await?.list.numbers.is_empty() {
+        return Ok(false);
+    }
+    // Only the default name proves that a record without the headers of a letter belongs to an erased topic.
+    let mut sources = erasure.topics.iter();
+    let source = sources.find(|source| default_dead_letters(source) == topic);
+
     let connection = erasure.connection(topic);
     let place = connection.place();
     let cut = span(&connection).await?.ends();
@@ -76,15 +85,15 @@ async fn erase_in(
             .unwrap_or_default();
         let origin = Letter::read(record).map(|letter| letter.topic);
         let Some(origin) = origin.or(source.cloned()) else {
-            return Ok(());
+            return Ok(false);
         };
         if erasure.topics.contains(&origin) {
             let events = letters.entry(origin).or_default();
             events.entry(event).or_default().push(position);
         }
     }
-    if letters.is_empty() && source.is_none() {
-        return Ok(());
+    if letters.is_empty() && !is_own {
+        return Ok(true);
     }
 
     for (origin, events) in letters {
@@ -96,8 +105,9 @@ async fn erase_in(
             dropped.extend(&events[&event]);
         }
     }
-    if !erasure.job.deletes {
-        return Ok(());
+    // The file of a local topic can still have the bytes of letters that were deleted earlier.
+    if !erasure.job.deletes || (dropped.is_empty() && !place.is_local()) {
+        return Ok(true);
     }
 
     let ends = cut.clone();
@@ -121,5 +131,6 @@ async fn erase_in(
     for write in writes {
         write.acknowledged().await?;
     }
-    delete_before(erasure, topic, cut).await
+    delete_before(erasure, topic, cut).await?;
+    Ok(true)
 }

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import signal
 import threading
 
@@ -27,6 +28,7 @@ from followed_table import Zones, following, handling, spot
 from handler_group import HandlerGroup
 from judged import PLACES, JudgedTopic, points
 from listener import EVERYWHERE, Stream, listening, point
+from places import fetch
 from program import PATIENCE, wait_until
 from regional import SCALED, upsert
 from store_proxy import StoreProxy
@@ -338,21 +340,45 @@ def test_a_corrected_value_is_erased_beside_a_follower_and_a_handler(program, pl
     assert PRIVATE not in topic.written()[0]
 
 
+@kafka
+@pytest.mark.parametrize("has_state", [True, False], ids=["with_a_state", "plain"])
+def test_a_topic_that_is_named_for_the_dead_letters_by_mistake_keeps_its_records(world, has_state):
+    other = f"{world.name}-other"
+    world.create_plain(other, {"retention.ms": "-1"} if has_state else {})
+    world.publish(points(range(3)), f"--topic={other}")
+
+    erase(world, f"--dead-letter-topic={other}", code=1).says(f"the dead letters in topic {other}")
+
+    assert len(world.records(other)) == 3
+
+
+@kafka
+def test_a_damaged_route_does_not_hide_its_region(world):
+    world.route()
+    (world.store / "state" / world.topic_of("west") / "route.json").write_text("{")
+
+    erase(world, code=1).says(f"restart the router of {world.topic_of('west')}")
+
+
 @contextlib.contextmanager
-def losing_its_snapshot(program, args):
-    """Starts a job, whose first request for a part of an index waits until an erase has deleted that."""
+def losing_its_snapshot(program, args, method="GET", before_erase=()):
+    """Starts a job, whose first such request for a part of an index waits until an erase has ended."""
     is_asked, is_erased = threading.Event(), threading.Event()
 
     class HoldingProxy(StoreProxy):
-        def note(self, _method, path):
-            if "/index-" in path:
+        def note(self, request_method, path):
+            if request_method == method and "/index-" in path:
+                self.index_parts.append(path)
                 is_asked.set()
                 is_erased.wait(PATIENCE)
 
     with HoldingProxy(program) as proxy, proxy.program.start(*args) as run:
         assert is_asked.wait(PATIENCE)
+        if before_erase:
+            program.run(*before_erase)
         program.run("erase", "--delete")
         is_erased.set()
+        run.index_parts = proxy.index_parts
         yield run
 
 
@@ -384,3 +410,16 @@ def test_a_router_whose_snapshot_is_erased_during_its_start_begins_again(program
         world.publish([point("later", event="1")])
         world.wait_for(router)
     assert world.copy_of("west") == {"mill": "1", "later": "1"}
+
+
+@kafka
+@pytest.mark.s3
+def test_a_snapshot_that_is_written_throughout_an_erase_leaves_no_part(program):
+    world = Stream(program, has_bucket=True)
+    world.send(upsert("station", "1", shapely.Point(1, 1)))
+
+    with losing_its_snapshot(program, ["snapshot"], "PUT", ["publish", "--delete=station"]) as writer:
+        writer.end()
+
+    [part] = writer.index_parts
+    assert fetch(f"{os.environ['AWS_ENDPOINT']}{part}") is None
