@@ -116,7 +116,7 @@ pub(super) fn add_new(
 
 /// Returns whether the layer or the bookkeeping has a trigger besides those of the spatial index. It must
 /// fire, and can rely on the order of the events.
-fn has_user_trigger(transaction: LayerConnection<'_>) -> Result<bool> {
+pub(super) fn has_user_trigger(transaction: LayerConnection<'_>) -> Result<bool> {
     const FIND: &str =
         "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND name NOT GLOB 'rtree_*_geom_*'
       AND (tbl_name = {features_name} COLLATE NOCASE OR tbl_name LIKE 'geoclaim%')";

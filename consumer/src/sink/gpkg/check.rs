@@ -10,6 +10,7 @@ use rusqlite::{Error, ErrorCode, OptionalExtension as _, Result};
 use super::{
     GeoPackageSink,
     boxes::{Edges, each_box},
+    bulk::has_user_trigger,
     columns,
     connection::LayerConnection,
     index,
@@ -311,7 +312,9 @@ fn due_repairs(connection: LayerConnection<'_>, goal: &ColumnGoal) -> Result<Vec
         let count =
             format!("SELECT count(*) FROM {features} WHERE properties IS NULL AND ({values})");
         let added_rows: i64 = connection.file.query_row(&count, [], |row| row.get(0))?;
-        if added_rows == 0 {
+        // SQLite keeps a column for a view or an index, but not for a trigger that assigns to it.
+        let is_needed = repair.is_dropped && has_user_trigger(connection)?;
+        if added_rows == 0 && !is_needed {
             due.push(repair);
         }
     }

@@ -14,7 +14,7 @@ use tokio_postgres::{Error, Transaction};
 use super::{
     PostgisSink,
     columns::{self, ColumnAttempt, literal},
-    dependents::{BlockedChange, change_type, is_used},
+    dependents::{BlockedChange, change_type, is_used, refreshed_view},
     index,
     pool::PoolWork,
     refill::{count_of_gaps, may_add, unfilled_columns},
@@ -165,13 +165,14 @@ impl PostgisSink {
     ) -> Result<Vec<ColumnFlaw>, Fault> {
         let find = async {
             let transaction = client.transaction().await?;
-            self.due_repairs(&transaction, goal).await
+            self.due_repairs(&transaction, goal, repairs).await
         };
-        let due = find.await.map_err(fault_of)?;
+        let (due, skipped) = find.await.map_err(fault_of)?;
 
         let flaws = |refusal: Option<String>| {
             due.iter()
                 .map(|repair| repair.flaw(refusal.clone()))
+                .chain(skipped)
                 .collect()
         };
         if !repairs || due.is_empty() {
@@ -184,12 +185,14 @@ impl PostgisSink {
         }
     }
 
-    /// Reads the properties of all rows, and returns the repairs that would lose no value.
+    /// Reads the properties of all rows, and returns the repairs that would lose no value. Also returns the flaws
+    /// that are left to `verify --repair`, because a materialized view can have rows that nothing else has.
     async fn due_repairs(
         &self,
         transaction: &Transaction<'_>,
         goal: &ColumnGoal,
-    ) -> Result<Vec<ColumnRepair>, Error> {
+        repairs: bool,
+    ) -> Result<(Vec<ColumnRepair>, Vec<ColumnFlaw>), Error> {
         let tables = &self.tables;
         // The lock of the query keeps the columns as they are.
         let sql = tables.sql("SELECT properties::text FROM {features}");
@@ -216,6 +219,7 @@ impl PostgisSink {
 
         let features = tables.table("features");
         let mut due = Vec::new();
+        let mut skipped = Vec::new();
         for repair in survey.repairs() {
             // A row that a user has added has values without properties, which must stay. In a row of
             // another consumer, a whole number can have been published as a decimal one.
@@ -232,14 +236,26 @@ impl PostgisSink {
             let blocking_row = transaction
                 .query_opt(&sql, &[&self.consumer, &narrows_real])
                 .await?;
-            // A view, an index or a constraint of the user keeps an empty column.
-            let is_needed =
-                repair.is_dropped && is_used(transaction, tables, &repair.before.name).await?;
-            if blocking_row.is_none() && !is_needed {
+            let name = &repair.before.name;
+            // A view, an index, a constraint or a trigger of the user keeps an empty column.
+            if blocking_row.is_some()
+                || (repair.is_dropped && is_used(transaction, tables, name).await?)
+            {
+                continue;
+            }
+
+            if !(repairs && goal.is_verification)
+                && type_of(repair.before.kind) != type_of(repair.after.kind)
+                && let Some(view) = refreshed_view(transaction, tables, name).await?
+            {
+                skipped.push(repair.flaw(Some(format!(
+                    "MATERIALIZED VIEW {view} is in the way: only verify --repair refreshes it"
+                ))));
+            } else {
                 due.push(repair);
             }
         }
-        Ok(due)
+        Ok((due, skipped))
     }
 
     /// Makes the repairs that are due while no other session can write. Returns the refused ones.
@@ -263,10 +279,9 @@ impl PostgisSink {
 
         // A table cannot be changed while a query on it is open, and this ends the query.
         let reading = transaction.transaction().await?;
-        let repairs = self.due_repairs(&reading, goal).await?;
+        let (repairs, mut flaws) = self.due_repairs(&reading, goal, true).await?;
         reading.rollback().await?;
 
-        let mut flaws = Vec::new();
         for due in repairs {
             let attempt = transaction.transaction().await?;
             match repair(&attempt, &self.tables, &due).await {

@@ -12,6 +12,9 @@ use crate::{
 
 /// Returns for each trigger and each view that depends on the column `$1` the statement that drops it,
 /// and those that create it. A view comes after the views that it reads.
+///
+/// Any trigger of the table can use the column in its function, and a session that has run it fails with another
+/// type. So all of them count, if the role can create them again.
 const DEPENDENTS: &str = "
 WITH RECURSIVE used AS (
   SELECT classid, objid FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
@@ -26,17 +29,19 @@ WITH RECURSIVE used AS (
   SELECT *, oid::regclass::text AS name, CASE relkind WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'VIEW' END AS kind
   FROM pg_class JOIN (SELECT oid, max(depth) AS depth FROM readers GROUP BY oid) AS deepest USING (oid)
 ), triggers AS (
-  SELECT oid, tgrelid, format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass) AS dropping, concat_ws(';',
+  SELECT oid, tgrelid, tgfoid, format('DROP TRIGGER %I ON %s', tgname, tgrelid::regclass) AS dropping, concat_ws(';',
     pg_get_triggerdef(oid),
     'ALTER TABLE ' || tgrelid::regclass || CASE tgenabled WHEN 'D' THEN ' DISABLE' WHEN 'A' THEN ' ENABLE ALWAYS'
       WHEN 'R' THEN ' ENABLE REPLICA' END || format(' TRIGGER %I', tgname),
     format('COMMENT ON TRIGGER %I ON %s IS %L', tgname, tgrelid::regclass, obj_description(oid, 'pg_trigger'))) AS creating
-  FROM pg_trigger
+  FROM pg_trigger WHERE NOT tgisinternal
 ), roles AS (
   SELECT oid, quote_ident(rolname) AS role FROM pg_roles UNION ALL SELECT 0, 'PUBLIC'
 )
 SELECT dropping, creating, 0 AS depth FROM triggers
 WHERE oid IN (SELECT objid FROM used WHERE classid = 'pg_trigger'::regclass)
+  OR tgrelid = {features_name}::regclass AND tgfoid IN (
+    SELECT oid FROM pg_proc WHERE has_function_privilege(oid, 'EXECUTE') AND has_schema_privilege(pronamespace, 'USAGE'))
 UNION ALL
 SELECT format('DROP %s %s', kind, name), concat_ws(';',
   concat('CREATE ', kind, ' ', name, ' WITH (' || array_to_string(reloptions, ', ') || ')', ' AS ',
@@ -76,27 +81,30 @@ async fn dependents(
         .await
 }
 
-/// Returns whether [`change_type`] would replace the rows of a materialized view.
-pub(super) async fn would_refresh(
+/// Returns the name of a materialized view whose rows [`change_type`] would replace.
+pub(super) async fn refreshed_view(
     transaction: &Transaction<'_>,
     tables: &LayerTables,
     column: &str,
-) -> Result<bool, Error> {
+) -> Result<Option<String>, Error> {
     let dependents = dependents(transaction, tables, column).await?;
-    Ok(dependents.iter().any(|row| {
-        row.try_get(DROPPING)
-            .is_ok_and(|dropping: &str| dropping.starts_with("DROP MATERIALIZED"))
+    Ok(dependents.iter().find_map(|row| {
+        let dropping: &str = row.try_get(DROPPING).ok()?;
+        dropping
+            .strip_prefix("DROP MATERIALIZED VIEW ")
+            .map(str::to_owned)
     }))
 }
 
-/// Returns whether anything depends on a column of the features.
+/// Returns whether anything can need a column of the features. The catalog does not know which ones a trigger reads.
 pub(super) async fn is_used(
     transaction: &Transaction<'_>,
     tables: &LayerTables,
     column: &str,
 ) -> Result<bool, Error> {
     const USES: &str = "SELECT FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
-      WHERE refclassid = 'pg_class'::regclass AND attrelid = {features_name}::regclass AND attname = $1::text";
+      WHERE refclassid = 'pg_class'::regclass AND attrelid = {features_name}::regclass AND attname = $1::text
+      UNION ALL SELECT FROM pg_trigger WHERE tgrelid = {features_name}::regclass AND NOT tgisinternal";
     Ok(!transaction
         .query(&*tables.sql(USES), &[&column])
         .await?

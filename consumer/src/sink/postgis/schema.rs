@@ -5,7 +5,7 @@ use std::ops::Range;
 use geoclaim_common::{Fault, Setting, plumbing::TransactionClient, telemetry};
 use tokio_postgres::{Error, GenericClient, Transaction, error::SqlState};
 
-use super::dependents::{change_type, would_refresh};
+use super::dependents::{change_type, refreshed_view};
 use crate::{
     postgres::{FIND_POSTGIS_LOCALLY, cannot, fault_of},
     sink::{
@@ -310,7 +310,10 @@ pub(super) async fn hide_heights(
         let transaction = client.transaction().await?;
         let begin = format!("SET LOCAL lock_timeout = '2s'; SELECT pg_advisory_xact_lock({LOCK})");
         transaction.batch_execute(&begin).await?;
-        if would_refresh(&transaction, tables, "geom_z").await? {
+        if refreshed_view(&transaction, tables, "geom_z")
+            .await?
+            .is_some()
+        {
             return Ok(());
         }
         change_type(&transaction, tables, "geom_z", "geometry")
