@@ -35,6 +35,9 @@ pub struct WriterEntry {
     /// The public columns in their order, if the writer reads a database. Copies take their types.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub types: Vec<DatabaseColumn>,
+    /// While there is no name: the digest of the one table that may change the types. Empty if no input may.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub types_from: Option<String>,
 }
 
 /// Deletions that wait for their rows to return, or for a confirmation.

@@ -190,8 +190,18 @@ impl ChoiceFile {
 
         // Another job of the topic may have dropped further columns meanwhile.
         let change = |entry: &mut WriterEntry| {
-            if let Some(types) = &types {
+            if let Some(types) = types.as_ref().filter(|types| **types != entry.types) {
                 entry.types.clone_from(types);
+                // Inputs without a name can take turns, and copies would follow each turn. So the first one that
+                // disagrees with another ends the types for good.
+                if entry.name.is_none() {
+                    let mut table = ledger.table_digest();
+                    if entry.types_from.is_some() && entry.types_from != table {
+                        entry.types.clear();
+                        table = None;
+                    }
+                    entry.types_from = Some(table.unwrap_or_default());
+                }
             }
             let stored = &mut entry.columns;
             if self.is_correction {

@@ -197,7 +197,11 @@ impl SourceBodies {
         self.filter = filter;
         self.run
             .columns
-            .adopt(opening.choice.as_deref(), opened.table.as_ref())
+            .adopt(
+                &source.name,
+                opening.choice.as_deref(),
+                opened.table.as_ref(),
+            )
             .map_err(io::Error::other)?;
         Ok(opened)
     }

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use geoclaim_common::{Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
+use geoclaim_common::{Digest, Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::table::TableFacts;
+use crate::table::{DatabaseInput, TableFacts};
 
 /// Maximum number of column names that a run records.
 const RECORDED: usize = 10_000;
@@ -39,6 +39,8 @@ pub(super) struct LedgerState {
     pub(super) known: BTreeSet<String>,
     /// See [`ColumnLedger::types`].
     types: Option<Vec<DatabaseColumn>>,
+    /// See [`ColumnLedger::table_digest`].
+    table_digest: Option<String>,
     /// Whether a source could not be opened, so that its columns are unknown.
     pub(super) is_partial: bool,
     /// What has shown only while the features were read, and refuses a whole input.
@@ -88,6 +90,11 @@ impl ColumnLedger {
         self.state().types.clone()
     }
 
+    /// Returns a digest of the database and the name of the last source, if that is a table or a view.
+    pub fn table_digest(&self) -> Option<String> {
+        self.state().table_digest.clone()
+    }
+
     /// Returns the columns of the input that are withheld.
     pub fn withheld(&self) -> Vec<String> {
         let state = self.state();
@@ -111,6 +118,7 @@ impl ColumnLedger {
     /// Takes over the choice and the types of a source that has passed its checks, and lets them be stored.
     pub(super) fn adopt(
         &self,
+        source_name: &str,
         choice: Option<&ColumnChoice>,
         table: Option<&TableFacts>,
     ) -> Result<(), Fault> {
@@ -125,6 +133,9 @@ impl ColumnLedger {
             types.clear();
         }
         self.state().types = Some(types);
+        self.state().table_digest = table
+            .filter(|table| table.database_input == Some(DatabaseInput::Relation))
+            .map(|_| Digest::of(source_name.as_bytes()).to_string());
 
         self.memory
             .as_ref()
