@@ -69,6 +69,8 @@ impl RunStart {
             // The start has said what is missing.
             (0, 0) if progress.missed > 0 => None,
             (0, 0) if progress.unread > 0 => Some(Notice::ReadByOthers { group }),
+            // A template has found the topic, so its name is right, and its table is empty.
+            (0, 0) if progress.deleted == 0 && parts.job.connection.table().is_some() => None,
             (0, 0) if progress.deleted == 0 => Some(Notice::EmptyTopic),
             (0, events) => Some(Notice::AlreadyRead { group, events }),
             (consumed, 0) if consumed == report.discarded => Some(nothing),
