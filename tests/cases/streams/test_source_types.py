@@ -232,6 +232,147 @@ def test_a_dropped_column_stays_while_a_view_or_a_row_of_the_user_needs_it(local
     assert copy.query("SELECT shown, filled FROM features ORDER BY id") == [(None, None), (None, "mine")]
 
 
+def test_a_dropped_column_stays_while_the_layer_has_a_trigger_of_the_user(local):
+    zones, copy = table("height int, owner text", "3, 'Ada'"), PostGis(has_extension=True)
+    publish(local, zones)
+    consume(local, copy)
+    copy.execute("""CREATE TABLE seen (id int, height int, owner text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN INSERT INTO seen VALUES (NEW.id, NEW.height, NEW.owner); RETURN NULL; END';
+        CREATE TRIGGER note AFTER INSERT ON features FOR EACH ROW EXECUTE FUNCTION note()""")
+
+    for change in ["ALTER TABLE zones DROP height", "INSERT INTO zones (id) VALUES (2)"]:
+        zones.execute(change)
+        publish(local, zones, "--drop-columns=owner")
+        consume(local, copy)
+    assert copy.query("SELECT * FROM seen WHERE id = 2") == [(2, None, None)]
+
+    copy.execute("DROP TRIGGER note ON features")
+    consume(local, copy)
+    assert types(copy) == [("id", "integer")]
+
+
+def test_a_trigger_of_the_user_reads_a_column_whose_type_changes_while_the_consumer_runs(local):
+    zones, copy = table("height int", "3"), PostGis(has_extension=True)
+    publish(local, zones)
+    consume(local, copy)
+    copy.execute("""CREATE TABLE seen (height numeric);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN INSERT INTO seen VALUES (NEW.height); RETURN NULL; END';
+        CREATE TRIGGER note AFTER INSERT OR UPDATE ON features FOR EACH ROW EXECUTE FUNCTION note()""")
+
+    with following(local, zones) as follower, local.start("consume", AREA, "--sink", copy):
+        for change in ["UPDATE zones SET height = 4", "ALTER TABLE zones ALTER height TYPE numeric USING 4.5"]:
+            zones.execute(change)
+            wait_for_table(lambda: content(copy), content(zones, "zones"), follower)
+
+    assert copy.query("SELECT * FROM seen ORDER BY 1") == [(4,), (4.5,)]
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        'CREATE VIEW tall AS SELECT "height" FROM features',
+        'CREATE INDEX tall ON features ("height")',
+        "CREATE TRIGGER tall AFTER INSERT ON features BEGIN SELECT NEW.height; END",
+        "CREATE TRIGGER tall AFTER INSERT ON features BEGIN UPDATE features SET height = NULL WHERE fid = NEW.fid; END",
+    ],
+    ids=["view", "index", "reading trigger", "writing trigger"],
+)
+def test_a_geopackage_keeps_a_dropped_column_that_the_user_needs(local, file, use):
+    zones = table("height int", "3")
+    publish(local, zones)
+    consume(local, file)
+    file.execute(use)
+
+    for change in ["ALTER TABLE zones DROP height", "INSERT INTO zones VALUES (2)"]:
+        zones.execute(change)
+        publish(local, zones)
+        consume(local, file)
+
+    assert file.read("features").values("height") == {1: None, 2: None}
+
+
+@pytest.mark.parametrize("kind", ["postgis", "gpkg"])
+def test_columns_that_the_user_has_added_are_never_dropped_or_changed(local, file, kind):
+    zones, copy = table("level int, old text", "3, 'x'"), PostGis(has_extension=True) if kind == "postgis" else file
+    publish(local, zones)
+    consume(local, copy)
+    for column in ["empty text", "remark text DEFAULT '7'", "level_2 bigint DEFAULT 3"]:
+        copy.execute(f"ALTER TABLE features ADD {column}")
+    before = copy.read("features").columns
+
+    zones.execute("ALTER TABLE zones DROP old, ALTER level TYPE smallint")
+    publish(local, zones)
+    consume(local, copy)
+    verify(local, copy, "--repair")
+
+    after = copy.read("features").columns
+    assert {name for name in before if before[name] != after.get(name)} == {"old", "level"}
+    assert copy.query("SELECT empty, remark, level_2 FROM features") == [(None, "7", 3)]
+
+
+def test_only_a_repair_refreshes_a_materialized_view_for_a_type(local):
+    zones, copy = table("amount numeric", "10.5"), PostGis(has_extension=True)
+    guessed_copy(local, zones, copy)
+    copy.execute("""CREATE VIEW amounts AS SELECT amount FROM features;
+        CREATE MATERIALIZED VIEW month_end AS SELECT sum(amount), clock_timestamp() FROM amounts""")
+    snapshot = copy.query("SELECT * FROM month_end")
+
+    zones.execute("UPDATE zones SET amount = 20.5")
+    publish(local, zones)
+    consume(local, copy).says("MATERIALIZED VIEW month_end is in the way")
+    verify(local, copy, code=1).answers("MATERIALIZED VIEW month_end is in the way")
+    assert copy.query("SELECT * FROM month_end") == snapshot
+    assert types(copy) == [("amount", "double precision"), ("id", "integer")]
+
+    verify(local, copy, "--repair")
+    assert content(copy) == content(zones, "zones")
+    assert copy.query("SELECT sum FROM month_end") == [(20.5,)]
+
+
+@pytest.mark.parametrize("kind", ["tables", "queries", "databases"])
+def test_partial_inputs_with_different_columns_leave_a_copy_alone(local, kind):
+    zones, copy = table("level int, north text", "3, NULL"), PostGis(has_extension=True)
+    zones.execute("""CREATE TABLE others (id int PRIMARY KEY, geom geometry(Point, 4326), level bigint, south text);
+        INSERT INTO others SELECT 2, geom, 4 FROM zones""")
+    if kind == "databases":
+        others = table("level bigint, south text", "4, NULL")
+        others.execute("UPDATE zones SET id = 2")
+        inputs = [(database, "--input-layer=zones") for database in [zones, others]]
+    else:
+        option = "--input-layer=" if kind == "tables" else "--sql=SELECT * FROM "
+        inputs = [(zones, option + name) for name in ["zones", "others"]]
+
+    states = []
+    for source in inputs * 2:
+        local.run("publish", *source)
+        consume(local, copy)
+        states.append((types(copy), copy.query("SELECT pg_relation_filenode('features')")))
+
+    assert states[1] == states[2] == states[3]
+    assert copy.query("SELECT level FROM features ORDER BY id") == [(3,), (4,)]
+
+
+def test_a_single_partial_input_passes_its_migrations_on(local):
+    zones, copy = table("level int, old text", "3, 'x'"), PostGis(has_extension=True)
+    for migration in ["ADD day date", "DROP old, ALTER level TYPE numeric"]:
+        zones.execute(f"ALTER TABLE zones {migration}")
+        local.run("publish", zones, "--input-layer=zones")
+        consume(local, copy)
+        assert content(copy) == content(zones, "zones")
+
+
+def test_the_consumer_of_a_template_does_not_doubt_the_name_of_an_empty_table(local):
+    zones, copy = table("level int"), PostGis(has_extension=True)
+    local.run("publish", zones, "--tables=zones", "--topic=agency.{table}", "--delete-missing")
+
+    result = consume(local, copy, "--topic=agency.{table}")
+
+    assert "check its name" not in result.printed + result.said
+    assert types(copy, "zones") == types(zones, "zones")
+
+
 def test_private_columns_get_neither_into_the_types_nor_into_a_copy(local):
     zones, copy = table("name text, keeper text", "'a', 'Ada'"), PostGis(has_extension=True)
     publish(local, zones, "--drop-columns=keeper")
