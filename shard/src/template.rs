@@ -61,8 +61,8 @@ impl fmt::Display for TopicTemplate {
     }
 }
 
-/// Returns whether the placeholder can stand for this name. It has no dot, so that no topic of dead letters fits a
-/// template.
+/// Returns whether the placeholder can stand for this name. It has no dot, so that the default topic of dead letters
+/// fits no template.
 pub fn is_table_name(name: &str) -> bool {
     !name.is_empty()
         && name

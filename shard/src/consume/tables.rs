@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use geoclaim_common::{
     Fault, Setting,
     clock::Stopwatch,
@@ -39,6 +40,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(40);
 /// Time for which a job must run before its earlier failures no longer count.
 const STEADY_TIME: Duration = Duration::from_secs(10);
 
+/// Time from which a run shows that its job does not fail again and again.
+const LONG_RUN: Duration = Duration::from_secs(600);
+
 /// Time between two looks at a table that waits for a run or for its topic. They need no request.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -51,7 +55,7 @@ pub(super) struct TableJobs {
     control: RunControl,
     /// The tables of the last listing.
     listed: Mutex<BTreeSet<String>>,
-    /// Whether the job has begun with tables. If none of them can start, the settings are wrong for all.
+    /// Whether the first listing had tables. The job ends if none of them can start.
     began_with_tables: bool,
     statuses: Arc<Mutex<TableStatuses>>,
     pub(super) status: ConsumeStatus,
@@ -74,22 +78,15 @@ impl TableJobs {
             job.connection.open_store(store::open)?;
         }
         let store = job.connection.open_store(store::open_existing)?;
-        let mut listed = list(&job, &template, &store).await?;
-        if job.has_end() {
-            // A chosen table without a topic fails in its job.
-            listed = job.tables.clone().unwrap_or(listed);
-        }
-        let began_with_tables = !listed.is_empty();
-        if !began_with_tables && job.has_end() {
+        let stored = template.tables_in(&store).await?;
+        let listed = job.tables.clone().unwrap_or_else(|| stored.clone());
+        let began_with_tables = !listed.is_disjoint(&stored);
+        if listed.is_empty() && job.has_end() {
             return Err(Fault::configuration(format!(
                 "cannot consume the topics {template}: the store lists none of them; hint: check the template and the store; hint: a topic is listed once it has a writer: a follower, a listener, or a whole input that deletes missing features"
             )).about(Setting::Topic));
         }
-        if let Some(chosen) = &job.tables {
-            for table in chosen.difference(&listed) {
-                tracing::warn!("the store lists no topic of the table {table} yet; waiting for it");
-            }
-        } else if !began_with_tables {
+        if listed.is_empty() {
             tracing::warn!(
                 "the store lists no topic that fits {template} and has a writer yet; waiting for one"
             );
@@ -164,7 +161,8 @@ impl TableJobs {
     }
 
     async fn run_all(self: &Arc<Self>) {
-        let mut tasks = Vec::new();
+        let mut tasks = FuturesUnordered::new();
+        let mut failures = 0;
         loop {
             // All get their status first, so that an early failure is not taken for that of all.
             let mut new_tables = self.listed.lock().clone();
@@ -181,21 +179,27 @@ impl TableJobs {
             }
 
             let listing = async {
-                tokio::time::sleep(LIST_INTERVAL).await;
-                list(&self.job, &self.template, &self.store).await
+                // Looking at the tasks passes on the panic of one.
+                let ending = async {
+                    while tasks.next().await.is_some() {}
+                    pending::<Infallible>().await
+                };
+                let _ = tokio::time::timeout(LIST_INTERVAL, ending).await;
+                self.list().await
             };
             match self.unless_stopped(listing).await {
-                Some(Ok(tables)) => *self.listed.lock() = tables,
+                Some(Ok(tables)) => {
+                    *self.listed.lock() = tables;
+                    failures = 0;
+                }
                 Some(Err(fault)) => {
-                    tracing::warn!(
-                        detail = fault.one_line(),
-                        "cannot look for new tables; retrying"
-                    );
+                    failures += 1;
+                    telemetry::retried("look for new tables", &fault, failures);
                 }
                 None => break,
             }
         }
-        futures_util::future::join_all(tasks).await;
+        tasks.count().await;
     }
 
     fn status_of(&self, table: &str) -> MappedMutexGuard<'_, TableJobStatus> {
@@ -219,11 +223,24 @@ impl TableJobs {
             max_pause: LONGEST_PAUSE,
             ..RetrySettings::default()
         };
-        while let Err(cause) = self.run_once(&table).await {
+        let mut steady_time = STEADY_TIME;
+        let mut was_short = false;
+        loop {
+            let started = Stopwatch::start();
+            let Err(cause) = self.run_once(&table, steady_time).await else {
+                return;
+            };
+            // A job that fails late in each run must not count as healed in between.
+            let is_short = started.elapsed() < LONG_RUN;
+            steady_time = STEADY_TIME;
+            if std::mem::replace(&mut was_short, is_short) && is_short {
+                steady_time += started.elapsed() * 2;
+            }
+
             let mut fault = cause.clone();
             fault.detail = format!("cannot consume {}: {cause}", self.status.topic_of(&table));
             let failures = self.status_of(&table).fail(&fault);
-            if self.is_hopeless(&table) {
+            if self.is_hopeless(&table).await {
                 self.control.stop();
             }
             if self.job.has_end() || self.control.is_stopped() {
@@ -246,7 +263,14 @@ impl TableJobs {
     }
 
     /// Returns whether the failure of a table must end all jobs.
-    fn is_hopeless(&self, table: &str) -> bool {
+    async fn is_hopeless(&self, table: &str) -> bool {
+        // The quiet tables would keep the old file open, and be missing in the new one.
+        #[cfg(feature = "gpkg")]
+        if let Some(SinkUrl::GeoPackage(file)) = self.job.url()
+            && crate::sink::gpkg::GeoPackageSink::is_lost(file.as_ref()).await
+        {
+            return true;
+        }
         if matches!(&self.job.sink, GivenSink::Lines(lines) if lines.has_failed()) {
             return true;
         }
@@ -272,7 +296,17 @@ impl TableJobs {
         self.status_of(table).is_forgotten = false;
     }
 
-    async fn run_once(&self, table: &str) -> Result<(), Fault> {
+    /// Runs the job of a table. Its earlier failures no longer count after `steady_time`.
+    async fn run_once(&self, table: &str, steady_time: Duration) -> Result<(), Fault> {
+        let is_twin = |other: &&String| *other != table && other.eq_ignore_ascii_case(table);
+        if self.job.is_copy()
+            && let Some(twin) = self.listed.lock().iter().find(is_twin)
+        {
+            return Err(Fault::configuration(format!(
+                "cannot copy the tables {table} and {twin}: their layers would differ only in case; hint: choose the tables, or sweep and forget one of the two topics"
+            )).about(Setting::Tables));
+        }
+
         let count = self.statuses.lock().len();
         let job = self.job.for_table(table, count, &self.budgets);
         let Some(job) = self.unless_stopped(job.open()).await.transpose()? else {
@@ -281,7 +315,7 @@ impl TableJobs {
 
         self.status_of(table).running = Some(job.status());
         let healing = async {
-            tokio::time::sleep(STEADY_TIME).await;
+            tokio::time::sleep(steady_time).await;
             self.status_of(table).end_failure();
             pending::<Infallible>().await
         };
@@ -304,7 +338,7 @@ impl TableJobs {
 
     /// Waits until each table that the store lists now has caught up, or one has failed.
     async fn catch_up(&self) -> Result<(), Fault> {
-        for table in list(&self.job, &self.template, &self.store).await? {
+        for table in self.list().await? {
             let running = loop {
                 if let Some(status) = self.statuses.lock().get(&table)
                     && let Some(found) = status.running.clone().map(Ok).or(status.fault().map(Err))
@@ -317,17 +351,12 @@ impl TableJobs {
         }
         Ok(())
     }
-}
 
-/// Returns the tables of a job that the store lists.
-async fn list(
-    job: &ConsumeJob,
-    template: &TopicTemplate,
-    store: &Store,
-) -> Result<BTreeSet<String>, Fault> {
-    let mut tables = template.tables_in(store).await?;
-    if let Some(chosen) = &job.tables {
-        tables.retain(|table| chosen.contains(table));
+    /// Returns the chosen tables, or else those that the store lists. A chosen one without a topic fails in its job.
+    async fn list(&self) -> Result<BTreeSet<String>, Fault> {
+        match &self.job.tables {
+            Some(chosen) => Ok(chosen.clone()),
+            None => self.template.tables_in(&self.store).await,
+        }
     }
-    Ok(tables)
 }

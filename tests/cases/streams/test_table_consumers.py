@@ -263,3 +263,42 @@ def test_the_topic_of_a_listener_counts_as_a_table(program):
         agency.consume(f"--sink={copy}")
 
     assert ids(copy, "warnings") == {"storm"}
+
+
+def test_a_deleted_geopackage_ends_the_jobs_of_all_tables_and_a_restart_fills_it(program):
+    agency, copy = Agency(program), GeoPackage("west.gpkg")
+    agency.publish("zones", "a")
+    agency.publish("quiet", "a")
+
+    with program.start("consume", AOI, f"--sink={copy}") as run:
+        wait_until(lambda: ids(copy, "zones") == ids(copy, "quiet") == {"a"}, 0.2)
+        for file in Path().glob("west.gpkg*"):
+            file.unlink()
+        agency.publish("zones", "a", "b")
+        run.end(2).says("deleted or replaced")
+    agency.consume(f"--sink={copy}")
+
+    assert (ids(copy, "zones"), ids(copy, "quiet")) == ({"a", "b"}, {"a"})
+
+
+def test_tables_that_differ_only_in_case_never_share_a_layer(program):
+    agency, copy = Agency(program), GeoPackage("west.gpkg")
+    for table in ["Zones", "zones", "roads"]:
+        agency.publish(table, table)
+
+    agency.consume(f"--sink={copy}", code=2).says("differ only in case")
+    assert (ids(copy, "zones"), ids(copy, "roads")) == (None, {"roads"})
+
+    agency.consume(f"--sink={copy}", "--tables=zones,roads")
+    assert ids(copy, "zones") == {"zones"}
+
+
+@pytest.mark.kafka
+def test_a_chosen_table_without_a_topic_is_a_failure_until_it_comes(program):
+    agency, copy = Agency(program, has_kafka=True), GeoPackage("west.gpkg")
+    agency.publish("zones", "a")
+
+    with program.start("consume", AOI, f"--group={agency.group}", f"--sink={copy}", "--tables=zones,later", "--metrics=0") as run:
+        wait_until(lambda: ids(copy, "zones") == {"a"} and gauge(run, "geoclaim_copy_incomplete", agency.topic("later")), 0.2)
+        agency.publish("later", "b")
+        wait_until(lambda: ids(copy, "later") == {"b"}, 0.2)

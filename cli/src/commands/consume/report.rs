@@ -129,16 +129,11 @@ pub(super) fn print(
         ));
     }
 
-    if consumed.report.dead_lettered > 0 && !consumed.is_complete() {
-        output::line(&match args.connection.local() {
-            Some(directory) => format!(
-                "the topic {letters} has the reasons; after the repair, consume again (with --from-start if the topic keeps no state):\n  geoclaim inspect --local {} --topic {letters}",
-                output::shell_word(directory)
-            ),
-            None => format!(
-                "the topic {letters} has the reasons; geoclaim redrive lists them, and with --send sends the events again"
-            ),
-        });
+    if consumed.tables.is_empty() {
+        print_letter_hint(args, consumed, letters);
+    }
+    for (table, result) in &consumed.tables {
+        print_letter_hint(args, result, &letters.replace(TABLE_PLACEHOLDER, table));
     }
 
     for notice in consumed
@@ -159,6 +154,21 @@ pub(super) fn print(
     }
 }
 
+/// Says where the reasons for the dead letters of one topic are.
+fn print_letter_hint(args: &ConsumeArgs, consumed: &Consumed, letters: &str) {
+    if consumed.report.dead_lettered > 0 && !consumed.is_complete() {
+        output::line(&match args.connection.local() {
+            Some(directory) => format!(
+                "the topic {letters} has the reasons; after the repair, consume again (with --from-start if the topic keeps no state):\n  geoclaim inspect --local {} --topic {letters}",
+                output::shell_word(directory)
+            ),
+            None => format!(
+                "the topic {letters} has the reasons; geoclaim redrive lists them, and with --send sends the events again"
+            ),
+        });
+    }
+}
+
 /// Returns the text of a notice. It spells out a bounding box that has no feature, so that the user
 /// notices swapped axes.
 fn notice_text(notice: &Notice, aoi: &str) -> String {
@@ -175,13 +185,11 @@ fn notice_text(notice: &Notice, aoi: &str) -> String {
 
 /// Says where the sink keeps the features; `None` if it only passes them on.
 fn destination(args: &ConsumeArgs, status: &ConsumeStatus) -> Option<String> {
-    let default = if args.connection.names_tables() {
-        TABLE_PLACEHOLDER
-    } else {
-        DEFAULT_LAYER
-    };
-    let layer = args.layer.as_deref().unwrap_or(default);
+    let layer = args.layer.as_deref().unwrap_or(DEFAULT_LAYER);
+    let has_tables = args.connection.names_tables();
     Some(match &args.sink {
+        SinkUrl::GeoPackage(file) if has_tables => format!("{file}, with a layer for each table"),
+        SinkUrl::Postgis(_) if has_tables => "PostGIS, with a layer for each table".to_owned(),
         SinkUrl::GeoPackage(file) => format!("{file}, layer {layer}"),
         SinkUrl::Postgis(_) => format!("the PostGIS table {layer}"),
         SinkUrl::Objects(url) => url.clone(),

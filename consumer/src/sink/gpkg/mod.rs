@@ -170,6 +170,12 @@ impl GeoPackageSink {
         OpenGeoPackage::is_shared(path).await
     }
 
+    /// Returns whether those sinks have a file open that was deleted or replaced.
+    #[doc(hidden)]
+    pub async fn is_lost(path: &Path) -> bool {
+        OpenGeoPackage::is_lost(path).await
+    }
+
     /// Opens an existing layer only to compare it. No byte of the file changes.
     ///
     /// # Errors

@@ -64,6 +64,15 @@ impl OpenGeoPackage {
         files.get(path).is_some_and(|open| open.strong_count() > 0)
     }
 
+    /// Returns whether the shared file of this path was deleted or replaced.
+    pub(super) async fn is_lost(path: &Path) -> bool {
+        let files = FILES.lock().await;
+        match files.get(path).and_then(Weak::upgrade) {
+            Some(open) => open.file.with(|_| Ok(())).await.is_err(),
+            None => false,
+        }
+    }
+
     /// Closes the file, unless another sink still has it.
     pub(super) async fn close(self: Arc<Self>, is_read_only: bool) -> Result<(), Fault> {
         let _files = FILES.lock().await;

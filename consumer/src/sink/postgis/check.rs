@@ -95,20 +95,18 @@ impl LayerCheck for PostgisSink {
             return Ok(true);
         }
 
-        let adding = self
-            .access
-            .with_client(PoolWork::Short, async |mut client| {
-                let mut present = columns::load_alone(&mut client, tables)
-                    .await
-                    .map_err(fault_of)?;
-                let mut attempt = ColumnAttempt::patient();
-                for placeholder in goal.placeholders() {
-                    attempt
-                        .fit(&mut client, tables, &mut present, &placeholder)
-                        .await?;
-                }
-                Ok((present, attempt))
-            });
+        let adding = self.access.with_client(PoolWork::Long, async |mut client| {
+            let mut present = columns::load_alone(&mut client, tables)
+                .await
+                .map_err(fault_of)?;
+            let mut attempt = ColumnAttempt::patient();
+            for placeholder in goal.placeholders() {
+                attempt
+                    .fit(&mut client, tables, &mut present, &placeholder)
+                    .await?;
+            }
+            Ok((present, attempt))
+        });
         let (present, attempt) = adding.await?;
         if attempt.is_locked || goal.differences(&present).is_empty() {
             return Ok(attempt.refused.is_empty());
@@ -265,16 +263,14 @@ impl PostgisSink {
         goal: &ColumnGoal,
     ) -> Result<Vec<ColumnFlaw>, Error> {
         let mut transaction = client.transaction().await?;
-        let lock = columns::LOCK;
+        let lock = self.tables.sql(columns::LOCK);
         let features = self.tables.table("features");
         let timeout = if goal.is_verification {
             LOCK_TIMEOUT
         } else {
             SHORT_LOCK_TIMEOUT
         };
-        let begin = format!(
-            "{WHOLE_TABLE}; {timeout}; SELECT pg_advisory_xact_lock({lock}); LOCK {features}"
-        );
+        let begin = format!("{WHOLE_TABLE}; {timeout}; {lock}; LOCK {features}");
         transaction.batch_execute(&begin).await?;
 
         // A table cannot be changed while a query on it is open, and this ends the query.

@@ -35,8 +35,10 @@ pub(super) const MAX_COLUMNS: usize = 250;
 /// Changes that the server has refused, by property.
 pub(super) type RefusedChanges = BTreeMap<String, ColumnChange>;
 
-/// Advisory lock held while a column is added. Only one consumer changes the table at a time.
-pub(super) const LOCK: i64 = 0x0067_656f_636f_6c73;
+/// Takes the advisory locks under which one consumer at a time changes the columns of a layer. The first key is
+/// that of version 0.1.5, which holds it alone for any layer.
+pub(super) const LOCK: &str = "SELECT pg_advisory_xact_lock_shared(key), pg_advisory_xact_lock(key # {features_name}::regclass::oid::int8)
+  FROM int8(x'0067656f636f6c73') key";
 
 /// Maximum number of attempts to add columns while other consumers change them.
 const MAX_ATTEMPTS: usize = 5;
@@ -331,9 +333,7 @@ async fn change_column(
     transaction
         .batch_execute(&format!("SET LOCAL lock_timeout = '{lock_timeout}'"))
         .await?;
-    transaction
-        .execute("SELECT pg_advisory_xact_lock($1)", &[&LOCK])
-        .await?;
+    transaction.batch_execute(&tables.sql(LOCK)).await?;
 
     let columns = forget_dropped(&transaction, tables).await?;
     let present = columns
