@@ -11,7 +11,7 @@
 // Each job needs a connection, and so a place for topics.
 #![cfg(any(feature = "kafka", feature = "gpkg"))]
 
-// `docs/datasets/architecture.md` describes the layers of these modules.
+// `datasets/README.md` describes the layers of these modules.
 mod base;
 mod column_changes;
 #[cfg(feature = "parquet")]

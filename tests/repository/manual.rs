@@ -21,7 +21,19 @@ fn each_link_between_pages_has_its_target() {
     let entries = folders.map(|it| fs::read_dir(workspace().join("docs").join(it)).unwrap());
     let mut pages = Vec::from_iter(entries.into_iter().flatten().map(|it| it.unwrap().path()));
     pages.retain(|path| path.extension().is_some_and(|end| end == "md"));
-    pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|it| workspace().join(it)));
+    pages.extend(
+        [
+            "README.md",
+            "CHANGELOG.md",
+            "CONTRIBUTING.md",
+            "datasets/README.md",
+            "shard/src/consume/decisions.md",
+            "shard/src/order/takeovers.md",
+            "tests/faults.md",
+            "tests/interop/vectors/README.md",
+        ]
+        .map(|it| workspace().join(it)),
+    );
     let (mut links, mut broken) = (0, Vec::new());
     for path in pages {
         let text = fs::read_to_string(&path).unwrap();
@@ -58,9 +70,9 @@ fn each_link_between_pages_has_its_target() {
 #[test]
 fn the_paths_on_the_pages_for_contributors_exist() {
     for (name, fewest) in [
-        ("docs/internals/architecture.md", 80),
-        ("docs/datasets/architecture.md", 30),
-        ("CONTRIBUTING.md", 15),
+        ("CONTRIBUTING.md", 80),
+        ("datasets/README.md", 30),
+        ("docs/internals/architecture.md", 15),
     ] {
         let text = page(name);
         let prose = String::from_iter(text.split("```").step_by(2));

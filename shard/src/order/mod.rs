@@ -14,7 +14,7 @@
 //!    acquired the partition, it adds the feature to the failed ones of that member's checkpoint.
 //! 5. The owner of a partition retries its failed features until the sink has them.
 //!
-//! `docs/internals/takeovers.md` follows one partition through these files:
+//! `takeovers.md` in this folder follows one partition through these files:
 //!
 //! - `journal.rs`, `histories.rs`: the ids and versions of all records, and the ruling on one.
 //! - `baseline.rs`: fills them from a snapshot and the log.

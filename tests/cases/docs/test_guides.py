@@ -15,7 +15,7 @@ import pytest
 import shapely
 
 from copies import GeoPackage
-from guides import SCHEDULE, blocks, shell
+from guides import ROOT, SCHEDULE, blocks, shell
 from nginx import nginx
 from portal import Portal, tree
 from program import PATIENCE, wait_until
@@ -105,7 +105,9 @@ def test_each_week_reports_its_changes_once(program):
     with Portal() as portal:
         commands = [it.replace("https://example.org", portal.origin) for it in blocks("datasets/web-service.md", "sh")]
         first, script, week, look_back, _ = commands
-        shell(program, first + script)
+        shell(program, first + script.replace("PATH/TO/CLONE", str(ROOT)))
+        weekly = Path("weekly.sh")
+        weekly.write_text(weekly.read_text().replace("https://example.org", portal.origin))
         portal.features[0]["attributes"]["name"] = "The old oak"
         portal.features[1:3] = [tree(26)]
         assert "1 added, 1 changed, 2 deleted" in shell(program, week).splitlines()
@@ -192,7 +194,7 @@ def test_each_scheduler_calls_the_script_and_an_ordinary_night_is_silent(program
     here = lambda command: command.replace("/srv", str(program.folder))  # noqa: E731
     push, pull = re.findall(r"^\d+ \d+ \* \* \* (.*)", *blocks(SCHEDULE, "crontab"), re.MULTILINE)
     [service] = re.findall(r"ExecStart=(.*)", "".join(blocks(SCHEDULE, "ini")))
-    [step] = re.findall(r"run: \./(.*)", *blocks(SCHEDULE, "yaml"))
+    [step] = re.findall(r"run: \./(.*)", (ROOT / "examples/github-workflow.yml").read_text("utf-8"))
     step = "gis/" + step.replace("https://example.org", "gis").replace("s3://gis/data", "store")
     shell(program, here(push))
     program.pull("store/releases/parcels/", "gis/north.gpkg")
@@ -219,11 +221,11 @@ def test_the_note_on_a_well_returns_after_a_rollback(program):
     assert GeoPackage("office.gpkg").read("wells").values("note", "name") == {"Mill": None, "Farm": "pump leaks"}
 
 
-def test_the_readme_and_the_first_guides_work_one_after_another_in_one_shell(program):
+def test_the_readme_and_two_other_pages_work_one_after_another_in_one_shell(program):
     [readme] = [block for block in blocks("../README.md", "sh") if "geoclaim consume" in block]
-    commands = readme + "".join(blocks("guides/first-stream.md", "sh") + blocks("datasets/table-to-offices.md", "sh"))
+    commands = readme + "".join(blocks("concepts/state.md", "sh") + blocks("datasets/table-to-offices.md", "sh"))
 
     printed = shell(program, commands.replace("https://maps.example.org/data", "store"))
 
-    assert printed.count("downloaded 1 body (342.2 kB)") == 2, printed
+    assert printed.count("downloaded 1 body (342.2 kB)") == 4, printed
     assert printed.count("compared with release 4") == 2, printed

@@ -83,7 +83,7 @@ fn the_commands_of_the_guide_to_kafka_work() {
 
 #[test]
 fn the_commands_of_the_guide_work() {
-    let text = run(&blocks(&page("docs/guides/first-stream.md"), "sh"), &[]);
+    let text = run(&blocks(&page("docs/concepts/state.md"), "sh"), &[]);
     assert!(
         text.contains("downloaded 1 body (342.2 kB); 2.0 MB were not needed"),
         "{text}"

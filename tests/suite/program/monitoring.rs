@@ -105,7 +105,7 @@ fn dashboard_and_alerts_use_only_metrics_that_exist_and_the_documentation_has_al
 
 #[test]
 fn the_list_of_faults_names_tests_that_exist() {
-    let list = file("docs/internals/faults.md");
+    let list = file("tests/faults.md");
     let rows: Vec<&str> = list.lines().filter(|line| line.ends_with("` |")).collect();
     assert_eq!(rows.len(), 39);
     for row in rows {

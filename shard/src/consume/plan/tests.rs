@@ -1,4 +1,4 @@
-//! The table "What happened" of `docs/internals/consumer-decisions.md`, row by row.
+//! The table "What happened" of `shard/src/consume/decisions.md`, row by row.
 
 use super::{
     CopyFacts, CopyPosition, Facts, Missed, Occasion, Reading, SinkFacts, Standing, StateKind,
@@ -88,7 +88,7 @@ fn words_for(facts: &Facts) -> &'static str {
 
 #[test]
 fn the_consumer_does_what_the_manual_says() {
-    let manual = include_str!("../../../../docs/internals/consumer-decisions.md");
+    let manual = include_str!("../decisions.md");
     let table = manual
         .lines()
         .skip_while(|line| !line.starts_with("| What happened"));
