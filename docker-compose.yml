@@ -1,6 +1,7 @@
 # Redpanda with its web console, an S3 store, PostGIS, a publisher, a listener, two regional consumers, a daily
 # sweep, Prometheus and Grafana, to try geoclaim locally. Beside this stream, a dataset is pushed, served over HTTP,
-# and pulled. Not for production: there is one node of each, without TLS.
+# and pulled. Not for production: there is one node of each, without TLS. Redpanda runs in its development mode,
+# which caches writes and skips fsync, so a killed broker can lose events that it has acknowledged.
 #
 #   docker compose up --build    # http://localhost:8080 shows the topic, http://localhost:3000 the dashboard
 #   docker compose --profile router up --build    # also a router, and a consumer behind it

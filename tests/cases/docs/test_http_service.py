@@ -46,7 +46,7 @@ def test_the_commands_of_the_guide_move_the_table_to_chile(program):
     port = str(free_port())
     [service] = blocks(GUIDE, "python")
     Path("service.py").write_text(service.replace("8080", port))
-    commands = "".join(blocks(GUIDE, "sh")).replace("8080", port)
+    commands = "".join(blocks(GUIDE, "sh")[1:]).replace("8080", port)  # test_path.py runs the first
     shell(program, f"trap 'kill $! || true' EXIT\n{commands}")
     assert_table_equals(json.loads((ROOT / "cli/sample/features.geojson").read_bytes())["features"], (-72, -35, -70, -32))
 

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -14,14 +15,15 @@ import pytest
 import psql
 from copies import GeoPackage, PostGis
 from guides import blocks, shell
+from nginx import free_port
 from places import Bucket
 from program import PROGRAM, Program, wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.s3, pytest.mark.postgis]
 
 SHARD = Path(PROGRAM).parent / "examples/shard"
-CREATE_ZONES, MOVE_ZONE = blocks("guides/follow-a-table.md", "sql")
-FOLLOW, KEEP_WEST = blocks("guides/follow-a-table.md", "sh")[:2]
+CREATE_ZONES, CREATE_STATIONS, MOVE_ZONE, PURGE = blocks("guides/follow-a-table.md", "sql")
+FOLLOW_ALL, KEEP_ALL, WITHHOLD, CONFIRM, ERASE, PROVE, FOLLOW, KEEP_WEST = blocks("guides/follow-a-table.md", "sh")
 [CREATE_RISKS] = blocks("guides/shard.md", "sql")
 [RUN_SHARD] = blocks("guides/shard.md", "sh")
 ADD_EAST, START_ROUTER, ROUTE_EAST, SPLIT_WEST, SHRINK_SHARD = blocks("guides/runbook.md", "sh")[:5]
@@ -49,7 +51,7 @@ class Team:
 
     def localised(self, commands):
         """All tests share a broker, so groups and topics get a prefix."""
-        commands = re.sub(r"(?<=--group )|(?<=--release -- )|(?=region\.)|(?=geoclaim-load-)", f"{self.topic}-", commands)
+        commands = re.sub(r"(?<=--group )|(?<=--release -- )|(?=region\.|agency\.|geoclaim-load-)", f"{self.topic}-", commands)
         commands = commands.replace("postgres://reader@db/gis", self.database("db").url.replace("//postgres@", f"//{self.role}@"))
         commands = re.sub(r"postgres://writer@([\w-]+)/gis", lambda found: self.database(found[1]).url, commands)
         return commands.replace("cargo run --release --", str(SHARD))
@@ -59,7 +61,7 @@ class Team:
 
     def start(self, commands):
         """Runs commands of which the last keeps running, and gets the signals."""
-        *first, last = self.localised(commands).removesuffix("\n").removesuffix(" &").split("\n")
+        *first, last = self.localised(commands).replace("\\\n", "").removesuffix("\n").removesuffix(" &").split("\n")
         shell(self.program, "\n".join(first))
         bash = Program(self.program.folder, "bash")
         bash.env = self.program.env
@@ -101,6 +103,76 @@ def team(program):
         follower = team.start(FOLLOW.replace("--follow", "--follow -v"))
         wait_while_running(follower, lambda: "compared the whole table" in follower.output(1))
         yield team
+
+
+def test_the_readme_shows_the_first_commands_of_the_guide():
+    assert blocks("../README.md", "shell") == [FOLLOW_ALL + KEEP_ALL]
+
+
+def start_service(team):
+    """Returns the consumer that posts to the service of the guide."""
+    port = str(free_port())
+    [service] = blocks("guides/http-service.md", "python")
+    Path("service.py").write_text(service.replace("8080", port))
+    serve, post = blocks("guides/http-service.md", "sh")[0].replace("8080", port).splitlines()
+    team.start(serve.replace("python3", sys.executable))
+    return team.start(post)
+
+
+def served():
+    """Returns the properties of the features in the folder of the service."""
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            rows = [json.loads(file.read_bytes())["properties"] for file in Path("table").glob("*.geojson")]
+            return sorted(rows, key=lambda row: row.get("name", ""))
+
+
+def test_a_database_reaches_three_regions_loses_its_private_values_and_is_proved(program):
+    with contextlib.ExitStack() as cleanup:
+        team = Team(program, cleanup)
+        program.env["GEOCLAIM_TOPIC"] = team.localised("agency.zones")
+        west = team.database("west-db")
+
+        def stations():
+            query = "SELECT properties ->> 'name' AS name, properties ->> 'keeper' AS keeper FROM stations ORDER BY 1"
+            return west.read("stations") and west.query(query)
+
+        def records():
+            return team.run("geoclaim consume --topic agency.stations --from-start --aoi=5,45,15,48 --sink stdout: --until-end")
+
+        team.edit((CREATE_ZONES + CREATE_STATIONS).replace("reader", team.role))
+        follower = team.start(FOLLOW_ALL)
+        copy = team.start(KEEP_ALL)
+        wait_while_running(copy, lambda: team.zones("west-db") == {"1"})
+        wait_while_running(copy, lambda: stations() == [("Bridge", "Benno"), ("Weir", "Annika")])
+        team.edit(MOVE_ZONE)
+        wait_while_running(copy, lambda: team.zones("west-db") == {"1", "2"})
+        east = start_service(team)
+        zone, mill = {"id": 3, "risk": 1}, {"id": 3, "name": "Mill", "keeper": "Carla"}
+        wait_while_running(east, lambda: served() == [zone, mill])
+        shard = team.start_shard()
+        assert team.risks() == {"1": 2, "2": 5}
+
+        stop(follower)
+        follower = team.start(WITHHOLD)
+        wait_while_running(follower, lambda: stations() == [("Bridge", None), ("Weir", None)])
+        wait_while_running(east, lambda: served() == [zone, {"name": "Mill"}])
+
+        team.edit(PURGE)
+        wait_while_running(follower, lambda: "--confirm-deletions" in follower.output(1))
+        assert len(stations()) == 2
+        team.run(CONFIRM)
+        wait_while_running(follower, lambda: stations() == [("Weir", None)] and served() == [zone])
+
+        assert "Annika" in records()
+        team.run(ERASE)
+        assert not re.search("Annika|Benno|Carla|Bridge|Mill", records())
+
+        team.run(PROVE)
+        team.database("alps-db").execute("UPDATE risks SET risk = 3 WHERE id = '2'")
+        shell(program, team.localised(PROVE.splitlines()[-1]), code=1)
+        for run in [follower, copy, east, shard]:
+            stop(run)
 
 
 def test_the_shard_follows_upserts_deletions_and_moves(team):

@@ -306,11 +306,11 @@ def test_a_system_for_pulls_does_not_concern_a_consumer(program):
     assert '"coordinates":[8' in run.printed
 
 
-@pytest.mark.parametrize("first_command", [0, 2], ids=["table", "database"])
+@pytest.mark.parametrize("first_command", [-2, 0], ids=["table", "database"])
 def test_the_guide_goes_from_the_table_to_a_region(program, first_command):
     zones, region = Zones("SELECT"), Zones("SELECT")
     role = f"reader_{zones.name}"
-    [table, edit] = blocks("guides/follow-a-table.md", "sql")
+    [table, stations, edit, _] = blocks("guides/follow-a-table.md", "sql")
     [publish, consume] = blocks("guides/follow-a-table.md", "sh")[first_command:][:2]
 
     @contextlib.contextmanager
@@ -328,10 +328,9 @@ def test_the_guide_goes_from_the_table_to_a_region(program, first_command):
         has_table = region.query("SELECT FROM pg_tables WHERE tablename = 'zones'")
         return has_table and region.query("SELECT feature_id, properties ->> 'risk' FROM zones ORDER BY 1")
 
-    zones.execute(table.replace("reader", role))
-    zones.execute(f"CREATE TABLE stations (LIKE zones INCLUDING ALL); GRANT SELECT ON stations TO {role}")
+    zones.execute((table + stations).replace("reader", role))
     with running(publish, "postgres://reader@db/gis", zones.url.replace("//postgres@", f"//{role}@")):
-        wait_until(lambda: len(list(program.folder.glob("feed/*.publishing"))) == (2 if first_command else 1))
+        wait_until(lambda: len(list(program.folder.glob("feed/*.publishing"))) == (2 if "--tables" in publish else 1))
         with running(consume, "postgres://writer@west-db/gis", region.url):
             wait_until(lambda: copy() == [("1", "2")])
             zones.execute(edit)
