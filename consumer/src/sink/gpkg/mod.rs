@@ -70,6 +70,9 @@ pub(crate) use connection::layer_names;
 /// Name of the layer that contains the features, unless the caller names another.
 pub(crate) const LAYER: &str = super::DEFAULT_LAYER;
 
+/// Number of events up to which a batch goes ahead of the long work of other layers.
+const SMALL_BATCH: usize = 100;
+
 /// Statements that an embedding application adds to the transaction of each batch.
 pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
     /// Runs after the features are written and before the commit, with the effect of each change.
@@ -153,13 +156,11 @@ impl GeoPackageSink {
         let open = OpenGeoPackage::shared(path).await?;
 
         let turn = open.turns.connection.lock().await;
-        let (layer, spool, sinks) = (layer.to_owned(), spool.clone(), Arc::strong_count(&open));
-        let prepared = open.file.with(move |file| {
-            let prepared = schema::prepare(file, &layer, &spool);
-            file.set_prepared_statement_cache_capacity(sinks * schema::CACHED_STATEMENTS);
-            prepared
-        });
-        let tables = prepared.await??;
+        let (layer, spool) = (layer.to_owned(), spool.clone());
+        let tables = open
+            .file
+            .with(move |file| schema::prepare(file, &layer, &spool))
+            .await??;
         drop(turn);
         Ok(Self::new(open, tables, consumer))
     }
@@ -293,6 +294,12 @@ impl GeoPackageSink {
     }
 
     async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
+        let _turn = if mode == WriteMode::Overrule || batch.len() > SMALL_BATCH {
+            Some(self.turns.long_work.lock().await)
+        } else {
+            None
+        };
+
         let settings = self.settings.clone();
         let binding = *self.binding.lock();
         self.with(move |connection| {

@@ -88,13 +88,12 @@ impl Replica for GeoPackageSink {
     }
 
     async fn overrule(&self, batch: Arc<Vec<Change>>) -> Result<Vec<Effect>, Fault> {
-        let _turn = self.turns.load.lock().await;
         self.write(batch, WriteMode::Overrule).await
     }
 
     async fn build_indexes(&self) -> Result<(), Fault> {
         let spool = self.settings.spool.clone();
-        let _turn = self.turns.load.lock().await;
+        let _turn = self.turns.long_work.lock().await;
         self.with(move |connection| index::complete(connection, &spool))
             .await
     }

@@ -22,9 +22,6 @@ const APPLICATION_ID: i32 = 0x4750_4b47;
 /// GeoPackage 1.3, the newest version that common versions of GDAL read without a warning.
 const USER_VERSION: i32 = 10_300;
 
-/// Number of prepared statements that are kept for a layer. A batch uses more than the default of 16.
-pub(super) const CACHED_STATEMENTS: usize = 40;
-
 /// Tables of the standard, which all layers share.
 const FILE_TABLES: &str = r#"
 CREATE TABLE gpkg_spatial_ref_sys (
@@ -165,7 +162,8 @@ pub(super) fn prepare(
 ) -> Result<Result<LayerTables, Fault>> {
     // A negative size is in KiB, not in pages.
     file.pragma_update(None, "cache_size", -16_000)?;
-    file.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
+    // A batch uses more statements than the default of 16.
+    file.set_prepared_statement_cache_capacity(40);
     functions::register(file)?;
 
     // Immediate: if two processes open a new file together, only one creates the tables.

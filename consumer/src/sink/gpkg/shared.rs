@@ -26,8 +26,8 @@ static FILES: Mutex<BTreeMap<PathBuf, Weak<OpenGeoPackage>>> = Mutex::const_new(
 #[derive(Debug, Default)]
 pub(super) struct GeoPackageTurns {
     pub(super) connection: Mutex<()>,
-    /// Taken first by a batch of a load, so that events and heartbeats wait for one such batch at most.
-    pub(super) load: Mutex<()>,
+    /// Taken first by a load, a backlog or an index, so that edits and heartbeats wait for one batch at most.
+    pub(super) long_work: Mutex<()>,
 }
 
 /// A file, which stays open until the last of its sinks closes.
