@@ -14,14 +14,15 @@ from program import PATIENCE, wait_until
 
 # More than a consumer has connections.
 TABLES = [f"table_{number}" for number in range(9)]
-CONSUME = ["consume", "--local=feed", "--topic=agency.{table}", "--aoi=0,0,4,4"]
+CONSUME = ["consume", "--local=feed", "--topic=agency.{table}"]
+WEST = "--aoi=0,0,4,4"
 MOST_CONNECTIONS = 6
 
 
-def publish(program, tables, name, rows=3):
+def publish(program, tables, name, rows=3, column="name"):
     for table in tables:
         lines = [f"{number},{table} {name},1,1" for number in range(rows)]
-        (program.folder / "points.csv").write_text("\n".join(["id,name,lon,lat", *lines, ""]))
+        (program.folder / "points.csv").write_text("\n".join([f"id,{column},lon,lat", *lines, ""]))
         program.run("publish", "points.csv", "--local=feed", f"--topic=agency.{table}", "--delete-missing")
 
 
@@ -57,7 +58,7 @@ def test_locked_layers_keep_no_connection_from_the_other_one(program):
     free, *others = TABLES
     publish(program, TABLES, "first")
 
-    with program.start(*CONSUME, f"--sink={database}") as consumer:
+    with program.start(*CONSUME, WEST, f"--sink={database}") as consumer:
         wait_for(database, TABLES, "first", consumer)
         before = sessions(database)
         with locked(database, others, "ACCESS EXCLUSIVE"):
@@ -76,7 +77,7 @@ def test_locked_layers_keep_no_connection_from_the_other_one(program):
 @pytest.mark.parametrize("mode", ["ACCESS EXCLUSIVE", "SHARE"])
 def test_a_run_with_an_end_waits_for_a_layer_that_is_locked_at_its_start(program, mode):
     database = PostGis(has_extension=True)
-    command = [*CONSUME, f"--sink={database}", "--until-end"]
+    command = [*CONSUME, WEST, f"--sink={database}", "--until-end"]
     tables = blocked, free = TABLES[:2]
     publish(program, tables, "first")
     program.run(*command)
@@ -94,6 +95,27 @@ def test_a_run_with_an_end_waits_for_a_layer_that_is_locked_at_its_start(program
 
 
 @pytest.mark.postgis
+def test_a_layer_gets_a_column_while_the_change_of_another_layer_goes_on(program):
+    database = PostGis(has_extension=True)
+    tables = slow, quick = TABLES[:2]
+    publish(program, tables, "first")
+    sleeping = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'"
+
+    with program.start(*CONSUME, WEST, f"--sink={database}") as consumer:
+        wait_for(database, tables, "first", consumer)
+        database.execute(f"""CREATE TABLE go_on (); CREATE FUNCTION linger() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+            WHILE current_query() LIKE '%{slow}%' AND NOT EXISTS (TABLE go_on) LOOP PERFORM pg_sleep(0.1); END LOOP; END $$;
+            CREATE EVENT TRIGGER linger ON ddl_command_start WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION linger()""")
+        try:
+            publish(program, [slow], "second", column="title")
+            wait_until(lambda: database.query(sleeping))
+            publish(program, [quick], "second", column="title")
+            wait_until(lambda: [row.get("title") for row in database.read(quick).rows] == [f"{quick} second"] * 3, 0.2)
+        finally:
+            database.execute("INSERT INTO go_on DEFAULT VALUES")
+
+
+@pytest.mark.postgis
 def test_two_consumers_create_the_same_layers_at_once_with_a_few_connections_each(program):
     database = PostGis(has_extension=True)
     role = f"writer_{uuid.uuid4().hex}"
@@ -101,7 +123,7 @@ def test_two_consumers_create_the_same_layers_at_once_with_a_few_connections_eac
     command = [*CONSUME, f"--sink=postgres://{role}@{database.url.partition('@')[2]}", "--until-end"]
     publish(program, TABLES, "first")
 
-    with program.start(*command, "--group=west") as west, program.start(*command, "--group=east", "--aoi=5,0,9,4") as east:
+    with program.start(*command, WEST, "--group=west") as west, program.start(*command, "--group=east", "--aoi=0,0,9,4") as east:
         for consumer in [west, east]:
             assert "too many connections" not in consumer.end().said
 
@@ -116,7 +138,7 @@ def test_all_layers_continue_after_their_connections_have_ended(program):
     tables = TABLES[:3]
     publish(program, tables, "first")
 
-    with program.start(*CONSUME, f"--sink={database}") as consumer:
+    with program.start(*CONSUME, WEST, f"--sink={database}") as consumer:
         wait_for(database, tables, "first", consumer)
         ended = sessions(database)
         psql.execute(os.environ["TEST_POSTGRES"], "; ".join(f"SELECT pg_terminate_backend({pid}, 60000)" for pid in ended))
@@ -129,7 +151,7 @@ def test_the_layers_of_a_geopackage_share_one_connection_and_the_last_one_closes
     log = Path(f"{copy}-wal")
     publish(program, TABLES, "first")
 
-    with program.start(*CONSUME, f"--sink={copy}") as consumer:
+    with program.start(*CONSUME, WEST, f"--sink={copy}") as consumer:
         wait_for(copy, TABLES, "first", consumer)
         # Each connection opens the log.
         files = [os.path.realpath(link) for link in Path(f"/proc/{consumer.process.pid}/fd").iterdir()]

@@ -121,7 +121,7 @@ impl LayerAccess {
                 Ok(result) => return Ok(result),
                 Err(fault) => fault,
             };
-            if !(pool.is_shared() && is_locked(&fault)) {
+            if !(pool.is_shared() && has_code(&fault, &SqlState::LOCK_NOT_AVAILABLE)) {
                 if self.needs_new_connection(&fault) {
                     pool.renew(id);
                 }
@@ -179,11 +179,4 @@ impl LayerAccess {
         let prepared = OwnedMutexGuard::map(statements, |empty| empty.insert(prepared));
         Ok(PreparedConnection { client, prepared })
     }
-}
-
-/// Returns whether a transaction has not got a lock. Of statements that are sent together, the error of
-/// a later one can be seen first.
-fn is_locked(fault: &Fault) -> bool {
-    has_code(fault, &SqlState::LOCK_NOT_AVAILABLE)
-        || has_code(fault, &SqlState::IN_FAILED_SQL_TRANSACTION)
 }

@@ -3,7 +3,7 @@
 use geoclaim_common::plumbing::TransactionClient;
 use tokio_postgres::{Error, Row};
 
-use super::statements::PreparedConnection;
+use super::{pipeline::pipelined, statements::PreparedConnection};
 use crate::sink::{Bookmark, BookmarkMove, binding::Binding, tables::LayerTables};
 
 /// Returns the bookmarks of a consumer in a topic.
@@ -53,7 +53,8 @@ pub(super) async fn store(
     let store = prepared.tables.sql(STORE);
     let transaction = client.transaction().await?;
     let pass = prepared.fence.pass(&transaction, consumer, binding);
-    let (has_passed, statement) = futures_util::try_join!(pass, transaction.prepare(&store))?;
+    let prepare = transaction.prepare(&store);
+    let (has_passed, statement) = pipelined!(pass, prepare)?;
     if !has_passed {
         return Ok(false);
     }

@@ -73,15 +73,19 @@ impl LayerCheck for PostgisSink {
     }
 
     async fn has_unfilled_column(&self) -> Result<bool, Fault> {
-        self.access
-            .run(async |mut client| {
-                if count_of_gaps(&mut client, &self.tables).await? == 0 {
-                    return Ok(false);
-                }
-                let unfilled = unfilled_columns(&mut client, &self.tables).await?;
-                Ok(!unfilled.is_empty())
-            })
-            .await
+        let tables = &self.tables;
+        let counting = self
+            .access
+            .run(async |mut client| count_of_gaps(&mut client, tables).await);
+        if counting.await? == 0 {
+            return Ok(false);
+        }
+        let reading = self.access.with_client(PoolWork::Long, async |mut client| {
+            unfilled_columns(&mut client, tables)
+                .await
+                .map_err(fault_of)
+        });
+        Ok(!reading.await?.is_empty())
     }
 
     async fn follow_types(&self, types: &[DatabaseColumn]) -> Result<bool, Fault> {

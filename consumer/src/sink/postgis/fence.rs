@@ -7,6 +7,7 @@
 use geoclaim_common::plumbing::TransactionClient;
 use tokio_postgres::{Error, Row, Statement, Transaction, types::ToSql};
 
+use super::pipeline::pipelined;
 use crate::{
     feature_index::hash,
     sink::{CopyPhase, CopyStatus, binding::Binding, tables::LayerTables},
@@ -38,8 +39,8 @@ impl Fence {
             "SELECT pg_advisory_xact_lock_shared({})",
             tables.sql(LOCK_KEY)
         );
-        let (share, status) =
-            futures_util::try_join!(transaction.prepare(&share), transaction.prepare(&status))?;
+        let (share, status) = (transaction.prepare(&share), transaction.prepare(&status));
+        let (share, status) = pipelined!(share, status)?;
         Ok(Self { share, status })
     }
 
@@ -59,10 +60,9 @@ impl Fence {
         let lock: [&(dyn ToSql + Sync); 1] = [&lock_of(consumer, dataset)];
         let key: [&(dyn ToSql + Sync); 2] = [&consumer, &dataset];
         // The second statement sees what was committed while the first one waited.
-        let (_, row) = futures_util::try_join!(
-            transaction.execute(&self.share, &lock),
-            transaction.query_opt(&self.status, &key)
-        )?;
+        let share = transaction.execute(&self.share, &lock);
+        let read = transaction.query_opt(&self.status, &key);
+        let (_, row) = pipelined!(share, read)?;
         let status = row.as_ref().map(status_of).transpose()?;
         Ok(status.is_some_and(|status| status.token == token))
     }

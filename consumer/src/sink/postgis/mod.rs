@@ -174,13 +174,13 @@ impl PostgisSink {
             })
             .await?;
         let refill = access
-            .with_client(PoolWork::Short, async |mut client| {
+            .with_client(PoolWork::Long, async |mut client| {
                 RefillTask::start(&mut client, pool, tables).await
             })
             .await?;
         // Preparing the statements shows whether the tables can be used.
         access
-            .with_statements(PoolWork::Short, async |mut connection| {
+            .with_statements(PoolWork::Long, async |mut connection| {
                 index::complete_if_idle(&mut connection.client, tables).await
             })
             .await?;

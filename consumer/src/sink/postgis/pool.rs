@@ -42,7 +42,7 @@ static POOLS: parking_lot::Mutex<BTreeMap<String, Weak<PostgisPool>>> =
 pub(super) enum PoolWork {
     /// Events and bookkeeping.
     Short,
-    /// Loads, comparisons and indexes. They leave connections free for events and heartbeats.
+    /// Work on a whole table or its columns. It leaves connections free for events and heartbeats.
     Long,
     /// Creating or migrating a layer, which the database allows one session at a time.
     Opening,
