@@ -45,12 +45,12 @@ impl BodyBudgets {
         }
     }
 
-    /// Returns the same budgets for one of several consumers. It can hold a quarter of the memory, or one
+    /// Returns the same budgets for one of several consumers. It can hold an eighth of the memory, or one
     /// larger body, so that a consumer whose sink is stuck leaves room for the others.
     #[must_use]
     pub fn share(&self) -> Self {
         Self {
-            share: Some(Budget::new(self.memory_bytes() / 4)),
+            share: Some(Budget::new(self.memory_bytes() / 8)),
             ..self.clone()
         }
     }

@@ -99,7 +99,8 @@ impl ConsumeJob {
     /// Returns the job of a table, which is one of `count`.
     pub(super) fn for_table(&self, table: &str, count: usize, budgets: &BodyBudgets) -> Self {
         // One half of the part of a table is for its records in flight, and one for what Kafka fetches ahead.
-        let record_bytes = self.settings.budget_bytes / 8 / count.max(PLANNED_TABLES) as u64;
+        // A small record needs more than twice its size in memory, so each half has room for half its size.
+        let record_bytes = self.settings.budget_bytes / 16 / count.max(PLANNED_TABLES) as u64;
         let record_bytes = self.settings.record_bytes().min(record_bytes as usize);
 
         let mut job = self.clone();
