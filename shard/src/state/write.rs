@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use geoclaim_common::{
     Clock as _, Fault, Timestamp,
     clock::{SystemClock, new_run},
+    fault::unless_refused,
 };
 
 use super::{CurrentState, StateReader, forgetting::next_entry};
@@ -117,7 +118,10 @@ pub(super) fn write(
         index,
     };
 
-    let is_first = worker.wait(state.snapshots.commit(&manifest))?;
+    // An erase can have freed the number again, by deleting the snapshot that had taken it.
+    let listed = unless_refused(worker.wait(state.snapshots.list()))?;
+    let is_first =
+        listed.numbers.last() < Some(&number) && worker.wait(state.snapshots.commit(&manifest))?;
     if !is_first {
         // The parts can have values that an erase has deleted meanwhile. Without the permission, a sweep deletes them.
         let _ = worker.wait(

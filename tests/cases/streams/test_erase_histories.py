@@ -148,6 +148,9 @@ def test_no_envelope_lacks_its_body_and_the_next_erase_heals_a_kill(program, see
     assert (world.store / ANNOUNCEMENT).read_bytes() == usual
     assert [path.name for path in world.store.glob("sweep/**/*") if path.is_file() and "#" not in path.name] == ["boundary.json"]
     assert not world.records(world.name) and not world.records(history.letters)
-    assert len(list(world.store.glob(f"state/{world.name}/*"))) == 4, "two manifests, and their folders"
+    # A killed write of a manifest leaves a staging file, which is for the janitor.
+    assert len([path for path in world.store.glob(f"state/{world.name}/*") if "#" not in path.name]) == 4, (
+        "two manifests, and their folders"
+    )
     assert stored_keys(world.store) == body_keys(world) and len(body_keys(world)) == 6
     assert {name: feature["properties"] for name, feature in table_of(program).items()} == history.source
