@@ -45,7 +45,7 @@ pub(crate) use table::RowOrigin;
 
 /// Where a job finds the state.
 enum StateOrigin {
-    Topic(Connection),
+    Topic(Box<Connection>),
     /// The last snapshot in a store.
     Store {
         url: String,
@@ -159,7 +159,7 @@ impl ReadReport {
 
 /// Makes the job of `Connection::read`.
 pub fn read_job(connection: &Connection) -> ReadJob {
-    ReadJob::new(StateOrigin::Topic(connection.for_job()))
+    ReadJob::new(StateOrigin::Topic(Box::new(connection.for_job())))
 }
 
 impl ReadJob {

@@ -19,7 +19,7 @@ const LARGE_ROWS: u64 = 50_000;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Share of each table in the time between two checks, so that their cost does not grow with the number of tables.
-const CHECK_TIME_PER_TABLE: Duration = Duration::from_millis(400);
+const CHECK_TIME_PER_TABLE: Duration = Duration::from_millis(600);
 
 /// Longest such time. It stays below the limit of the alert.
 const LONGEST_CHECK_INTERVAL: Duration = Duration::from_secs(30);

@@ -24,8 +24,12 @@ const BATCH_ROWS: usize = 10_000;
 /// Time that a scan gets for each page, beyond [`SILENCE`]. The server sends nothing until its end.
 const TIME_PER_PAGE: Duration = Duration::from_millis(1);
 
-/// Longest scan before which a probe is worthwhile. The further statements of a listing take about as long.
-const SHORT_SCAN: Duration = Duration::from_millis(15);
+/// Number of pages below which a table is *small*: its scan takes less than the other statements of a listing.
+const SMALL_PAGES: i64 = 1_000;
+
+/// Most work that a page of a small table costs. The server's clock also counts its waits for a processor, which
+/// would multiply the pauses of many tables.
+const WORK_PER_PAGE: Duration = Duration::from_micros(20);
 
 /// Result of looking at a table.
 pub enum Listing {
@@ -43,8 +47,8 @@ pub struct RowList {
     ranges: RowRanges,
     /// [`ServerState::commits`] from before the last listing.
     commits: Option<String>,
-    /// Time that the scan of that listing has taken.
-    scan_time: Duration,
+    /// Most work that a scan takes, if that listing has found the table small.
+    small_work: Option<Duration>,
     /// Keys of the rows for the next batches.
     due: VecDeque<Box<str>>,
     /// Keys that a batch has not found. The next listing tells whether their rows are gone.
@@ -70,7 +74,7 @@ impl RowList {
             ranges: RowRanges::default(),
             described: Arc::new(described),
             commits: None,
-            scan_time: Duration::MAX,
+            small_work: None,
             due: VecDeque::new(),
             missed: Vec::new(),
             retries_missed: false,
@@ -87,7 +91,7 @@ impl RowList {
     /// As [`Self::open`], and if the list is outdated.
     pub fn update(&mut self, may_probe: bool) -> Result<Listing, FollowSetback> {
         let listing = self
-            .find_changes(may_probe && self.scan_time < SHORT_SCAN && self.missed.is_empty())
+            .find_changes(may_probe && self.missed.is_empty())
             .map_err(|setback| self.described.table.cannot_follow(setback))?;
         // These rows have been there all the time, unless their partition was detached for a moment.
         self.retries_missed = !self.missed.is_empty();
@@ -105,11 +109,11 @@ impl RowList {
             connection.keep();
             return Ok(Listing::Needless);
         }
-        if probes {
+        if probes && let Some(most) = self.small_work {
             let name = &self.described.table.address.quoted_name;
             let (digest, time) = session.probe(connection, name, DIGEST)?;
             if Some(digest) == self.ranges.whole_digest() {
-                return Ok(Listing::Probed(time));
+                return Ok(Listing::Probed(time.min(most)));
             }
             return self.find_changes(false);
         }
@@ -117,15 +121,18 @@ impl RowList {
         let (changes, scan_time) =
             self.described
                 .in_transaction(connection, |transaction, layout| {
+                    let is_small = layout.pages < SMALL_PAGES;
+                    self.small_work = is_small.then(|| WORK_PER_PAGE * layout.pages as u32);
                     let patience = SILENCE + TIME_PER_PAGE * layout.pages as u32;
                     Ok(transaction.run_within(Some(patience), async |client| {
                         self.ranges.update(client, &self.described, layout).await
                     })?)
                 })?;
         self.commits = Some(commits);
-        self.scan_time = scan_time;
         self.add(changes);
-        Ok(Listing::Scanned(scan_time))
+        Ok(Listing::Scanned(
+            scan_time.min(self.small_work.unwrap_or(scan_time)),
+        ))
     }
 
     fn add(&mut self, RowChanges { changed, gone }: RowChanges) {
