@@ -29,7 +29,7 @@ use geoclaim_common::{
 use geoclaim_producer::sweep::SweepSettings;
 use geoclaim_shard::{
     Connection,
-    plumbing::{COMPLETING, CurrentState, NoticeList, is_dataset},
+    plumbing::{COMPLETING, CurrentState, NoticeList, WriterFile, is_dataset},
 };
 use serde::Serialize;
 
@@ -135,6 +135,12 @@ impl EraseJob {
         erasure.check(topic).await?;
 
         let mut erased = Erased::default();
+        if let Some(held) = WriterFile::new(&erasure.store, topic).read().await?.held {
+            erased.left.push(format!(
+                "the follower of {topic} holds back the deletion of {} features, which stay in the state; hint: run geoclaim writer --confirm-deletions, and erase again",
+                held.count
+            ));
+        }
         match connection.place() {
             #[cfg(feature = "kafka")]
             TopicPlace::Kafka(_) => kafka::erase(erasure, &mut erased).await?,

@@ -29,7 +29,7 @@ use geoclaim_shard::{
 use super::{Followed, FollowerShare, FollowerStatus, RepeatPause, TableFollower, failure_pause};
 use crate::{
     JobFuture,
-    publish::tables::{PublishTablesJob, TablePlan},
+    publish::tables::{PublishTablesJob, TablePlan, about_tables},
 };
 
 /// Job that keeps the topics of several tables equal to them. Made by [`PublishTablesJob::follow`].
@@ -211,7 +211,8 @@ impl FollowedDatabase {
         let settings = job.followable_settings()?;
         let (input, id_rule) = (plan.input.clone(), settings.id_rule.clone());
         let session = Arc::clone(&self.session);
-        let table = blocking(move || FollowedTable::find(&input, &session, id_rule)).await?;
+        let finding = blocking(move || FollowedTable::find(&input, &session, id_rule));
+        let table = finding.await.map_err(about_tables)?;
         job.table_name = Some(table.qualified_name().to_owned());
         Box::pin(TableFollower::open(
             job,

@@ -70,6 +70,16 @@ pub(super) struct TablePlan {
     pub(super) job: PublishJob,
 }
 
+/// Lets the error of a table that is not found name the list of tables, instead of the setting for a single one.
+pub(super) fn about_tables(fault: Fault) -> Fault {
+    match Setting::split(&fault.detail) {
+        (sentence, settings) if settings == [Setting::InputLayer] => {
+            Fault::new(fault.kind, sentence).about(Setting::Tables)
+        }
+        _ => fault,
+    }
+}
+
 impl PublishJob {
     /// Publishes these tables of the only source, a database or a file with layers from
     /// [`Source::tables`](crate::Source::tables). Call it after the other methods, which apply to each table.
@@ -167,7 +177,7 @@ impl PublishTablesJob {
         let connection = self.job.connection.for_tables();
         if connection.template()?.is_none() {
             return Err(Fault::configuration(format!(
-                "cannot publish several tables to the topic {0}: each needs its own; hint: write {0}.{TABLE_PLACEHOLDER}",
+                "cannot publish several tables to the topic {}: each needs its own; hint: put {TABLE_PLACEHOLDER} into its name, such as agency.{TABLE_PLACEHOLDER}",
                 connection.topic_name()
             )).about(Setting::Topic));
         }
@@ -242,7 +252,7 @@ impl TablePlan {
             } = self;
             let topic = job.connection.topic_name().to_owned();
             let opening = async {
-                let source = blocking(move || input.source()).await?;
+                let source = blocking(move || input.source().map_err(about_tables)).await?;
                 // A consumer finds the topic by the file of its writer.
                 job.writer
                     .get_or_insert_with(|| source.database_table().unwrap_or(FILES).to_owned());

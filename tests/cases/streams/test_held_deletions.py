@@ -149,3 +149,15 @@ def test_lost_geometries_wait_like_deletions(program):
         handler.wait_for(zones.region(), follower)
         follower.wait_for_rounds()
         assert follower.stop()["deleted"] == 0
+
+
+def test_an_erase_is_incomplete_while_deletions_wait(program):
+    zones = zones_with(8)
+    with stream(program, zones) as (follower, _):
+        zones.execute("DELETE FROM zones WHERE id > 1")
+        wait_until(lambda: held(program) == 7, 0.2)
+        program.run("erase", "--delete", code=1).says("holds back the deletion of 7 features")
+
+        program.run("writer", "--confirm-deletions")
+        follower.wait_for_log("no deletions wait any more")
+        program.run("erase", "--delete")

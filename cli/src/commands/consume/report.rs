@@ -149,7 +149,9 @@ pub(super) fn print(
         }
     }
 
-    if let Some(destination) = destination(args, status) {
+    if consumed.failure.is_none()
+        && let Some(destination) = destination(args, status)
+    {
         output::line(&format!("the features are in {destination}"));
     }
 }

@@ -396,7 +396,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         return Ok((job, None));
     }
 
-    let (sources, size) = if args.tables.tables.is_some() {
+    let (sources, size) = if args.tables.tables.is_some() || args.connection.names_tables() {
         let schema = args.tables.input_schema.clone();
         (args.input.tables(None, schema)?, None)
     } else {

@@ -136,7 +136,7 @@ impl VerifyRowsJob {
             // Each feature would be undecided, so a misspelled group would pass.
             if passed.values().all(|next| *next == 0) && !state.is_empty() {
                 let detail = format!(
-                    "cannot verify the rows: the group {group} has no offsets in the topic {}; hint: check both names, or start the group",
+                    "cannot verify the rows: the group {group} has no offsets in the topic {}; hint: check both names, or start the group; the consumer of a template has the groups GROUP.TABLE",
                     connection.topic_name()
                 );
                 return Err(Fault::configuration(detail).about(Setting::Group));
