@@ -164,8 +164,13 @@ mod tests {
 
             for example in examples {
                 let command_line = example.split(" > ").next().unwrap_or_default();
-                let words: Vec<_> = command_line
-                    .split_whitespace()
+                // Each second part is in quotes, and so one word.
+                let parts = command_line
+                    .split('\'')
+                    .zip([false, true].into_iter().cycle());
+                let words: Vec<_> = parts
+                    .flat_map(|(part, is_quoted)| part.split(move |sign| sign == ' ' && !is_quoted))
+                    .filter(|word| !word.is_empty())
                     .map(std::ffi::OsString::from)
                     .collect();
                 let rewritten = crate::args::address::with_options(&crate::program(), &words);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, limits};
+use geoclaim_common::{Digest, Fault, FaultKind, limits};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
@@ -25,7 +25,7 @@ use crate::{
         ReadProblem, Reader, Reopen, SourceLocation, UNREADABLE_ROW, degrees, first_unreadable_row,
         with_conversion,
     },
-    table::{TableFacts, TypedBatch, TypedBatches},
+    table::{DatabaseInput, TableFacts, TypedBatch, TypedBatches},
 };
 
 /// Member that every GeoJSON object has.
@@ -195,13 +195,14 @@ impl SourceBodies {
             checked.map_err(io::Error::other)?;
         }
         self.filter = filter;
+        let table = opened.table.as_ref();
+        let types = table.map_or_else(Vec::new, |table| table.database_columns.clone());
+        let is_relation =
+            table.is_some_and(|table| table.database_input == Some(DatabaseInput::Relation));
+        let table_digest = is_relation.then(|| Digest::of(source.name.as_bytes()).to_string());
         self.run
             .columns
-            .adopt(
-                &source.name,
-                opening.choice.as_deref(),
-                opened.table.as_ref(),
-            )
+            .adopt(opening.choice.as_deref(), types, table_digest)
             .map_err(io::Error::other)?;
         Ok(opened)
     }

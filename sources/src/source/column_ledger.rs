@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use geoclaim_common::{Digest, Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
+use geoclaim_common::{Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
 use parking_lot::{Mutex, MutexGuard};
-
-use crate::table::{DatabaseInput, TableFacts};
 
 /// Maximum number of column names that a run records.
 const RECORDED: usize = 10_000;
@@ -118,13 +116,10 @@ impl ColumnLedger {
     /// Takes over the choice and the types of a source that has passed its checks, and lets them be stored.
     pub(super) fn adopt(
         &self,
-        source_name: &str,
         choice: Option<&ColumnChoice>,
-        table: Option<&TableFacts>,
+        mut types: Vec<DatabaseColumn>,
+        table_digest: Option<String>,
     ) -> Result<(), Fault> {
-        let mut types = table
-            .map(|table| table.database_columns.clone())
-            .unwrap_or_default();
         if let Some(choice) = choice {
             self.state().choice.clone_from(choice);
             types.retain(|column| choice.has(&column.name));
@@ -133,9 +128,7 @@ impl ColumnLedger {
             types.clear();
         }
         self.state().types = Some(types);
-        self.state().table_digest = table
-            .filter(|table| table.database_input == Some(DatabaseInput::Relation))
-            .map(|_| Digest::of(source_name.as_bytes()).to_string());
+        self.state().table_digest = table_digest;
 
         self.memory
             .as_ref()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use geoclaim_common::{Fault, Setting, columns::ColumnChoice};
 
-use super::{FileOptions, Source, files::unreadable};
+use super::{FileOptions, Source};
 
 /// Says where a table is, and how it is read. The table need not exist.
 #[derive(Clone)]
@@ -18,16 +18,16 @@ pub struct StreamedTable {
     declares_wgs84: bool,
 }
 
+fn refused(problem: &str) -> Fault {
+    Fault::configuration(format!("cannot publish several tables: {problem}")).about(Setting::Tables)
+}
+
 impl StreamedTable {
     /// Takes the settings of the only one of some sources, which must be from [`Source::tables`].
     ///
     /// # Errors
     /// Returns an error if the sources are anything else, or name a table or a query themselves.
     pub fn of(sources: &[Source], name: &str) -> Result<Self, Fault> {
-        let refused = |problem: &str| {
-            Fault::configuration(format!("cannot publish several tables: {problem}"))
-                .about(Setting::Tables)
-        };
         let [
             source @ Source {
                 origin: Some(origin),
@@ -67,10 +67,9 @@ impl StreamedTable {
             Ok([source]) if source.is_layer || source.database_table().is_some() => {
                 Ok(self.with_settings(source))
             }
-            _ => {
-                let cause = "it has no named tables; hint: publish it to a topic of its own";
-                Err(unreadable(&self.path, cause).about(Setting::Tables))
-            }
+            _ => Err(refused(
+                "the input has no named tables; hint: publish it to a topic of its own",
+            )),
         }
     }
 

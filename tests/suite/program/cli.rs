@@ -55,7 +55,7 @@ fn a_wrong_command_line_is_status_2_and_says_what_to_do() {
                 "--id-property",
                 "x",
             ],
-            "cannot be used with",
+            "two sources of the ids",
         ),
         (
             vec![
