@@ -80,7 +80,9 @@ pub struct TableFollower {
     comparison_pause: RepeatPause,
     /// Delays the next reading of the whole state.
     state_pause: RepeatPause,
-    budget: ScanBudget,
+    budget: Arc<parking_lot::Mutex<ScanBudget>>,
+    /// Whether that is the budget of the small tables.
+    is_small: bool,
     /// Number of rows that the last listing has found.
     row_count: u64,
     /// Time since a round has looked at the topic and at the deletions that wait.

@@ -13,7 +13,7 @@ use geoclaim_shard::{
     topics::blocking,
 };
 
-use super::{FollowerShare, FollowerStatus, RejectedRows, RepeatPause, ScanBudget, TableFollower};
+use super::{FollowerShare, FollowerStatus, RejectedRows, RepeatPause, TableFollower};
 use crate::{
     JobFuture, StateProgress,
     publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
@@ -152,7 +152,8 @@ impl TableFollower {
             comparison_cause: "the job has started",
             comparison_pause: RepeatPause::new(),
             state_pause: RepeatPause::new(),
-            budget: ScanBudget::new(&share.weights),
+            budget: share.budget(false),
+            is_small: false,
             row_count: 0,
             since_check: Stopwatch::start(),
             named_columns: Arc::default(),

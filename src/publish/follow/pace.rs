@@ -23,10 +23,6 @@ const ROUND_WORK: Duration = Duration::from_millis(15);
 /// The same for a round that only probes its table.
 const PROBE_WORK: Duration = Duration::from_micros(300);
 
-/// Time after a change in which a table counts as active, and the factor of its weight meanwhile.
-const ACTIVE_TIME: Duration = Duration::from_secs(60);
-const ACTIVE_FACTOR: u64 = 8;
-
 /// Ratio of the pause before a repeated task to the cost of the last one.
 const PAUSE_PER_COST: u32 = 2;
 
@@ -35,46 +31,38 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
 /// Keeps the rounds within a tenth of a core of the database, while an edit after a quiet time never waits.
 ///
-/// Several tables divide that tenth by their *weights*. A weight is the square root of the work of a round, which gives
-/// the shortest mean delay. So a large table is scanned less often than a small one, and cannot use up its share.
+/// Several budgets divide that tenth by their *weights*. A table weighs the square root of the work of its round, which
+/// gives the shortest mean delay. So a large table is scanned less often than a small one, and cannot use up its share.
 pub(super) struct ScanBudget {
     /// Time that had to pass for the work so far, when `since` started.
     debt: Duration,
     since: Stopwatch,
     weight: u64,
-    /// Sum of the weights of all tables.
+    /// Sum of the weights of all budgets.
     weights: Arc<AtomicU64>,
-    last_change: Option<Stopwatch>,
+    /// Number of the tables that spend it.
+    tables: u64,
 }
 
 impl ScanBudget {
-    pub(super) fn new(weights: &Arc<AtomicU64>) -> Self {
+    pub(super) fn new(weights: &Arc<AtomicU64>, tables: usize) -> Self {
         Self {
             debt: Duration::ZERO,
             since: Stopwatch::start(),
             weight: 0,
             weights: Arc::clone(weights),
-            last_change: None,
+            tables: tables as u64,
         }
     }
 
     /// Counts a round.
-    pub(super) fn spend(&mut self, listing: &Listing, has_changes: bool) {
+    pub(super) fn spend(&mut self, listing: &Listing) {
         let work = match *listing {
             Listing::Needless => return,
             Listing::Probed(time) => time + PROBE_WORK,
             Listing::Scanned(time) => time + ROUND_WORK,
         };
-        if has_changes {
-            self.last_change = Some(Stopwatch::start());
-        }
-        let mut weight = (work.as_micros() as u64).isqrt();
-        if self
-            .last_change
-            .is_some_and(|since| since.elapsed() < ACTIVE_TIME)
-        {
-            weight *= ACTIVE_FACTOR;
-        }
+        let weight = (work.as_micros() as u64).isqrt() * self.tables;
         let others = self.weights.fetch_add(weight, Ordering::Relaxed) - self.weight;
         self.weights.fetch_sub(self.weight, Ordering::Relaxed);
         self.weight = weight;
@@ -134,11 +122,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn steady_scans_take_a_tenth_of_the_time() {
-        let mut budget = ScanBudget::new(&Arc::default());
+        let mut budget = ScanBudget::new(&Arc::default(), 1);
         let started = Stopwatch::start();
 
         for _ in 0..105 {
-            budget.spend(&Listing::Scanned(SCAN), true);
+            budget.spend(&Listing::Scanned(SCAN));
             tokio::time::sleep(budget.pause()).await;
         }
 
@@ -154,11 +142,11 @@ mod tests {
         listings.extend((0..9).map(|_| Listing::Probed(SMALL)));
 
         let tables = listings.iter().map(async |listing| {
-            let mut budget = ScanBudget::new(&weights);
+            let mut budget = ScanBudget::new(&weights, 1);
             let started = Stopwatch::start();
             let mut rounds = 0;
             while started.elapsed().as_secs() < 1_000 {
-                budget.spend(listing, false);
+                budget.spend(listing);
                 tokio::time::sleep(budget.pause()).await;
                 rounds += 1;
             }
@@ -174,12 +162,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_scan_after_a_quiet_time_does_not_wait() {
-        let mut budget = ScanBudget::new(&Arc::default());
-        budget.spend(&Listing::Scanned(20 * SCAN), true);
+        let mut budget = ScanBudget::new(&Arc::default(), 1);
+        budget.spend(&Listing::Scanned(20 * SCAN));
         assert!(budget.pause() > Duration::from_secs(20));
 
         tokio::time::sleep(Duration::from_secs(60)).await;
-        budget.spend(&Listing::Scanned(SCAN), true);
+        budget.spend(&Listing::Scanned(SCAN));
 
         assert_eq!(budget.pause(), Duration::ZERO);
     }

@@ -44,10 +44,11 @@ impl TableFollower {
         let permits = share.permits(self.row_count);
         let rounds = async {
             loop {
+                let pause = self.budget.lock().pause();
                 if share.tables == 1 {
-                    tokio::time::sleep(share.interval.max(self.budget.pause())).await;
+                    tokio::time::sleep(share.interval.max(pause)).await;
                 } else {
-                    tokio::time::sleep(self.budget.pause()).await;
+                    tokio::time::sleep(pause).await;
                     let _ = tokio::time::timeout(self.until_check(), commits.changed()).await;
                 }
                 self.round_without_lock().await?;
@@ -116,8 +117,12 @@ impl TableFollower {
         let updating = blocking(move || Ok((view.list.update(may_probe), view)));
         let (listing, mut view) = updating.await?;
         self.row_count = view.list.count();
-        let has_changes = view.list.has_batch() || !view.list.gone().is_empty();
-        self.budget.spend(&listing?, has_changes);
+        let listing = listing?;
+        let is_small = self.share.tables > 1 && view.list.is_small();
+        if std::mem::replace(&mut self.is_small, is_small) != is_small {
+            self.budget = self.share.budget(is_small);
+        }
+        self.budget.lock().spend(&listing);
 
         Box::pin(self.publish_changes(&mut view, is_check_due)).await?;
         view.list.check_missed()?;

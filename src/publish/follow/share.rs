@@ -6,7 +6,10 @@ use std::{
 };
 
 use geoclaim_producer::{EventOrder, PublishSettings, publish::BodyRoom};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
+
+use super::pace::ScanBudget;
 
 /// Numbers of the small and of the large tables that do *long work* at the same time: they open their topics, read or
 /// write their states, or publish long batches. That limits the memory, and the clients that read topics.
@@ -36,8 +39,10 @@ pub(super) struct FollowerShare {
     /// Memory for the short batches. A long one has its own, because it can be stuck with all of it.
     pub(super) room: Arc<BodyRoom>,
     long_tasks: [Arc<Semaphore>; 2],
-    /// Sum of the weights of all [budgets](super::ScanBudget).
-    pub(super) weights: Arc<AtomicU64>,
+    /// Sum of the weights of all budgets.
+    weights: Arc<AtomicU64>,
+    /// The one budget of all small tables. With a share each, one listing would pause its table for seconds.
+    small_budget: Arc<Mutex<ScanBudget>>,
 }
 
 impl FollowerShare {
@@ -47,14 +52,24 @@ impl FollowerShare {
         settings: &PublishSettings,
         order: EventOrder,
     ) -> Arc<Self> {
+        let weights = Arc::default();
         Arc::new(Self {
             tables,
             interval: interval.max(LEAST_PAUSE),
             commits: watch::Sender::default(),
             room: BodyRoom::new(settings, order),
             long_tasks: LONG_TASKS.map(|count| Arc::new(Semaphore::new(count))),
-            weights: Arc::default(),
+            small_budget: Arc::new(Mutex::new(ScanBudget::new(&weights, tables))),
+            weights,
         })
+    }
+
+    /// Returns a budget for a table: the common one for a small table, or else a new one.
+    pub(super) fn budget(&self, is_small: bool) -> Arc<Mutex<ScanBudget>> {
+        if is_small {
+            return Arc::clone(&self.small_budget);
+        }
+        Arc::new(Mutex::new(ScanBudget::new(&self.weights, 1)))
     }
 
     /// Returns the permits for the long work of a table with so many rows.

@@ -246,6 +246,11 @@ impl RowList {
         self.due.push_back(key);
     }
 
+    /// Returns whether the last listing has found the table so small that a probe is worthwhile.
+    pub fn is_small(&self) -> bool {
+        self.small_work.is_some()
+    }
+
     /// Returns the number of rows.
     pub fn count(&self) -> u64 {
         self.ranges.row_count()
