@@ -133,9 +133,11 @@ pub(super) async fn erase_bodies(
             "cannot erase bodies: topics or datasets outside the directory can use its store; hint: give them another store, and erase again",
         )
     };
+    if !directory.owns(connection.store_url()) {
+        return Err(refusal());
+    }
     let _turns = lock_other_datasets(directory, store)
         .await?
-        .filter(|_| directory.owns(connection.store_url()))
         .ok_or_else(refusal)?;
     let (unused, patches) = stored_bodies(store, Duration::ZERO).await?;
     let unused = unreferenced_bodies(connection, directory, store, None, unused)

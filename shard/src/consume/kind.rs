@@ -109,7 +109,11 @@ impl ConsumeJob {
         let output = Output::open(&self.connection, store, topic, name, group).await?;
         Ok(Some(JobKind::Output {
             output: Box::new(output),
-            tracker: self.tracker(group).filter(|_| !self.emits_envelopes()),
+            tracker: if self.emits_envelopes() {
+                None
+            } else {
+                self.tracker(group)
+            },
         }))
     }
 

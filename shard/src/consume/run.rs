@@ -87,7 +87,11 @@ impl SinkJob {
         let has_end = job.has_end();
         let types = self.parts.types.clone();
         // The tables of a template share their file, so the job of the template merges its log.
-        let url = job.url().filter(|_| job.share.is_none()).cloned();
+        let url = if job.share.is_none() {
+            job.url().cloned()
+        } else {
+            None
+        };
         #[cfg(feature = "kafka")]
         let route = Arc::clone(&self.parts.route);
         let control = RunControl::new(LiveSelection::of(job));

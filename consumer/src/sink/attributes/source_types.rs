@@ -107,7 +107,11 @@ impl<'a> Attribute<'a> {
         // `jsonb` prints a very large or small double with all its zeros.
         let is_exact = (PropertyValue::of(self.json).fits_double() && !is_long_decimal(self.json))
             || (self.kind == AttributeType::Text && is_double(self.json));
-        self.json.parse().ok().filter(|_| is_exact)
+        if is_exact {
+            self.json.parse().ok()
+        } else {
+            None
+        }
     }
 
     /// Returns whether it is a decimal that a body has as a string, because a double would lose digits.

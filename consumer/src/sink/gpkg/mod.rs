@@ -156,7 +156,8 @@ impl GeoPackageSink {
         let open = OpenGeoPackage::shared(path).await?;
 
         let turn = open.turns.connection.lock().await;
-        let (layer, spool) = (layer.to_owned(), spool.clone());
+        let layer = layer.to_owned();
+        let spool = spool.clone();
         let tables = open
             .file
             .with(move |file| schema::prepare(file, &layer, &spool))

@@ -39,7 +39,8 @@ impl Fence {
             "SELECT pg_advisory_xact_lock_shared({})",
             tables.sql(LOCK_KEY)
         );
-        let (share, status) = (transaction.prepare(&share), transaction.prepare(&status));
+        let share = transaction.prepare(&share);
+        let status = transaction.prepare(&status);
         let (share, status) = pipelined!(share, status)?;
         Ok(Self { share, status })
     }

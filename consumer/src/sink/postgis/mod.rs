@@ -165,7 +165,13 @@ impl PostgisSink {
         consumer: String,
     ) -> Result<Self, Fault> {
         let sink = Self::new(Arc::clone(&pool), tables, consumer);
-        let (pool, access, tables, consumer) = (&pool, &sink.access, &sink.tables, &sink.consumer);
+        let Self {
+            access,
+            tables,
+            consumer,
+            ..
+        } = &sink;
+        let pool = &pool;
 
         access
             .with_client(PoolWork::Opening, async |mut client| {

@@ -47,7 +47,9 @@ impl Replica for PostgisSink {
     ) -> Result<bool, Fault> {
         self.access
             .run(async |mut client| {
-                let (old, new, forgets) = (old.clone(), new.clone(), forgets.clone());
+                let old = old.clone();
+                let new = new.clone();
+                let forgets = forgets.clone();
                 fence::replace_status(
                     &mut client,
                     &self.tables,

@@ -41,7 +41,9 @@ impl TableJobStatus {
             now = running.now();
             now.add_counts(&ended);
         }
-        now.gap = now.gap.filter(|_| !self.is_forgotten);
+        if self.is_forgotten {
+            now.gap = None;
+        }
         now.failure = self.fault();
         now
     }
