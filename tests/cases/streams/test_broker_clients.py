@@ -100,8 +100,9 @@ def test_new_topics_get_both_retentions_and_the_error_for_another_names_its_sett
 def test_a_new_topic_does_not_get_a_mere_default_of_its_source(program):
     world = RoutedTopic(program, WEST).create()
     world.route()
+    expected = {"retention.ms", "retention.bytes", "cleanup.policy", "max.message.bytes", "segment.ms"}
     for topic in [world.topic_of("west"), f"{world.name}.dead-letters"]:
-        assert set(settings_of(world, topic)) == {"retention.ms", "retention.bytes", "cleanup.policy", "max.message.bytes"}
+        assert set(settings_of(world, topic)) == expected
 
 
 class RefusingProxy(CountingProxy):
