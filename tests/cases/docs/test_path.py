@@ -156,7 +156,7 @@ def test_a_database_reaches_three_regions_loses_its_private_values_and_is_proved
         stop(follower)
         follower = team.start(WITHHOLD)
         wait_while_running(follower, lambda: stations() == [("Bridge", None), ("Weir", None)])
-        wait_while_running(east, lambda: served() == [zone, {"name": "Mill"}])
+        wait_while_running(east, lambda: served() == [zone, {"id": 3, "name": "Mill"}])
 
         team.edit(PURGE)
         wait_while_running(follower, lambda: "--confirm-deletions" in follower.output(1))
