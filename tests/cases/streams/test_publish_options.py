@@ -71,7 +71,7 @@ GENERAL = """--help --version --strict --long-edges --spool --run --inline-limit
     --memory-budget --concurrency --publish-deadline --delete-version --delete-event-id --delete-time --delete-missing
     --create-topic --local --brokers --topic --store --kafka-config --kafka-property --from --log-format --verbose --quiet
     --report --env-file --config --metrics --listen --listen-timeout --listen-token-file --listen-without-token
-    --writer --follow --interval --all-columns"""
+    --writer --follow --interval --all-columns --exit-code --tables --input-schema"""
 
 ROW = {"id": "a", "ref": "Zürich", "rank": 3, "price": "1,500"}
 POINT = shapely.Point(2_600_000, 1_200_000)
