@@ -2,7 +2,7 @@
 
 import csv
 import json
-import os
+import re
 import time
 from pathlib import Path
 
@@ -200,9 +200,13 @@ def measured(program, *args, code=0):
     """Returns the report of a command, its seconds, and the peak of its memory in MiB."""
     started = time.monotonic()
     with program.start(*args, "--report=json") as run:
-        _, status, usage = os.wait4(run.process.pid, 0)
-        assert os.waitstatus_to_exitcode(status) == code, run.output(1)
-        return json.loads(run.output(0)), time.monotonic() - started, usage.ru_maxrss / 1024
+        peak = 0
+        # The peak that `wait4` reports includes the memory that the process had as a fork of pytest.
+        while not run.has_ended():
+            found = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{run.process.pid}/status").read_text())
+            peak = int(found[1]) / 1024 if found else peak
+            time.sleep(0.01)
+        return json.loads(run.end(code).printed), time.monotonic() - started, peak
 
 
 @pytest.mark.postgis
@@ -226,4 +230,4 @@ def test_many_rows_are_compared_within_the_memory_budget(program, count):
     print(f"{count} rows: {seconds:.1f} s, {peak:.0f} MiB, {seconds / copy_seconds:.2f} times the time for a copy")
     assert (copy["equal"], report["equal"]) == (count, count - 1)
     assert differences(report) == {"different": {"4711"}}
-    assert peak < 128 + 64
+    assert 0 < peak < 128 + 64
