@@ -3,6 +3,7 @@
 import json
 import re
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -109,6 +110,8 @@ def pause_while(run, world, action):
     """Lets a running job miss the records that `action` sends, and the answer to its open fetch."""
     run.process.send_signal(signal.SIGSTOP)
     send(world, *(f"fetched-{number}" for number in range(9)))
+    # The broker collects records for that fetch for 50 ms, and must not add those of the action.
+    time.sleep(1)
     action()
     expire(world)
     send(world, "last")
