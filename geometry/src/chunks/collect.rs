@@ -3,7 +3,7 @@
 use super::{Chunk, Chunks};
 use crate::{
     geojson::{GeometryType, LineGroup, Position, Visitor, bounds_of_positions},
-    wkb::NOWHERE,
+    wkb::{NOWHERE, joined},
 };
 
 /// A visitor that collects the chunks of a body.
@@ -106,9 +106,7 @@ impl ChunkCollector {
     }
 
     fn add_to_chunk(&mut self, positions: &[[f64; 2]], bounds: [f64; 4]) {
-        let [west, south, east, north] = self.bounds;
-        let [w, s, e, n] = bounds;
-        self.bounds = [west.min(w), south.min(s), east.max(e), north.max(n)];
+        self.bounds = joined(self.bounds, bounds);
         if let Some(chunk) = self.chunks.last_mut() {
             chunk.positions += positions.len() as u32;
         }
@@ -116,10 +114,7 @@ impl ChunkCollector {
 
     /// Returns whether the current geometry has rings.
     fn has_rings(&self) -> bool {
-        matches!(
-            self.kind,
-            Some(GeometryType::Polygon | GeometryType::MultiPolygon)
-        )
+        self.kind.is_some_and(GeometryType::has_rings)
     }
 
     /// Returns the minimum number of positions in a line of the current geometry.

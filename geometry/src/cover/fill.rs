@@ -119,8 +119,7 @@ impl Crossings {
 
         let mut spans = Vec::new();
         let mut winding = 0;
-        for pair in self.all.windows(2) {
-            let [west, east] = [pair[0], pair[1]];
+        for &[west, east] in self.all.array_windows() {
             winding += west.delta;
             let row = west.row();
             if row != east.row() {

@@ -115,16 +115,7 @@ impl Candidates {
     /// Returns the rank of each candidate in the order of splits.
     pub(super) fn ranks(&self) -> Vec<usize> {
         let mut ranks = vec![usize::MAX; self.all.len()];
-        let mut next = 0;
-        self.in_order(|split| {
-            ranks[split] = next;
-            next += 1;
-        });
-        ranks
-    }
-
-    /// Passes the index of each candidate to `take`, in the order of splits.
-    fn in_order(&self, mut take: impl FnMut(usize)) {
+        let mut next_rank = 0;
         let mut groups: Vec<SplitGroup> = self
             .all
             .iter()
@@ -156,7 +147,8 @@ impl Candidates {
                     groups[id].is_done = true;
                     let mut split = Some(id);
                     while let Some(this) = split {
-                        take(this);
+                        ranks[this] = next_rank;
+                        next_rank += 1;
                         split = next[this];
                     }
                 }
@@ -171,6 +163,7 @@ impl Candidates {
                 }
             }
         }
+        ranks
     }
 }
 

@@ -51,7 +51,7 @@ impl EdgeSearch {
 
 impl Visitor for EdgeSearch {
     fn begin_geometry(&mut self, kind: GeometryType) {
-        self.is_in_rings = matches!(kind, GeometryType::Polygon | GeometryType::MultiPolygon);
+        self.is_in_rings = kind.has_rings();
     }
 
     fn begin_line(&mut self) {

@@ -1,9 +1,12 @@
 //! Computes the bbox of a body from its positions.
 
-use super::{LongEdges, edges::EdgeTracker, longitudes::Longitudes};
+use super::{LongEdges, bbox_of_edges, edges::EdgeTracker, longitudes::Longitudes};
 use crate::{
+    Bbox,
     cover::Trace,
-    geojson::{GeometryType, LineGroup, Position, Visitor, bounds_of_positions, less, more},
+    geojson::{
+        GeometryType, LineGroup, Position, ScanError, Visitor, bounds_of_positions, less, more,
+    },
 };
 
 /// A visitor that collects the extent of a body during a scan.
@@ -15,25 +18,14 @@ pub(super) struct ExtentVisitor {
     longitudes: Longitudes,
     south: f64,
     north: f64,
-    vertex_count: u64,
-    suspect: bool,
+    pub(super) vertex_count: u64,
+    pub(super) suspect: bool,
     /// Whether each edge is straight in longitude and latitude, and no ring goes round the Earth.
-    is_planar: bool,
-    has_z: bool,
+    pub(super) is_planar: bool,
+    pub(super) has_z: bool,
     part: Part,
     line: Option<OpenLine>,
     in_rings: bool,
-    trace: Option<Box<Trace>>,
-}
-
-/// Result of an [`ExtentVisitor`].
-#[derive(Debug)]
-pub(super) struct Summary {
-    pub(super) bbox: Option<[f64; 4]>,
-    pub(super) vertex_count: u64,
-    pub(super) suspect: bool,
-    pub(super) is_planar: bool,
-    pub(super) has_z: bool,
     pub(super) trace: Option<Box<Trace>>,
 }
 
@@ -97,24 +89,16 @@ impl ExtentVisitor {
         }
     }
 
-    pub(super) fn finish(self) -> Summary {
+    /// Returns the box of all positions, or `None` if there were none.
+    pub(super) fn bbox(&mut self) -> Result<Option<Bbox>, ScanError> {
+        let Some((west, east)) = self.longitudes.span() else {
+            return Ok(None);
+        };
         let south = (self.south - self.margin).max(-90.0);
         let north = (self.north + self.margin).min(90.0);
         // Adding 0.0 turns -0.0 into 0.0. Otherwise, the sign of a zero would depend on the order
         // of the positions.
-        let bbox = self
-            .longitudes
-            .span()
-            .map(|(west, east)| [west, south, east, north].map(|edge| edge + 0.0));
-
-        Summary {
-            bbox,
-            vertex_count: self.vertex_count,
-            suspect: self.suspect,
-            is_planar: self.is_planar,
-            has_z: self.has_z,
-            trace: self.trace,
-        }
+        bbox_of_edges([west, south, east, north].map(|edge| edge + 0.0)).map(Some)
     }
 
     /// Adds a ring that goes round the Earth if its long edges are taken the short way. It contains
@@ -206,7 +190,7 @@ fn shifted(x: f64, shift: f64) -> (f64, f64) {
 
 impl Visitor for ExtentVisitor {
     fn begin_geometry(&mut self, kind: GeometryType) {
-        self.in_rings = matches!(kind, GeometryType::Polygon | GeometryType::MultiPolygon);
+        self.in_rings = kind.has_rings();
     }
 
     fn begin_part(&mut self) {
@@ -227,11 +211,7 @@ impl Visitor for ExtentVisitor {
         self.line = Some(OpenLine::empty(edges));
 
         if let Some(trace) = &mut self.trace {
-            if self.in_rings {
-                trace.begin_ring()
-            } else {
-                trace.begin_line()
-            }
+            trace.begin_line(self.in_rings);
         }
     }
 

@@ -49,7 +49,7 @@ impl Longitudes {
 
     /// Returns west and east of the smallest interval that contains all added ones. If it crosses
     /// ±180, west is greater than east. Returns `None` if nothing was added.
-    pub(super) fn span(mut self) -> Option<(f64, f64)> {
+    pub(super) fn span(&mut self) -> Option<(f64, f64)> {
         if self.full {
             return Some((-180.0, 180.0));
         }
@@ -95,20 +95,14 @@ impl Longitudes {
     fn merge(&mut self) {
         self.intervals
             .sort_unstable_by(|a, b| a[0].total_cmp(&b[0]));
-        self.intervals.dedup_by(|next, kept| {
-            let overlaps = next[0] <= kept[1];
-            if overlaps {
-                kept[1] = kept[1].max(next[1]);
-            }
-            overlaps
-        });
+        self.close_gaps(0.0);
     }
 
     /// Returns the gaps between intervals: the index of the interval before the gap, and the width.
     fn gaps(&self) -> impl Iterator<Item = (usize, f64)> {
         self.intervals
-            .windows(2)
-            .map(|pair| pair[1][0] - pair[0][1])
+            .array_windows()
+            .map(|[before, after]| after[0] - before[1])
             .enumerate()
     }
 
@@ -120,6 +114,11 @@ impl Longitudes {
 
         let mut widths: Vec<f64> = self.gaps().map(|(_, width)| width).collect();
         let (_, &mut limit, _) = widths.select_nth_unstable_by(surplus - 1, f64::total_cmp);
+        self.close_gaps(limit);
+    }
+
+    /// Joins the sorted intervals that overlap, or are at most `limit` degrees apart.
+    fn close_gaps(&mut self, limit: f64) {
         self.intervals.dedup_by(|next, kept| {
             let is_close = next[0] - kept[1] <= limit;
             if is_close {

@@ -209,35 +209,30 @@ fn measure_with(
     let mut fold = visitor_for(transform.as_ref(), options, trace);
     let mut both = Together(&mut fold, other);
     let members = reproject::scan_through(transform, body, &options.scan, &mut both)?;
-    let summary = fold.finish();
 
-    let bbox = match summary.bbox {
-        Some([west, south, east, north]) => Some(
-            Bbox::new(west, south, east, north)
-                .map_err(|error| ScanError::new(0, error.to_string()))?,
-        ),
-        None => None,
-    };
-    let cells = match (summary.trace, bbox) {
-        (Some(trace), Some(bbox)) if !summary.suspect => {
-            Cells::of(*trace, &bbox, options.cover_bytes)
-        }
+    let bbox = fold.bbox()?;
+    let cells = match (fold.trace, bbox) {
+        (Some(trace), Some(bbox)) if !fold.suspect => Cells::of(*trace, &bbox, options.cover_bytes),
         _ => None,
     };
 
     let extent = Extent {
         kind: members.kind,
         bbox,
-        vertex_count: summary.vertex_count,
-        suspect: summary.suspect,
-        has_z: summary.has_z,
+        vertex_count: fold.vertex_count,
+        suspect: fold.suspect,
+        has_z: fold.has_z,
         cells,
     };
     Ok(Measured {
         extent,
         members,
-        is_planar: summary.is_planar,
+        is_planar: fold.is_planar,
     })
+}
+
+fn bbox_of_edges([west, south, east, north]: [f64; 4]) -> Result<Bbox, ScanError> {
+    Bbox::new(west, south, east, north).map_err(|error| ScanError::new(0, error.to_string()))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! [`LocalTransform`] either gives the box within a centimetre, or shows which edges decide it.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use super::{MeasureOptions, fold::ExtentVisitor};
+use super::{MeasureOptions, bbox_of_edges, fold::ExtentVisitor};
 use crate::{
     Bbox,
     geojson::{BodyCrs, Position, ScanError, Visitor, less, more},
@@ -38,7 +38,11 @@ pub fn measure_wkb(wkb: &[u8], options: &MeasureOptions) -> Result<Option<WkbExt
     let mut densifier = Densifier::new(&transform, &mut fold);
     match BoxEstimate::of(wkb, crs, &transform)? {
         Some(estimate) if estimate.local.error <= TOLERANCE_DEGREES => {
-            return extent_with(estimate.widened(), false);
+            let bbox = bbox_of_edges(estimate.widened())?;
+            return Ok(Some(WkbExtent {
+                bbox,
+                suspect: false,
+            }));
         }
         Some(estimate) => estimate.pass_outer_edges(wkb, crs, &mut densifier)?,
         None => wkb::scan(wkb, crs, &mut densifier)?,
@@ -47,21 +51,9 @@ pub fn measure_wkb(wkb: &[u8], options: &MeasureOptions) -> Result<Option<WkbExt
     extent_of(fold)
 }
 
-fn extent_of(fold: ExtentVisitor) -> Result<Option<WkbExtent>, ScanError> {
-    let summary = fold.finish();
-    match summary.bbox {
-        Some(edges) => extent_with(edges, summary.suspect),
-        None => Ok(None),
-    }
-}
-
-fn extent_with(
-    [west, south, east, north]: [f64; 4],
-    suspect: bool,
-) -> Result<Option<WkbExtent>, ScanError> {
-    let bbox = Bbox::new(west, south, east, north)
-        .map_err(|error| ScanError::new(0, error.to_string()))?;
-    Ok(Some(WkbExtent { bbox, suspect }))
+fn extent_of(mut fold: ExtentVisitor) -> Result<Option<WkbExtent>, ScanError> {
+    let suspect = fold.suspect;
+    Ok(fold.bbox()?.map(|bbox| WkbExtent { bbox, suspect }))
 }
 
 /// The box of a geometry according to a [`LocalTransform`].

@@ -7,7 +7,7 @@ use crate::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor},
     reproject,
-    wkb::NOWHERE,
+    wkb::{NOWHERE, joined},
 };
 
 /// Returns whether `declared` contains every part of the body, with a tolerance of `tolerance`
@@ -58,7 +58,7 @@ impl BboxCheck<'_> {
 
 impl Visitor for BboxCheck<'_> {
     fn begin_geometry(&mut self, kind: GeometryType) {
-        self.in_rings = matches!(kind, GeometryType::Polygon | GeometryType::MultiPolygon);
+        self.in_rings = kind.has_rings();
     }
 
     fn begin_part(&mut self) {
@@ -76,8 +76,7 @@ impl Visitor for BboxCheck<'_> {
 
     fn position(&mut self, Position { x, y, .. }: Position) {
         self.must_hold([x, y, x, y]);
-        let [west, south, east, north] = self.part;
-        self.part = [west.min(x), south.min(y), east.max(x), north.max(y)];
+        self.part = joined(self.part, [x, y, x, y]);
         if let Some(edges) = &mut self.edges {
             self.has_long_edge |= edges.take_position(x, y);
         }

@@ -17,6 +17,14 @@ pub enum GeometryType {
     GeometryCollection,
 }
 
+impl GeometryType {
+    /// Returns whether the lines of this type are rings.
+    #[inline]
+    pub(crate) fn has_rings(self) -> bool {
+        matches!(self, Self::Polygon | Self::MultiPolygon)
+    }
+}
+
 /// The `type` of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GeoJsonType {

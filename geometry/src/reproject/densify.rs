@@ -257,7 +257,7 @@ fn is_long(a: ProjectedPosition, b: ProjectedPosition) -> bool {
 
 impl<V: Visitor> Visitor for Densifier<'_, V> {
     fn begin_geometry(&mut self, kind: GeometryType) {
-        self.in_rings = matches!(kind, GeometryType::Polygon | GeometryType::MultiPolygon);
+        self.in_rings = kind.has_rings();
         self.visitor.begin_geometry(kind);
     }
 

@@ -63,8 +63,7 @@ impl Trace {
             return;
         }
 
-        self.first = None;
-        self.in_ring = is_ring;
+        self.begin_line(is_ring);
         // `lines` has counted these positions already.
         self.allowance -= positions.len() as i64;
         self.positions(positions, 0.0, bounds);

@@ -120,14 +120,9 @@ impl Trace {
         }
     }
 
-    pub(crate) fn begin_line(&mut self) {
+    pub(crate) fn begin_line(&mut self, is_ring: bool) {
         self.first = None;
-        self.in_ring = false;
-    }
-
-    pub(crate) fn begin_ring(&mut self) {
-        self.first = None;
-        self.in_ring = true;
+        self.in_ring = is_ring;
     }
 
     /// Adds a position that is not part of a line or ring.
