@@ -95,7 +95,7 @@ async fn delete_if_unchanged(
     let is_same = modified.as_millis().abs_diff(body.modified.as_millis()) < 1_000;
     // A publisher has written the body again and may rely on it.
     if !is_same || meta.size != body.size || now.since(modified) <= boundary {
-        sweep.counters.spared();
+        sweep.counters.bodies.lock().spared += 1;
         return Ok(());
     }
 
@@ -107,7 +107,7 @@ async fn delete_if_unchanged(
         }
         Some(Err(error)) => return Err(fault_of(&error)),
         // Unknown result. The delete may still take effect, but not after the deadline.
-        None => sweep.counters.unanswered(),
+        None => sweep.counters.bodies.lock().unanswered += 1,
     }
     Ok(())
 }

@@ -295,7 +295,7 @@ impl Sweep {
         let retentions: Vec<LogRetention> =
             blocking(move || logs.iter().map(|log| log.retention()).collect()).await?;
         let boundary = boundary(&retentions, now, &self.settings.timing)?;
-        self.counters.set_boundary(boundary);
+        self.counters.bodies.lock().boundary_seconds = boundary.as_secs();
 
         let has_state = self.logs.iter().any(|log| log.state().is_some());
         match &self.lifecycle {
@@ -349,9 +349,9 @@ impl Sweep {
                 self.counters.listed(meta.size);
             } else if let Some(digests) = patch::parse_key(meta.location.as_ref()) {
                 patches.add(digests, modified, meta.size)?;
-                self.counters.patch_listed();
+                self.counters.patches.lock().listed += 1;
             } else {
-                self.counters.ignored();
+                self.counters.bodies.lock().ignored += 1;
             }
         }
         Ok(())

@@ -101,11 +101,11 @@ impl<'a> Plan<'a> {
             {
                 let (body, is_referenced) = next?;
                 if is_referenced {
-                    counters.referenced();
+                    counters.bodies.lock().referenced += 1;
                     continue;
                 }
                 if now.since(body.modified) <= boundary {
-                    counters.young();
+                    counters.bodies.lock().young += 1;
                     continue;
                 }
 

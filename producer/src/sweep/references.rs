@@ -33,7 +33,7 @@ pub(super) async fn read_references(
                 match referenced_body(value) {
                     Ok(None) => {}
                     Ok(Some(digest)) => {
-                        counters.reference();
+                        counters.bodies.lock().references += 1;
                         sorter.reference(&digest)?;
                     }
                     // A damaged record may refer to any body: a person must check it first.

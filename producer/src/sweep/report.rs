@@ -1,33 +1,14 @@
 //! Counters and report of a sweep.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::Duration,
-};
-
 use geoclaim_common::{Fault, Setting};
+use parking_lot::Mutex;
 use serde::Serialize;
 
 /// Progress counters of a sweep. Other threads can read them during the run.
 #[derive(Debug, Default)]
 pub struct SweepCounters {
-    boundary_seconds: AtomicU64,
-    listed: AtomicU64,
-    bytes_listed: AtomicU64,
-    ignored: AtomicU64,
-    references: AtomicU64,
-    referenced: AtomicU64,
-    young: AtomicU64,
-    candidates: AtomicU64,
-    bytes_candidates: AtomicU64,
-    deletable: AtomicU64,
-    deleted: AtomicU64,
-    bytes_deleted: AtomicU64,
-    spared: AtomicU64,
-    unanswered: AtomicU64,
-    patches_listed: AtomicU64,
-    patches_deleted: AtomicU64,
-    patch_bytes_deleted: AtomicU64,
+    pub(super) bodies: Mutex<SweepReport>,
+    pub(super) patches: Mutex<SweptPatches>,
 }
 
 /// Numbers of the patches that a sweep has found and deleted. [`SweepReport`] does not count them.
@@ -87,72 +68,41 @@ pub struct SweepReport {
 }
 
 impl SweepCounters {
-    pub(super) fn set_boundary(&self, boundary: Duration) {
-        self.boundary_seconds.store(boundary.as_secs(), Relaxed);
-    }
-
     pub(super) fn listed(&self, bytes: u64) {
-        self.listed.fetch_add(1, Relaxed);
-        self.bytes_listed.fetch_add(bytes, Relaxed);
-    }
-
-    pub(super) fn ignored(&self) {
-        self.ignored.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn reference(&self) {
-        self.references.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn referenced(&self) {
-        self.referenced.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn young(&self) {
-        self.young.fetch_add(1, Relaxed);
+        let mut bodies = self.bodies.lock();
+        bodies.listed += 1;
+        bodies.bytes_listed += bytes;
     }
 
     pub(super) fn candidate(&self, bytes: u64, is_deletable: bool) {
-        self.candidates.fetch_add(1, Relaxed);
-        self.bytes_candidates.fetch_add(bytes, Relaxed);
-        self.deletable.fetch_add(is_deletable.into(), Relaxed);
+        let mut bodies = self.bodies.lock();
+        bodies.candidates += 1;
+        bodies.bytes_candidates += bytes;
+        bodies.deletable += u64::from(is_deletable);
     }
 
     pub(super) fn deleted(&self, bytes: u64) {
-        self.deleted.fetch_add(1, Relaxed);
-        self.bytes_deleted.fetch_add(bytes, Relaxed);
-    }
-
-    pub(super) fn spared(&self) {
-        self.spared.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn unanswered(&self) {
-        self.unanswered.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn patch_listed(&self) {
-        self.patches_listed.fetch_add(1, Relaxed);
+        let mut bodies = self.bodies.lock();
+        bodies.deleted += 1;
+        bodies.bytes_deleted += bytes;
     }
 
     pub(super) fn patch_deleted(&self, bytes: u64) {
-        self.patches_deleted.fetch_add(1, Relaxed);
-        self.patch_bytes_deleted.fetch_add(bytes, Relaxed);
+        let mut patches = self.patches.lock();
+        patches.deleted += 1;
+        patches.bytes_deleted += bytes;
     }
 
     /// Returns the current counts of patches.
     pub fn patches(&self) -> SweptPatches {
-        SweptPatches {
-            listed: self.patches_listed.load(Relaxed),
-            deleted: self.patches_deleted.load(Relaxed),
-            bytes_deleted: self.patch_bytes_deleted.load(Relaxed),
-        }
+        *self.patches.lock()
     }
 
     /// Returns an error if more than this share of all bodies would be deleted.
     pub(super) fn check_share(&self, max_percent: u8) -> Result<(), Fault> {
-        let deletable = self.deletable.load(Relaxed);
-        let listed = self.listed.load(Relaxed);
+        let SweepReport {
+            deletable, listed, ..
+        } = *self.bodies.lock();
         if u128::from(deletable) * 100 <= u128::from(listed) * u128::from(max_percent) {
             return Ok(());
         }
@@ -167,25 +117,9 @@ impl SweepCounters {
 
     /// Returns the current counts as a report.
     pub fn report(&self, seconds: f64) -> SweepReport {
-        let get = |counter: &AtomicU64| counter.load(Relaxed);
         SweepReport {
-            boundary_seconds: get(&self.boundary_seconds),
-            listed: get(&self.listed),
-            bytes_listed: get(&self.bytes_listed),
-            ignored: get(&self.ignored),
-            references: get(&self.references),
-            referenced: get(&self.referenced),
-            young: get(&self.young),
-            candidates: get(&self.candidates),
-            bytes_candidates: get(&self.bytes_candidates),
-            deletable: get(&self.deletable),
-            deleted: get(&self.deleted),
-            bytes_deleted: get(&self.bytes_deleted),
-            spared: get(&self.spared),
-            unanswered: get(&self.unanswered),
-            refused: None,
-            refusal_settings: Vec::new(),
             seconds,
+            ..self.bodies.lock().clone()
         }
     }
 }
