@@ -308,7 +308,11 @@ async fn unreferenced_bodies(
         let snapshots = Snapshots::of(store, &name, Some(&span(&topic_connection).await?.id));
         other_states.retain(|folder| Some(&**folder) != snapshots.folder.filename());
 
-        let checked = checked.filter(|_| name == connection.topic_name());
+        let checked = if name == connection.topic_name() {
+            checked
+        } else {
+            None
+        };
         let kept = if checked.is_some() {
             None
         } else {

@@ -180,8 +180,10 @@ impl ChoiceFile {
         let choice = ledger.choice(self.is_whole);
         let types = if self.is_endless {
             Some(Vec::new())
+        } else if self.is_correction {
+            None
         } else {
-            ledger.types().filter(|_| !self.is_correction)
+            ledger.types()
         };
         let (stored_choice, stored_types) = self.stored.lock().clone();
         if choice == stored_choice && (types.is_none() || types == stored_types) {

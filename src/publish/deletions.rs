@@ -15,7 +15,7 @@ use geoclaim_common::{
 use geoclaim_producer::{EventMetadata, identity::EventIds, publish::record_of};
 use geoclaim_shard::{
     Connection,
-    plumbing::{CurrentState, DeleteLimit, NoticeList},
+    plumbing::{CurrentState, DeleteLimit, NoticeList, Upkeep},
 };
 
 use super::{
@@ -61,6 +61,16 @@ pub(super) struct Deletions {
 }
 
 impl Deletions {
+    /// Returns what keeps the snapshots of the job's topic.
+    pub(super) fn upkeep(&self) -> Upkeep {
+        Upkeep {
+            connection: self.connection.clone(),
+            store: Arc::clone(&self.store),
+            progress: self.progress.clone(),
+            notices: self.notices.clone(),
+        }
+    }
+
     /// Publishes the deletions that the caller has named, and returns the ids of those that take effect.
     pub(super) async fn delete_named(&self, tally: &DeletionTally) -> Result<Vec<String>, Fault> {
         let deletions = self.named_deletions().await;

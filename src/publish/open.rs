@@ -194,8 +194,8 @@ impl PublishJob {
                 writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
                 form: settings.form,
                 named_ids,
-                state: state.clone(),
-                progress: progress.clone(),
+                state,
+                progress,
                 is_dry_run: self.is_dry_run,
                 limit: self.delete_limit,
                 topic_writer,
@@ -239,9 +239,7 @@ impl PublishJob {
                 whole_input,
                 columns: columns.clone(),
                 compared_state,
-                state,
                 takes_turn: self.deletes_missing && !self.is_dry_run,
-                progress,
             };
             let is_endless = !matches!(work, PublishWork::Sources(_));
             let opened = OpenPublish::new(publisher, work, parts, self.on_problem)?;

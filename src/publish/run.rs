@@ -56,11 +56,8 @@ pub(super) struct PublishParts {
     pub(super) compared_state: Option<CurrentState>,
     /// `None` if the job makes no patches.
     pub(super) finder: Option<BaseFinder>,
-    /// `None` if the job treats the topic as plain.
-    pub(super) state: Option<CurrentState>,
     /// Whether other publishers of the whole dataset must wait for this one.
     pub(super) takes_turn: bool,
-    pub(super) progress: StateProgress,
 }
 
 /// Result of a publish job.
@@ -256,7 +253,7 @@ impl OpenPublish {
             report: OnceLock::new(),
             deleted: DeletionTally::default(),
             gate: parts.gate.clone(),
-            progress: parts.progress.clone(),
+            progress: parts.deletions.progress.clone(),
             notices: parts.deletions.notices.clone(),
         }));
         Ok(Self {
@@ -347,7 +344,7 @@ impl OpenPublish {
                     let feed = FeedInput {
                         events,
                         deleted: Arc::clone(&status.deleted.count),
-                        has_histories: parts.state.is_none(),
+                        has_histories: parts.deletions.state.is_none(),
                         event_timeout,
                     };
                     self.publisher.run_feed(feed, shutdown.clone()).await
@@ -487,13 +484,11 @@ impl PublishParts {
     }
 
     fn upkeep(&self) -> Option<Upkeep> {
-        let keeps_state = self.state.is_some() && !self.deletions.is_dry_run;
-        keeps_state.then(|| Upkeep {
-            connection: self.deletions.connection.clone(),
-            store: Arc::clone(&self.deletions.store),
-            progress: self.progress.clone(),
-            notices: self.deletions.notices.clone(),
-        })
+        let deletions = &self.deletions;
+        if deletions.state.is_none() || deletions.is_dry_run {
+            return None;
+        }
+        Some(deletions.upkeep())
     }
 }
 

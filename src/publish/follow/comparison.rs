@@ -159,7 +159,7 @@ impl TableFollower {
             let _permit = self.share.permits(view.list.count()).acquire_owned().await;
             // The check uses the gate up if it fails. One that has read an incomplete state sends each row.
             view.gate = None;
-            if let Err(fault) = confirm(&self.upkeep(), &gate, lacks_state).await {
+            if let Err(fault) = confirm(&self.deletions.upkeep(), &gate, lacks_state).await {
                 if fault.kind == FaultKind::Mismatch {
                     self.forget("the state differs from the table");
                 }

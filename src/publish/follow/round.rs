@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use geoclaim_common::{FaultKind, clock::Stopwatch};
 use geoclaim_producer::plumbing::FollowSetback;
 use geoclaim_shard::{
-    plumbing::{SnapshotRule, Upkeep, span},
+    plumbing::{SnapshotRule, span},
     topics::blocking,
 };
 use tokio::sync::Mutex;
@@ -24,15 +24,6 @@ const VIEW_LIFETIME: Duration = Duration::from_secs(86_400);
 const LOCK_PAUSE: Duration = Duration::from_millis(200);
 
 impl TableFollower {
-    pub(super) fn upkeep(&self) -> Upkeep {
-        Upkeep {
-            connection: self.job.connection.clone(),
-            store: Arc::clone(&self.deletions.store),
-            progress: self.deletions.progress.clone(),
-            notices: self.deletions.notices.clone(),
-        }
-    }
-
     /// Runs rounds until one has a setback. The first one compares the whole table if there is no view.
     pub(super) async fn run_rounds(&mut self) -> Result<Infallible, FollowSetback> {
         let share = Arc::clone(&self.share);
@@ -40,7 +31,7 @@ impl TableFollower {
         Box::pin(self.round_without_lock()).await?;
 
         // Only now, because a comparison writes its own snapshot.
-        let upkeep = self.upkeep();
+        let upkeep = self.deletions.upkeep();
         let permits = share.permits(self.row_count);
         let rounds = async {
             loop {

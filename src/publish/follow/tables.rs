@@ -63,7 +63,8 @@ impl PublishTablesJob {
             let (connection, plans) = self.plans()?;
             let TablePlan { job, input, .. } = &plans[0];
             let settings = job.followable_settings()?;
-            let (input, tables) = (input.clone(), plans.len());
+            let input = input.clone();
+            let tables = plans.len();
             let session = blocking(move || TableSession::open(&input, tables)).await?;
             // Otherwise a wrong address would look like an outage of each table.
             connection
@@ -209,7 +210,8 @@ impl FollowedDatabase {
         let _permit = self.share.permits(0).acquire_owned().await;
         let mut job = plan.job.without_own_input();
         let settings = job.followable_settings()?;
-        let (input, id_rule) = (plan.input.clone(), settings.id_rule.clone());
+        let input = plan.input.clone();
+        let id_rule = settings.id_rule.clone();
         let session = Arc::clone(&self.session);
         let finding = blocking(move || FollowedTable::find(&input, &session, id_rule));
         let table = finding.await.map_err(about_tables)?;

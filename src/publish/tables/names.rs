@@ -25,11 +25,13 @@ impl TableNames {
             return Err(Fault::configuration(detail).about(Setting::Tables));
         }
 
-        let (mut names, mut aliases) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut aliases = Vec::new();
         let mut folded_aliases = HashSet::new();
         for entry in entries {
             let (name, alias) = entry.rsplit_once('=').unwrap_or((entry, entry));
-            let (name, alias) = (name.to_owned(), alias.to_owned());
+            let name = name.to_owned();
+            let alias = alias.to_owned();
             if !is_table_name(&alias) {
                 return Err(refused(
                     &name,
