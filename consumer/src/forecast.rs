@@ -14,15 +14,15 @@ use geoclaim_geometry::{
     Bbox,
     cover::Cover,
     extent::Extent,
-    geojson::{Position, ScanError, ScanOptions, Visitor},
+    geojson::{ScanError, ScanOptions},
     reproject::scan,
-    wkb::{NOWHERE, joined},
+    wkb::NOWHERE,
 };
 use serde::Serialize;
 
 use crate::{
     ConsumeSettings,
-    areas::{Area, AreaIndex, refine_places},
+    areas::{Area, AreaIndex, BoundsFinder, refine_around},
 };
 
 /// Features and bytes that would be fetched with each filter.
@@ -145,7 +145,7 @@ impl FetchPlan {
         let Some(bbox) = &extent.bbox else {
             return Ok(None);
         };
-        let mut planar = PlanarBox(NOWHERE);
+        let mut planar = BoundsFinder(NOWHERE);
         scan(body, options, &mut planar)?;
 
         // The cells are computed, not received, so they are valid. Without cells, the bbox is the
@@ -159,7 +159,7 @@ impl FetchPlan {
         let by_cover = cover.map_or_else(|| by_bbox.clone(), |cover| self.index.near_cover(&cover));
         // A body with an ambiguous edge meets every area that its bbox meets. Its cover can be
         // smaller.
-        let exact = refine_places(body, bbox, &self.index, options)?
+        let exact = refine_around(None, body, bbox, &self.index, options)?
             .intersection(&by_cover)
             .copied()
             .collect();
@@ -275,15 +275,6 @@ impl StoredBody {
             }
             _ => self.object.len() as u64,
         }
-    }
-}
-
-/// Smallest and largest ordinates: west, south, east, north.
-struct PlanarBox([f64; 4]);
-
-impl Visitor for PlanarBox {
-    fn position(&mut self, Position { x, y, .. }: Position) {
-        self.0 = joined(self.0, [x, y, x, y]);
     }
 }
 

@@ -72,12 +72,7 @@ impl Area {
 
     /// Creates an area with the coordinates of a geometry. Returns `None` unless that has only polygons.
     pub(super) fn as_written(id: Arc<str>, geometry: &[u8], crs: BodyCrs) -> Option<Self> {
-        let mut collector = PolygonCollector {
-            is_planar: true,
-            ..PolygonCollector::default()
-        };
-        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collector)
-            .ok()?;
+        let collector = PolygonCollector::scan_planar(geometry, crs)?;
         let polygons = collector.polygons;
         (collector.lines.is_empty() && collector.problem.is_none() && !polygons.is_empty())
             .then_some(Self { id, polygons })
@@ -85,14 +80,8 @@ impl Area {
 
     /// Returns whether a geometry can be read, but has no positions, or only rings with fewer than three.
     pub(super) fn is_sliver(geometry: &[u8], crs: BodyCrs) -> bool {
-        let mut collector = PolygonCollector {
-            is_planar: true,
-            ..PolygonCollector::default()
-        };
-        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collector)
-            .is_ok()
-            && collector.polygons.is_empty()
-            && collector.lines.is_empty()
+        PolygonCollector::scan_planar(geometry, crs)
+            .is_some_and(|collector| collector.polygons.is_empty() && collector.lines.is_empty())
     }
 
     /// Returns the area extended by everything within `metres` of it.
@@ -203,6 +192,17 @@ struct PolygonCollector {
 }
 
 impl PolygonCollector {
+    /// Reads the coordinates as they are written. Returns `None` if the geometry is invalid.
+    fn scan_planar(geometry: &[u8], crs: BodyCrs) -> Option<Self> {
+        let mut collector = Self {
+            is_planar: true,
+            ..Self::default()
+        };
+        geoclaim_geometry::geojson::scan(geometry, &ScanOptions::for_crs(crs), &mut collector)
+            .ok()?;
+        Some(collector)
+    }
+
     fn scan(geometry: &[u8], crs: BodyCrs) -> Result<Self, ScanError> {
         let mut collector = Self::default();
         scan(geometry, &ScanOptions::for_crs(crs), &mut collector)?;

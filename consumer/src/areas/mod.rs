@@ -41,11 +41,11 @@ pub use live::{AreaSet, LiveAreas};
 pub use parse::{AreaError, box_numbers, parse_areas, parse_areas_where, parse_box, parse_typed};
 pub(crate) use planar::{bounds_of_positions, box_polygon, boxes_meet, shifted};
 pub use refine::refine;
-pub(crate) use refine::refine_places;
 pub(crate) use refine::{RefineVisitor, refine_around, refine_reduced, turns, turns_from};
 #[cfg(feature = "clip")]
 pub(crate) use runs::{AreaPolygon, PolygonRuns};
 pub(crate) use shape::is_own_box;
 #[cfg(feature = "clip")]
 pub use within::first_outside;
+pub(crate) use written::BoundsFinder;
 pub use {systems::AreaForms, written::WrittenAreas};

@@ -14,18 +14,11 @@ use geoclaim_geometry::{
 use super::{
     Area, AreaError, AreaIndex, AreaMatch, AreaSet, WrittenAreas,
     own_form::OwnForm,
-    parse::{parse_in, parse_written},
+    parse::{area_error, parse_in, parse_written},
     parse_areas_where, parse_box,
 };
 
 const TRANSFORM_HINT: &str = "transform the areas with ogr2ogr -t_srs EPSG:4326 wgs84.gpkg AREAS";
-
-fn file_error(problem: String) -> AreaError {
-    AreaError {
-        area: "the file".to_owned(),
-        problem,
-    }
-}
 
 /// Refuses degrees that are labelled as the metres or feet of a projected system.
 fn check_degrees(areas: &WrittenAreas) -> Result<(), AreaError> {
@@ -38,9 +31,12 @@ fn check_degrees(areas: &WrittenAreas) -> Result<(), AreaError> {
     {
         return Ok(());
     }
-    Err(file_error(format!(
-        "the coordinates look like degrees, and are outside the area of {system}; hint: correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
-    )))
+    Err(area_error(
+        "the file",
+        format!(
+            "the coordinates look like degrees, and are outside the area of {system}; hint: correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
+        ),
+    ))
 }
 
 /// Areas that were read: in WGS 84, and as they were written. One form is enough.
@@ -63,7 +59,7 @@ impl AreaForms {
         let in_wgs84 = match system.filter(|system| !system.is_local()) {
             Some(system) => system
                 .check_transformable()
-                .map_err(|cause| file_error(format!("{cause}; hint: {TRANSFORM_HINT}")))
+                .map_err(|cause| area_error("the file", format!("{cause}; hint: {TRANSFORM_HINT}")))
                 .and_then(|()| parse_in(text, filter, system.body_crs())),
             None => parse_areas_where(text, filter),
         };

@@ -50,7 +50,7 @@ pub struct WrittenAreas {
 struct Shrinker<V>(V);
 
 /// Finds the planar box of a body.
-struct BoundsFinder([f64; 4]);
+pub(crate) struct BoundsFinder(pub(crate) [f64; 4]);
 
 /// Returns areas whose rings are the results of `convert`.
 fn map_rings<E>(

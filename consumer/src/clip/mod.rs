@@ -23,6 +23,7 @@ mod window;
 use geoclaim_common::Setting;
 use geoclaim_geometry::Bbox;
 pub(crate) use pieces::TextPieces;
+pub(crate) use text::is_clipped;
 pub(crate) use window::{AreaCache, AreaWindows, WholeArea};
 
 use crate::sink::FeatureState;
@@ -41,17 +42,12 @@ pub(crate) fn clip(
     let bbox = bbox_of(state)?;
     // If only a part of the body was fetched, this is the length of that part.
     let length = state.body.bytes().len() as u64;
-    if length > max_bytes && text::is_clipped(state, within, simplify_degrees) {
+    if length > max_bytes && is_clipped(state, within, simplify_degrees) {
         return Err(Setting::BudgetBytes.after(format!(
             "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; hint: raise the limit, which is half of the memory budget"
         )));
     }
     text::clipped(state, &bbox, within, simplify_degrees)
-}
-
-/// Returns whether the geometry must be clipped or transformed. If not, it stays unchanged.
-pub(crate) fn is_clipped(state: &FeatureState, within: &AreaWindows) -> bool {
-    text::is_clipped(state, within, None)
 }
 
 /// Returns the bbox of a state.

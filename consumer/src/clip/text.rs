@@ -62,7 +62,7 @@ pub(super) fn clipped(
 
 /// Returns whether the geometry must be clipped, simplified or reprojected. If not, it is copied
 /// unchanged.
-pub(super) fn is_clipped(
+pub(crate) fn is_clipped(
     state: &FeatureState,
     within: &AreaWindows,
     simplify_degrees: Option<f64>,

@@ -193,7 +193,7 @@ fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureStat
         .polygons_near(&bbox)
         .ok_or("cannot clip the body: too many areas are near it")?;
     let within = AreaWindows::new(&polygons, &bbox);
-    if !is_clipped(state, &within) {
+    if !is_clipped(state, &within, None) {
         return Ok(None);
     }
 

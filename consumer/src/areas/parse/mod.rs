@@ -543,7 +543,7 @@ fn no_polygon(area: &str) -> AreaError {
     area_error(area, "it is no polygon in the system of the others")
 }
 
-fn area_error(area: &str, problem: impl ToString) -> AreaError {
+pub(super) fn area_error(area: &str, problem: impl ToString) -> AreaError {
     AreaError {
         area: area.to_owned(),
         problem: problem.to_string(),

@@ -50,24 +50,14 @@ pub fn refine(
     index: &AreaIndex,
     options: &ScanOptions,
 ) -> Result<Vec<Arc<str>>, ScanError> {
-    Ok(index.names(&refine_places(body, bbox, index, options)?))
+    Ok(index.names(&refine_around(None, body, bbox, index, options)?))
 }
 
-/// Finds areas like [`refine`], but returns their positions in the list [`AreaIndex::ids`].
+/// Finds areas like [`refine`], but returns their positions in the list [`AreaIndex::ids`]. With a
+/// [`middle`](geoclaim_geometry::extent::Extent::crossing_middle), long edges cross the antimeridian.
 ///
 /// # Errors
 /// Returns an error if [`scan`] rejects the body. A body whose bbox is enough is not read.
-pub(crate) fn refine_places(
-    body: &[u8],
-    bbox: &Bbox,
-    index: &AreaIndex,
-    options: &ScanOptions,
-) -> Result<BTreeSet<usize>, ScanError> {
-    refine_around(None, body, bbox, index, options)
-}
-
-/// Does the same. With a [`middle`](geoclaim_geometry::extent::Extent::crossing_middle), long
-/// edges cross the antimeridian.
 pub(crate) fn refine_around(
     middle: Option<f64>,
     body: &[u8],
@@ -83,7 +73,7 @@ pub(crate) fn refine_around(
     Ok(visitor.met_areas())
 }
 
-/// Finds areas like [`refine_places`], for a geometry in WKB with straight edges. `declared` is its
+/// Finds areas like [`refine_around`], for a geometry in WKB with straight edges. `declared` is its
 /// bbox in a release, which shows the direction of long edges.
 ///
 /// # Errors
@@ -111,7 +101,7 @@ pub(super) fn refine_wkb(
     Ok(visitor.met_areas())
 }
 
-/// Finds areas like [`refine_places`], for a body that lacks chunks outside the areas.
+/// Finds areas like [`refine_around`], for a body that lacks chunks outside the areas.
 ///
 /// # Errors
 /// Returns an error if [`scan`] rejects the body.

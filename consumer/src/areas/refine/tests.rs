@@ -307,7 +307,7 @@ proptest! {
             areas.iter().enumerate().filter(|(_, area)| body.intersects(&area.polygons[0])).map(|(index, _)| index).collect();
         let (extent, _) = measure(text.as_bytes(), &MeasureOptions::default()).unwrap();
         let index = AreaIndex::new(areas);
-        let ours = refine_places(text.as_bytes(), &extent.bbox.unwrap(), &index, &ScanOptions::default()).unwrap();
+        let ours = refine_around(None, text.as_bytes(), &extent.bbox.unwrap(), &index, &ScanOptions::default()).unwrap();
         prop_assert_eq!(ours, theirs);
     }
 }
