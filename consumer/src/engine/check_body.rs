@@ -55,12 +55,24 @@ pub(super) fn examine(
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
     let options = options_for(crs);
-    let declared = envelope.bbox.filter(|_| !envelope.suspect);
+    let declared = if envelope.suspect {
+        None
+    } else {
+        envelope.bbox
+    };
     let cover = envelope.cells.as_ref().and(envelope.cover().ok().flatten());
     let mut cells = CoverCheck::new(cover.as_ref(), TOLERANCE_DEGREES);
-    let mut refinement = declared
-        .filter(|_| areas.written_for(crs).is_none())
-        .map(|bbox| RefineVisitor::new(&bbox, areas.all(), EdgeTracker::default()));
+    let mut refinement = if let Some(bbox) = &declared
+        && areas.written_for(crs).is_none()
+    {
+        Some(RefineVisitor::new(
+            bbox,
+            areas.all(),
+            EdgeTracker::default(),
+        ))
+    } else {
+        None
+    };
 
     let (extent, members) = match &mut refinement {
         Some(refinement) => measure_beside(
@@ -182,7 +194,7 @@ pub(super) fn examine_partial(
     areas: &Arc<AreaSet>,
 ) -> Result<Option<ChangeKind>, Fault> {
     let (met_areas, members) =
-        refine_reduced(body.text(), &table.bbox, areas.all()).map_err(invalid_geojson)?;
+        refine_reduced(&body.text, &table.bbox, areas.all()).map_err(invalid_geojson)?;
 
     let extent = Extent {
         kind: members.kind,

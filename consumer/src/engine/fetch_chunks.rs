@@ -15,6 +15,7 @@ use geoclaim_geometry::{cover::Cover, geojson::BodyCrs};
 
 use super::{
     check_body,
+    fetch_patch::FetchResult,
     record::{BodyRequest, EngineContext},
 };
 use crate::{
@@ -39,26 +40,19 @@ const MAX_ATTEMPTS: u32 = 5;
 /// it.
 const SHARE_OF_SINK: u64 = 4;
 
-/// Result of a fetch of chunks.
-pub(super) enum ChunkResult {
-    /// The chunks were compared with the areas, as by [`check_body::examine`].
-    Checked(Option<ChangeKind>),
-    /// The whole body must be fetched.
-    NeedsWholeBody,
-}
-
 impl EngineContext {
     /// Fetches the chunks near the areas, and compares them with the areas. Retries while the store
     /// is unavailable. With `patch_bytes`, fetches them only if they are shorter than that patch.
+    /// Returns `None` if the whole body must be fetched.
     pub(super) async fn fetch_chunks(
         &self,
         request: &BodyRequest,
         reservation: &Arc<BodyReservation>,
         patch_bytes: Option<u64>,
-    ) -> ChunkResult {
+    ) -> Option<FetchResult> {
         let BodyRequest { event, claim, .. } = request;
         if !self.can_fetch_chunks(event, *claim).await {
-            return ChunkResult::NeedsWholeBody;
+            return None;
         }
 
         let mut attempts = 0;
@@ -74,18 +68,18 @@ impl EngineContext {
 
             match fault.kind {
                 // The body is missing. The fetch of the whole body waits for it.
-                FaultKind::Missing => return ChunkResult::NeedsWholeBody,
+                FaultKind::Missing => return None,
                 FaultKind::Unavailable if attempts < MAX_ATTEMPTS => {
                     telemetry::retried("fetch chunks", &fault, attempts);
                     let assignment = request.in_flight.ticket.assignment();
                     if !sleep_while_assigned(assignment, pause(attempts, &self.retry)).await {
-                        return ChunkResult::NeedsWholeBody;
+                        return None;
                     }
                 }
                 _ => {
                     telemetry::chunks_refused(&claim.key(), &fault);
                     self.counters.count_chunk_failure();
-                    return ChunkResult::NeedsWholeBody;
+                    return None;
                 }
             }
         }
@@ -114,14 +108,14 @@ impl EngineContext {
     }
 
     /// Makes one attempt to fetch the chunks near the areas, compares them with the areas, and lets
-    /// the sink prepare the part. Asks for the whole body if the chunks are of no use.
+    /// the sink prepare the part. Returns `None` if the chunks are of no use.
     async fn examine_chunks(
         &self,
         event: &MatchedEnvelope,
         claim: ClaimCheck,
         reservation: &Arc<BodyReservation>,
         patch_bytes: Option<u64>,
-    ) -> Result<ChunkResult, Fault> {
+    ) -> Result<Option<FetchResult>, Fault> {
         let started = Stopwatch::start();
         let max_bytes = self
             .sink
@@ -135,14 +129,18 @@ impl EngineContext {
             })
             .await?;
         let Some(body) = body else {
-            return Ok(ChunkResult::NeedsWholeBody);
+            return Ok(None);
         };
 
         let fetched_bytes = body.fetched_bytes;
         let areas = Arc::clone(&event.areas);
         let reservation = Arc::clone(reservation);
         let kind = task::spawn_blocking(move || {
-            let partial = PartialBody::new(body.text, claim, reservation);
+            let partial = PartialBody {
+                text: body.text,
+                claim,
+                reservation,
+            };
             check_body::examine_partial(partial, &body.table, &areas)
         })
         .await
@@ -155,14 +153,14 @@ impl EngineContext {
                 Err(reason) => {
                     telemetry::part_not_clipped(&event.envelope.feature_id, &reason);
                     self.counters.count_fetched_bytes(fetched_bytes);
-                    return Ok(ChunkResult::NeedsWholeBody);
+                    return Ok(None);
                 }
             },
             other => other,
         };
         self.counters
             .count_partly_fetched(fetched_bytes, claim.stored_length());
-        Ok(ChunkResult::Checked(kind))
+        Ok(Some(FetchResult::Checked(kind)))
     }
 }
 

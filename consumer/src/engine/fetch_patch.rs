@@ -5,10 +5,7 @@ use std::sync::Arc;
 use geoclaim_common::{patch::PatchCheck, telemetry::trace};
 use tracing::Instrument as _;
 
-use super::{
-    fetch_chunks::ChunkResult,
-    record::{BodyRequest, EngineContext, RowPurpose},
-};
+use super::record::{BodyRequest, EngineContext, RowPurpose};
 use crate::{
     resolve::{BodyBytes, BodyReservation, OfferedPatch},
     sink::ChangeKind,
@@ -37,8 +34,8 @@ impl EngineContext {
         {
             return Some(result);
         }
-        if let ChunkResult::Checked(kind) = self.fetch_chunks(request, reservation, None).await {
-            return Some(FetchResult::Checked(kind));
+        if let Some(result) = self.fetch_chunks(request, reservation, None).await {
+            return Some(result);
         }
 
         // A job that reads the state once would gain nothing from a cache.
@@ -63,11 +60,11 @@ impl EngineContext {
         }
 
         if may_exceed_chunks(request, patch)
-            && let ChunkResult::Checked(kind) = self
+            && let Some(result) = self
                 .fetch_chunks(request, reservation, Some(patch.length))
                 .await
         {
-            return Some(FetchResult::Checked(kind));
+            return Some(result);
         }
 
         let body = self

@@ -19,24 +19,10 @@ pub struct FetchedBody {
 /// The chunks of a stored body that are near the areas, see [`geoclaim_geometry::chunks::reduce`].
 #[derive(Debug)]
 pub struct PartialBody {
-    text: Bytes,
-    claim: ClaimCheck,
-    reservation: Arc<BodyReservation>,
-}
-
-impl PartialBody {
-    pub(crate) fn new(text: Bytes, claim: ClaimCheck, reservation: Arc<BodyReservation>) -> Self {
-        Self {
-            text,
-            claim,
-            reservation,
-        }
-    }
-
-    /// Returns the reduced text.
-    pub(crate) fn text(&self) -> &Bytes {
-        &self.text
-    }
+    /// The reduced text.
+    pub(crate) text: Bytes,
+    pub(crate) claim: ClaimCheck,
+    pub(crate) reservation: Arc<BodyReservation>,
 }
 
 /// Text of a clipped feature, with what a reader needs to fetch the whole one.

@@ -188,7 +188,11 @@ fn examine_slowly(envelope: &Envelope, body: &str, areas: &Arc<AreaSet>) -> Outc
     )
     .map_err(|fault| fault.kind)?;
 
-    let declared = envelope.bbox.filter(|_| !envelope.suspect);
+    let declared = if envelope.suspect {
+        None
+    } else {
+        envelope.bbox
+    };
     outcome_of(locate(bytes_of(&body), crs, measurement, declared, areas))
 }
 
