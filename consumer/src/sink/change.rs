@@ -104,6 +104,11 @@ pub struct FeatureState {
 }
 
 impl FeatureState {
+    /// Returns the ids of the areas as a JSON array.
+    pub(super) fn areas_json(&self) -> String {
+        serde_json::to_string(&self.areas).unwrap_or_default()
+    }
+
     /// Returns the body's properties, as JSON text.
     pub fn properties(&self) -> Option<&str> {
         let range = self.members.properties.clone()?;

@@ -278,16 +278,25 @@ impl GeoPackageSink {
             .await
     }
 
+    /// Runs `work` like [`Self::with`]. It also gets the name of the consumer.
+    async fn with_consumer<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(LayerConnection<'_>, &str) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let consumer = Arc::clone(&self.settings.consumer);
+        self.with(move |connection| work(connection, &consumer))
+            .await
+    }
+
     /// Runs `work`, which only reads, like [`Self::with`]. It also gets the other owners.
     async fn with_others<T: Send + 'static>(
         &self,
         work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
         let binding = *self.binding.lock();
         let read_as = self.read_as.lock().clone();
-        self.with(move |connection| {
-            let mut others = owners::others(connection, &consumer, binding)?;
+        self.with_consumer(move |connection, consumer| {
+            let mut others = owners::others(connection, consumer, binding)?;
             others.keys.retain(|key| !read_as.contains(key));
             work(connection, &others)
         })
@@ -354,35 +363,33 @@ impl Sink for GeoPackageSink {
     }
 
     async fn store_discarded(&self, note: Vec<u8>, max_bytes: u64) -> Result<(), Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
         let sizes = Arc::clone(&self.note_sizes);
-        self.with(move |connection| {
-            ledger::store_discarded(connection, &consumer, &note, max_bytes, &sizes)
+        self.with_consumer(move |connection, consumer| {
+            ledger::store_discarded(connection, consumer, &note, max_bytes, &sizes)
         })
         .await
     }
 
     async fn load_discarded(&self) -> Result<Vec<Vec<u8>>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::load_discarded(connection, &consumer))
+        self.with_consumer(ledger::load_discarded)
             .await
             .inspect(|notes| self.note_sizes.load(notes))
     }
 
     async fn bookmarks(&self, topic: &str) -> Result<Option<Vec<Bookmark>>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
         let topic = topic.to_owned();
-        self.with(move |connection| bookmarks::read(connection, &consumer, &topic))
-            .await
-            .map(Some)
+        self.with_consumer(move |connection, consumer| {
+            bookmarks::read(connection, consumer, &topic)
+        })
+        .await
+        .map(Some)
     }
 
     async fn move_bookmarks(&self, topic: &str, moves: Vec<BookmarkMove>) -> Result<bool, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
         let topic = topic.to_owned();
         let binding = *self.binding.lock();
-        self.with(move |connection| {
-            bookmarks::store(connection, &consumer, binding, &topic, &moves)
+        self.with_consumer(move |connection, consumer| {
+            bookmarks::store(connection, consumer, binding, &topic, &moves)
         })
         .await
     }
@@ -392,9 +399,10 @@ impl Sink for GeoPackageSink {
     }
 
     async fn forget(&self, older_than: Duration, most: u32) -> Result<u64, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::forget(connection, &consumer, older_than, most))
-            .await
+        self.with_consumer(move |connection, consumer| {
+            ledger::forget(connection, consumer, older_than, most)
+        })
+        .await
     }
 
     async fn close(&self) -> Result<(), Fault> {

@@ -25,8 +25,7 @@ use crate::sink::{
 #[async_trait]
 impl Replica for GeoPackageSink {
     async fn status(&self, dataset: i64) -> Result<Option<CopyStatus>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| status(connection, &consumer, dataset))
+        self.with_consumer(move |connection, consumer| status(connection, consumer, dataset))
             .await
     }
 
@@ -37,15 +36,14 @@ impl Replica for GeoPackageSink {
         new: CopyStatus,
         forgets: Option<String>,
     ) -> Result<bool, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| {
+        self.with_consumer(move |connection, consumer| {
             let transaction = connection.begin()?;
-            if status(connection, &consumer, dataset)? != old {
+            if status(connection, consumer, dataset)? != old {
                 return Ok(false);
             }
-            store_status(connection, &consumer, dataset, &new)?;
+            store_status(connection, consumer, dataset, &new)?;
             if let Some(topic) = forgets {
-                forget_position(connection, &consumer, &topic)?;
+                forget_position(connection, consumer, &topic)?;
             }
             transaction.commit().map(|()| true)
         })
@@ -126,15 +124,14 @@ impl Bookkeeping for GeoPackageSink {
     }
 
     async fn areas(&self) -> Result<Option<Vec<u64>>, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::areas(connection, &consumer))
-            .await
+        self.with_consumer(ledger::areas).await
     }
 
     async fn store_areas(&self, digests: Vec<u64>) -> Result<(), Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| ledger::store_areas(connection, &consumer, &digests))
-            .await
+        self.with_consumer(move |connection, consumer| {
+            ledger::store_areas(connection, consumer, &digests)
+        })
+        .await
     }
 
     async fn owners(&self) -> Result<Vec<StoredOwner>, Fault> {
@@ -157,9 +154,10 @@ impl Bookkeeping for GeoPackageSink {
     }
 
     async fn take_over(&self, dataset: i64, retired: Vec<StoredOwner>) -> Result<(), Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
-        self.with(move |connection| owners::take_over(connection, &consumer, dataset, &retired))
-            .await
+        self.with_consumer(move |connection, consumer| {
+            owners::take_over(connection, consumer, dataset, &retired)
+        })
+        .await
     }
 
     fn set_has_state(&self, has_state: bool) {
@@ -177,14 +175,13 @@ impl GeoPackageSink {
         &self,
         work: impl FnOnce(LayerConnection<'_>, &OtherOwners) -> Result<T> + Send + 'static,
     ) -> Result<T, Fault> {
-        let consumer = Arc::clone(&self.settings.consumer);
         let binding = *self.binding.lock();
-        self.with(move |connection| {
+        self.with_consumer(move |connection, consumer| {
             let transaction = connection.begin()?;
-            if is_fenced(connection, &consumer, binding)? {
+            if is_fenced(connection, consumer, binding)? {
                 return Ok(None);
             }
-            let result = work(connection, &owners::others(connection, &consumer, binding)?)?;
+            let result = work(connection, &owners::others(connection, consumer, binding)?)?;
             transaction.commit()?;
             Ok(Some(result))
         })

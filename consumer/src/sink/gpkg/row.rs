@@ -107,7 +107,7 @@ impl<'a> LayerRow<'a> {
             SqlParameter::Text(&change.feature_id),
             self.properties
                 .map_or(SqlParameter::NULL, SqlParameter::Text),
-            SqlParameter::owned(areas_of(state)),
+            SqlParameter::owned(state.areas_json()),
             SqlParameter::Text(&change.event_id),
             SqlParameter::owned(self.version),
             SqlParameter::owned(occurred_at),
@@ -115,12 +115,6 @@ impl<'a> LayerRow<'a> {
             SqlParameter::owned(state.clipped_to.map(|digest| digest.to_string())),
         ]
     }
-}
-
-/// Returns the value of the column `areas`.
-pub(super) fn areas_of(state: &FeatureState) -> String {
-    let areas: Vec<&str> = state.areas.iter().map(|id| &**id).collect();
-    serde_json::to_string(&areas).unwrap_or_default()
 }
 
 /// Returns the error for a temporary file that cannot be written. The consumer retries it, as if

@@ -9,7 +9,7 @@ use super::{
     compare::{self, find_row, stored_row},
     connection::LayerConnection,
     index, ledger, owners,
-    row::{WantedRow, areas_of},
+    row::WantedRow,
     settings::WriteSettings,
     status,
     table::FeatureTable,
@@ -274,6 +274,6 @@ fn renew_areas(transaction: LayerConnection<'_>, change: &Change) -> Result<()> 
     };
     transaction
         .prepare_cached("UPDATE {features} SET areas = ?2 WHERE feature_id = ?1 AND areas <> ?2")?
-        .execute(params![change.feature_id, areas_of(state)])?;
+        .execute(params![change.feature_id, state.areas_json()])?;
     Ok(())
 }

@@ -20,7 +20,7 @@ use super::ledger::{HEADER, LedgerHeader, clipped_to};
 use crate::{
     resolve::BodyBytes,
     sink::{
-        Change, ChangeKind, FeatureState,
+        Change, ChangeKind,
         line_form::{LineForm, exit_line},
     },
 };
@@ -207,7 +207,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
             vertex_count: Some(extent.vertex_count),
             suspect: extent.suspect && extent.crossing_middle().is_none(),
             content: Content::Claim(claim),
-            others: [("areas".to_owned(), areas(state))].into(),
+            others: [("areas".to_owned(), state.areas_json())].into(),
             ..deletion
         });
     }
@@ -224,7 +224,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
     };
     let (extent, _) = measure(state.body.bytes(), &options).map_err(|error| error.to_string())?;
 
-    let mut others = BTreeMap::from([("areas".to_owned(), areas(state))]);
+    let mut others = BTreeMap::from([("areas".to_owned(), state.areas_json())]);
     if let Some(digest) = clipped_to(change) {
         others.insert("clipped_to".to_owned(), format!("\"{digest}\""));
     }
@@ -246,9 +246,4 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
         others,
         ..deletion
     })
-}
-
-/// Returns the ids of the areas as a JSON array.
-fn areas(state: &FeatureState) -> String {
-    serde_json::to_string(&state.areas).unwrap_or_default()
 }

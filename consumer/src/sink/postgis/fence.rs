@@ -116,9 +116,9 @@ pub(super) async fn replace_status(
     tables: &LayerTables,
     consumer: &str,
     dataset: i64,
-    old: Option<CopyStatus>,
-    new: CopyStatus,
-    forgets: Option<String>,
+    old: Option<&CopyStatus>,
+    new: &CopyStatus,
+    forgets: Option<&str>,
 ) -> Result<bool, Error> {
     const STORE: &str = "INSERT INTO {geoclaim_copies} VALUES ($1, $2, $3, $4, $5, $6)
       ON CONFLICT (consumer, dataset) DO UPDATE SET phase = $3, token = $4, beat = $5, basis = $6";
@@ -127,7 +127,11 @@ pub(super) async fn replace_status(
 
     let transaction = client.transaction().await?;
     close(&transaction, tables, consumer, dataset).await?;
-    if status(&transaction, tables, consumer, dataset).await? != old {
+    if status(&transaction, tables, consumer, dataset)
+        .await?
+        .as_ref()
+        != old
+    {
         return transaction.rollback().await.map(|()| false);
     }
 

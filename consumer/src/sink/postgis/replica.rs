@@ -47,17 +47,14 @@ impl Replica for PostgisSink {
     ) -> Result<bool, Fault> {
         self.access
             .run(async |mut client| {
-                let old = old.clone();
-                let new = new.clone();
-                let forgets = forgets.clone();
                 fence::replace_status(
                     &mut client,
                     &self.tables,
                     &self.consumer,
                     dataset,
-                    old,
-                    new,
-                    forgets,
+                    old.as_ref(),
+                    &new,
+                    forgets.as_deref(),
                 )
                 .await
             })
