@@ -1,0 +1,100 @@
+//! Takes the values and the id from a row of the statement.
+
+use std::borrow::Cow;
+
+use geoclaim_common::{
+    schema::ColumnType,
+    values::{self, Cell},
+};
+use tokio_postgres::Row;
+
+use super::{TableQuery, statement::FIRST_PROPERTY};
+use crate::{read::NoteKind, table::FeatureWriter};
+
+impl TableQuery {
+    /// Adds the values in a row of the statement to the batch, if there is one.
+    pub(in super::super) fn add_values(
+        &self,
+        row: &Row,
+        columns: &[values::Column],
+        writer: &mut FeatureWriter<'_>,
+    ) -> Result<(), tokio_postgres::Error> {
+        let Some(builder) = writer.builder() else {
+            return Ok(());
+        };
+
+        let mut has_not_finite = false;
+        for (index, ((_, kind), column)) in self.properties.iter().zip(columns).enumerate() {
+            let value = match row.try_get(FIRST_PROPERTY + index)? {
+                Some(json) if builder.wants(index) => {
+                    kind.typed_cell(json, &column.kind, &mut has_not_finite)
+                }
+                _ => Cell::Null,
+            };
+            builder.add(index, || value.clone());
+        }
+        if has_not_finite {
+            writer.notes().add(NoteKind::NotFinite, "");
+        }
+        Ok(())
+    }
+
+    /// Returns the properties in a row of the statement.
+    pub(in super::super) fn cells<'r>(
+        &self,
+        row: &'r Row,
+        writer: &mut FeatureWriter<'_>,
+    ) -> Result<Vec<Cell<'r>>, tokio_postgres::Error> {
+        let mut has_not_finite = false;
+        let mut cells = Vec::with_capacity(self.properties.len());
+        for (index, ((_, kind), column)) in
+            self.properties.iter().zip(&self.schema.columns).enumerate()
+        {
+            let json: Option<&str> = row.try_get(FIRST_PROPERTY + index)?;
+            if json.is_some() && column.kind == ColumnType::Binary {
+                writer.note_once(NoteKind::BinaryColumn, |source| {
+                    format!("column {:?} of {source}, in Base64", column.name)
+                });
+            }
+            cells.push(json.map_or(Cell::Null, |json| kind.cell(json, &mut has_not_finite)));
+        }
+
+        if has_not_finite {
+            writer.note_not_finite();
+        }
+        Ok(cells)
+    }
+}
+
+/// Returns the id that the cells with the indices of `key` give a row. Several values are joined by slashes.
+pub(in super::super) fn id_of<'r>(key: &[usize], cells: &[Cell<'r>]) -> Cell<'r> {
+    if key.is_empty() || key.iter().any(|index| cells[*index] == Cell::Null) {
+        return Cell::Null;
+    }
+    if let [only] = key {
+        return match &cells[*only] {
+            // An id is a string or a number, so an object, an array or a boolean becomes text.
+            Cell::Json(json) if json.starts_with(['{', '[', 't', 'f']) => Cell::Text(json.clone()),
+            cell => cell.clone(),
+        };
+    }
+
+    let parts: Vec<_> = key
+        .iter()
+        .map(|index| {
+            text_of(&cells[*index])
+                .replace('%', "%25")
+                .replace('/', "%2F")
+        })
+        .collect();
+    Cell::Text(parts.join("/").into())
+}
+
+/// Returns a value as text, without the quotes of JSON.
+pub(in super::super) fn text_of<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
+    let mut json = Vec::new();
+    cell.write(&mut json);
+    serde_json::from_slice::<String>(&json)
+        .unwrap_or_else(|_| String::from_utf8_lossy(&json).into_owned())
+        .into()
+}
