@@ -33,6 +33,7 @@ mod offsets;
 mod partitioner;
 mod polled_producer;
 mod pool;
+mod producer_factory;
 mod progress;
 mod properties;
 mod ranges;

@@ -34,12 +34,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::{
     KafkaSettings,
-    enqueue::{DeliveryReport, MeasuredProducer, WriterContext, enqueue},
-    fault::{TopicAccess, is_unknown_topic},
+    enqueue::{DeliveryReport, MeasuredProducer, enqueue},
+    fault::is_unknown_topic,
     native,
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
-    reach::BrokerReach,
-    statistics::ClientMetrics,
+    producer_factory::ProducerFactory,
 };
 use crate::{
     Fault, FaultKind,
@@ -231,39 +230,6 @@ impl EnvelopeWriter for KafkaWriter {
 
     fn topic(&self) -> TopicProperties {
         self.topic.clone()
-    }
-}
-
-/// Configuration from which producers are created.
-struct ProducerFactory {
-    settings: KafkaSettings,
-    config: rdkafka::ClientConfig,
-    topic: String,
-    reports: mpsc::UnboundedSender<DeliveryReport>,
-}
-
-impl ProducerFactory {
-    /// Returns the client that the writers of the job share, or else a new one.
-    fn build(&self) -> Result<Arc<MeasuredProducer>, Fault> {
-        if !self.settings.shares_producers {
-            return self.create().map(Arc::new);
-        }
-        let limits = ["message.max.bytes", "batch.size"].map(|name| self.config.get(name));
-        let purpose = format!("records {limits:?}");
-        self.settings.pooled_client(&purpose, || self.create())
-    }
-
-    fn create(&self) -> Result<MeasuredProducer, Fault> {
-        let context = WriterContext {
-            topic_ids: Default::default(),
-            metrics: ClientMetrics::default(),
-            reach: BrokerReach::of(&self.settings),
-        };
-        Ok(self.config.create_with_context(context)?)
-    }
-
-    fn fault(&self, error: &KafkaError) -> Fault {
-        TopicAccess::to("Write", &self.topic).fault(error)
     }
 }
 
