@@ -81,6 +81,11 @@ pub(super) fn fault_of(error: &KafkaError) -> Fault {
     Fault::new(kind, text_of(error))
 }
 
+/// Returns a fault that names the action which `cause` has prevented.
+pub(super) fn cannot(action: &str, cause: &Fault) -> Fault {
+    Fault::new(cause.kind, format!("cannot {action}: {cause}")).caused_by(cause)
+}
+
 impl From<KafkaError> for Fault {
     /// Drops the original error: its text can hold a password.
     fn from(error: KafkaError) -> Self {

@@ -8,7 +8,7 @@ use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, RETRY_PAUSE, retry_request},
     contact::{MetadataClient, metadata_client},
-    fault::TopicAccess,
+    fault::{TopicAccess, cannot},
     native,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
@@ -46,8 +46,7 @@ pub fn list_groups(settings: &KafkaSettings) -> Result<Vec<ListedGroup>, Fault> 
         if fault.kind != FaultKind::Unavailable || waiting.elapsed() >= REQUEST_TIMEOUT {
             // Only closing the client ends a request that has no response.
             settings.discard(&client);
-            let detail = format!("cannot list the groups of each broker: {}", fault.detail);
-            return Err(Fault::new(fault.kind, detail).caused_by(&fault));
+            return Err(cannot("list the groups of each broker", &fault));
         }
         std::thread::sleep(RETRY_PAUSE);
     }

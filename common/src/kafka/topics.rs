@@ -15,7 +15,7 @@ use super::{
         REQUEST_TIMEOUT, RETRY_PAUSE, note_created, retry_request, topic_gone, topic_metadata,
     },
     contact::{BROKER_TIMEOUT, MetadataClient, known_by_brokers, metadata_client, with_metadata},
-    fault::TopicAccess,
+    fault::{TopicAccess, cannot},
     native::{self, TopicSettings},
 };
 use crate::{Fault, FaultKind, clock::Stopwatch, message::unmarked, telemetry};
@@ -347,11 +347,7 @@ fn create_topic(
 
 /// Returns the error for a refused topic. A configuration error lists the settings that it needs.
 fn cannot_create(name: &str, topic: &NewTopic, cause: &Fault) -> Fault {
-    let fault = Fault::new(
-        cause.kind,
-        format!("cannot create topic {name}: {}", cause.detail),
-    )
-    .caused_by(cause);
+    let fault = cannot(&format!("create topic {name}"), cause);
     if fault.kind != FaultKind::Configuration || topic.settings.is_empty() {
         return fault;
     }

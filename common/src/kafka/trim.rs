@@ -7,7 +7,7 @@ use rdkafka::{consumer::Consumer as _, error::KafkaError, types::RDKafkaErrorCod
 use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, retry_request, with_client},
-    fault::TopicAccess,
+    fault::{TopicAccess, cannot},
     native,
     offsets::offset_list,
     replay::at_time,
@@ -71,11 +71,5 @@ pub fn delete_records(
             },
         )?
     });
-    result.map_err(|fault| {
-        let detail = format!(
-            "cannot delete old records of topic {topic}: {}",
-            fault.detail
-        );
-        Fault::new(fault.kind, detail).caused_by(&fault)
-    })
+    result.map_err(|fault| cannot(&format!("delete old records of topic {topic}"), &fault))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use rdkafka::{
     ClientContext, Message, Statistics,
     producer::{DeliveryResult, ProducerContext},
@@ -62,20 +62,16 @@ impl DeliveryReports {
         }
     }
 
-    fn reported(&self) -> MutexGuard<'_, Reported> {
-        self.reported.lock()
-    }
-
     /// Removes and returns the positions of the `count` records of a transaction.
     pub(super) fn take(&self, count: usize) -> Vec<DeliveredPosition> {
-        let mut positions = std::mem::take(&mut *self.reported()).positions;
+        let mut positions = std::mem::take(&mut *self.reported.lock()).positions;
         positions.resize(count, None);
         positions
     }
 
     /// Waits until this amount is reported, or the timeout has passed.
     pub(super) fn wait_for(&self, awaited: RecordAmount, timeout: Duration) {
-        let mut reported = self.reported();
+        let mut reported = self.reported.lock();
         reported.awaited = awaited;
         self.is_complete.wait_while_for(
             &mut reported,
@@ -105,7 +101,7 @@ impl ProducerContext for DeliveryReports {
 
     fn delivery(&self, result: &DeliveryResult<'_>, record: usize) {
         let message = result.as_ref().unwrap_or_else(|(_, message)| message);
-        let mut reported = self.reported();
+        let mut reported = self.reported.lock();
         let was_incomplete = reported.is_incomplete();
         reported.amount.records += 1;
         reported.amount.bytes += message.key_len() + message.payload_len();

@@ -15,7 +15,7 @@ use rdkafka::{
 
 use super::{
     KafkaSettings,
-    fault::TopicAccess,
+    fault::{TopicAccess, cannot},
     native,
     partitioner::{PartitionCheck, refresh_often},
     reach::BrokerReach,
@@ -550,9 +550,7 @@ impl TransactionalWriter {
             KafkaError::Transaction(cause) if cause.code() == Code::FencedInstanceId => {
                 Fault::unavailable(format!("cannot {what}: the session in the group has ended"))
             }
-            _ => {
-                Fault::new(fault.kind, format!("cannot {what}: {}", fault.detail)).caused_by(&fault)
-            }
+            _ => cannot(what, &fault),
         }
     }
 }
