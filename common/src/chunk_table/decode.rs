@@ -136,11 +136,9 @@ impl ChunkTable {
             .iter()
             .map(|chunk| u64::from(chunk.positions))
             .sum();
-        let is_ordered = self.chunks.windows(2).all(|pair| {
-            let is_in_next = pair[0]
-                .last
-                .is_none_or(|[x, y]| pair[1].meets(&[[x, y, x, y]]));
-            (pair[0].part, pair[0].line) <= (pair[1].part, pair[1].line) && is_in_next
+        let is_ordered = self.chunks.array_windows().all(|[chunk, next]| {
+            let is_in_next = chunk.last.is_none_or(|[x, y]| next.meets(&[[x, y, x, y]]));
+            (chunk.part, chunk.line) <= (next.part, next.line) && is_in_next
         });
 
         (end as u64).checked_add(self.after.length) == Some(self.body_bytes)

@@ -368,8 +368,8 @@ fn damaged(error: impl Display) -> Fault {
 fn join_ranges(ranges: impl Iterator<Item = Range<u64>>) -> Vec<Range<u64>> {
     let ranges: Vec<Range<u64>> = ranges.collect();
     let mut gaps: Vec<u64> = ranges
-        .windows(2)
-        .map(|pair| pair[1].start - pair[0].end)
+        .array_windows()
+        .map(|[range, next]| next.start - range.end)
         .collect();
     gaps.sort_unstable_by(|a, b| b.cmp(a));
     // Gaps that are larger than this stay.

@@ -108,7 +108,7 @@ impl From<StoreFailure> for Fault {
     }
 }
 
-fn with_its_sources<'e>(
+pub(super) fn with_its_sources<'e>(
     error: &'e (dyn Error + 'static),
 ) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| error.source())

@@ -14,6 +14,7 @@ use object_store::{
     PutResult, RenameOptions, Result, UpdateVersion, local::LocalFileSystem, path::Path,
 };
 
+use super::cause::with_its_sources;
 use crate::{
     clock::Stopwatch,
     platform::{self, BRIEF_USE, PAUSE, PathLock},
@@ -112,7 +113,7 @@ async fn overwrite(
 
 /// Returns whether an error says that another process has the file open.
 fn is_in_use(error: &Error) -> bool {
-    std::iter::successors(std::error::Error::source(error), |cause| cause.source())
+    with_its_sources(error)
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
         .any(platform::is_in_use)
 }

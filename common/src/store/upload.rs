@@ -1,6 +1,6 @@
 //! Request with a long body, which ends with a timeout only if it makes no progress.
 
-use std::{error::Error as _, io, pin::pin, time::Duration};
+use std::{io, pin::pin, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::BodyExt as _;
@@ -8,7 +8,7 @@ use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
 use reqwest::header::CONTENT_LENGTH;
 use tokio::{sync::watch, time::timeout};
 
-use super::pace::SILENCE;
+use super::{cause::source_of, pace::SILENCE};
 
 /// Length of the pieces in which a body is sent, in bytes.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
@@ -96,12 +96,11 @@ fn timed_out() -> HttpError {
 
 /// Returns the error with the kind that tells `object_store` whether it may repeat the request.
 fn failed(error: reqwest::Error) -> HttpError {
-    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
     let kind = if error.is_builder() {
         HttpErrorKind::Unknown
     } else if error.is_connect() {
         HttpErrorKind::Connect
-    } else if causes.any(|cause| cause.is::<io::Error>()) {
+    } else if source_of::<io::Error>(&error).is_some() {
         HttpErrorKind::Interrupted
     } else {
         HttpErrorKind::Request
