@@ -23,7 +23,7 @@ const LONGEST_MS: u64 = 3_600_000;
 /// The schedule of the test sets the time at which an event is due, even if the publisher sends it
 /// later. So a delay of the publisher increases the latency of each event that it affects.
 #[derive(Clone, Debug)]
-pub struct Latencies(Histogram<u64>);
+pub(crate) struct Latencies(Histogram<u64>);
 
 impl Default for Latencies {
     #[allow(clippy::expect_used, reason = "the bounds are constants")]
@@ -39,18 +39,13 @@ impl Latencies {
     }
 
     /// Returns the latency that this percentage of the events does not exceed, in milliseconds.
-    pub fn percentile(&self, percentage: f64) -> u64 {
+    pub(crate) fn percentile(&self, percentage: f64) -> u64 {
         self.0.value_at_percentile(percentage)
     }
 
     /// Returns the longest latency, in milliseconds.
     pub(crate) fn longest(&self) -> u64 {
         self.0.max()
-    }
-
-    /// Returns the number of events.
-    pub fn count(&self) -> u64 {
-        self.0.len()
     }
 }
 

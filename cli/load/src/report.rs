@@ -51,6 +51,8 @@ pub struct LoadReport {
     pub p999_ms: u64,
     /// Longest latency, in milliseconds.
     pub max_ms: u64,
+    /// 99th percentile of the latencies of the events of up to 256 KiB.
+    pub small_p99_ms: u64,
     /// All differences between the sink and what was sent.
     #[serde(skip)]
     pub differences: Vec<Difference>,

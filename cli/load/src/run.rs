@@ -17,20 +17,15 @@ use geoclaim_common::{
     store::Store,
     stream::EnvelopeWriter,
 };
-use geoclaim_consumer::{
-    areas::AreaSet,
-    ledger::{LedgerReader, WriteLog},
-    stored_features::FeatureReader,
-};
+use geoclaim_consumer::{areas::AreaSet, ledger::LedgerReader};
 use geoclaim_producer::{EventOrder, PublishSettings, Publisher, Source};
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{
     ahead::{EventsAhead, ahead},
-    check::{CheckedCopy, CheckedSink, check},
+    check::{CheckedSink, check},
     deletions::{Deletion, send_all},
-    latency::{Latencies, follow, of_small_events, summarize},
+    latency::{follow, of_small_events, summarize},
     recording::RecordingWriter,
     report::LoadReport,
     sent::{EventTables, ExpectedState, LoadProgress, PlannedEvent, SentEvents},
@@ -59,46 +54,25 @@ pub struct LoadSettings {
     pub publish: PublishSettings,
 }
 
-/// Sink of the consumers, which the test reads.
-#[derive(Debug)]
-pub struct LoadTarget {
-    /// Name of the consumer in the ledger.
-    pub consumer: String,
-    /// The ledger.
-    pub ledger: Box<dyn LedgerReader>,
-    /// Features and writes, to check the sink at the end. `None` skips the check.
-    pub check: Option<(Box<dyn FeatureReader>, Box<dyn WriteLog>)>,
-}
-
 /// Load test that publishes events and reads the ledger of a sink.
 #[derive(Debug)]
 pub struct LoadTest {
     publisher: LoadPublisher,
-    target: LoadTarget,
+    /// Name of the consumer in the ledger.
+    consumer: String,
+    ledger: Box<dyn LedgerReader>,
     checked: Vec<CheckedSink>,
-    small_latencies: Arc<Mutex<Latencies>>,
 }
 
 impl LoadTest {
-    fn of(publisher: LoadPublisher, mut target: LoadTarget) -> Self {
-        let checked = target.check.take().map(|(features, writes)| {
-            let consumer = target.consumer.clone();
-            let copies = vec![CheckedCopy { consumer, features }];
-            CheckedSink { writes, copies }
-        });
+    /// Creates a test that finds the events of `publisher` in `ledger`, under the name `consumer`.
+    pub fn new(publisher: LoadPublisher, consumer: String, ledger: Box<dyn LedgerReader>) -> Self {
         Self {
             publisher,
-            target,
-            checked: checked.into_iter().collect(),
-            small_latencies: Arc::default(),
+            consumer,
+            ledger,
+            checked: Vec::new(),
         }
-    }
-
-    /// Sets the order in which the publisher sends the events. Default: [`EventOrder::Input`].
-    #[must_use]
-    pub fn order(mut self, order: EventOrder) -> Self {
-        self.publisher.order = order;
-        self
     }
 
     /// Adds a sink to the check. Several copies need [`Self::check_regions`].
@@ -116,38 +90,19 @@ impl LoadTest {
         self.publisher.regions = Some(Arc::new(regions));
     }
 
-    /// Returns a function that reads the latencies of the events of up to 256 KiB, after the test.
-    pub fn small_latencies(&self) -> impl Fn() -> Latencies + Send + use<> {
-        let latencies = Arc::clone(&self.small_latencies);
-        move || latencies.lock().clone()
-    }
-
     /// Returns a function that reads the progress while the test runs.
     pub fn progress(&self) -> impl Fn() -> LoadProgress + Send + use<> {
         self.publisher.progress()
     }
 
     /// Publishes events for the set duration or until `shutdown` completes, waits until the sink
-    /// has recorded them, and checks the sink. `failure` ends the test, for example because a
-    /// consumer has ended.
+    /// has recorded them, awaits `drained`, and checks the sink. `failure` ends the test, for
+    /// example because a consumer has ended.
     ///
     /// # Errors
     /// Returns an error if the publisher stops, if the sink cannot be read, or the result of
     /// `failure`.
     pub async fn run_until(
-        self,
-        store: Store,
-        topic: Arc<dyn EnvelopeWriter>,
-        shutdown: impl Future<Output = ()>,
-        failure: impl Future<Output = Fault>,
-    ) -> Result<LoadReport, Fault> {
-        let drained = std::future::ready(Ok(()));
-        self.run_and_drain(store, topic, shutdown, failure, drained)
-            .await
-    }
-
-    /// Runs as [`Self::run_until`] does, but awaits `drained` before the check.
-    pub async fn run_and_drain(
         self,
         store: Store,
         topic: Arc<dyn EnvelopeWriter>,
@@ -174,8 +129,8 @@ impl LoadTest {
         shutdown: impl Future<Output = ()>,
         drained: impl Future<Output = Result<(), Fault>>,
     ) -> Result<LoadReport, Fault> {
-        let consumer = &self.target.consumer;
-        let ledger = &self.target.ledger;
+        let consumer = &self.consumer;
+        let ledger = &self.ledger;
         let mut following = pin!(follow(
             ledger.as_ref(),
             consumer,
@@ -248,7 +203,7 @@ impl LoadTest {
             report.consume_megabytes_per_second = stored_bytes as f64 / 1e6 / consume_seconds;
         }
         report.set_latencies(&latencies);
-        *self.small_latencies.lock() = of_small_events(tables);
+        report.small_p99_ms = of_small_events(tables).percentile(99.0);
         report.seconds = seconds;
     }
 }
@@ -291,11 +246,6 @@ impl LoadPublisher {
             regions: None,
             events: Arc::default(),
         })
-    }
-
-    /// Returns the test that reads the ledger of `target`.
-    pub fn into_test(self, target: LoadTarget) -> LoadTest {
-        LoadTest::of(self, target)
     }
 
     /// Returns a function that reads the progress while the test runs.

@@ -42,6 +42,7 @@ pub struct EventMix {
     pub seed: u64,
 }
 
+#[cfg(test)]
 impl Default for EventMix {
     fn default() -> Self {
         Self {

@@ -27,6 +27,7 @@ const TAIL: f64 = 0.85;
 /// Smallest size: a feature with four vertices.
 const SMALLEST_BYTES: f64 = 200.0;
 
+#[cfg(test)]
 impl Default for SizeMix {
     fn default() -> Self {
         Self {

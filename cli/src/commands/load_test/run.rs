@@ -4,9 +4,7 @@ use std::{process::ExitCode, sync::Arc};
 
 use geoclaim::{AreaSet, PublishSettings, input::MeasureOptions};
 use geoclaim_common::{limits, platform::usage};
-use geoclaim_load::{
-    LoadProgress, LoadPublisher, LoadReport, LoadSettings, LoadTarget, LoadTest, plot,
-};
+use geoclaim_load::{LoadProgress, LoadPublisher, LoadReport, LoadSettings, LoadTest, plot};
 use geoclaim_producer::identity::new_run;
 use serde::Serialize;
 
@@ -136,7 +134,6 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     }
 
     let test = load_test(&args, &run, publisher, &copies).await?;
-    let small_latencies = test.small_latencies();
     let progress = test.progress();
     let line = ProgressLine::of_work();
     let report = {
@@ -150,7 +147,7 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
             Ok(())
         };
         let failed = consumers.failed();
-        let running = test.run_and_drain(store, topic, stop.requested(), failed, drained);
+        let running = test.run_until(store, topic, stop.requested(), failed, drained);
         line.during(running, |bar| bar.set_message(described(progress())))
             .await?
     };
@@ -195,7 +192,6 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let is_right = report.is_right() && regions.iter().all(|region| region.verified);
     let output = LoadTestOutput {
         report,
-        small_p99_ms: small_latencies().percentile(99.0),
         consumers,
         publisher_cpu_seconds,
         broker_bytes,
@@ -238,13 +234,7 @@ async fn load_test(
     copies: &[TestedCopy],
 ) -> Result<LoadTest, Failure> {
     let ledger = copies::ledger(copies).await?;
-    let target = LoadTarget {
-        consumer: copies[0].group.clone(),
-        ledger,
-        check: None,
-    };
-
-    let mut test = publisher.into_test(target);
+    let mut test = LoadTest::new(publisher, copies[0].group.clone(), ledger);
     test.set_router(args.router);
     if args.check {
         for sink in copies::checked(copies, run).await? {
@@ -261,8 +251,6 @@ async fn load_test(
 struct LoadTestOutput {
     #[serde(flatten)]
     report: LoadReport,
-    /// 99th percentile of the latencies of the events of up to 256 KiB, in milliseconds.
-    small_p99_ms: u64,
     /// `None` for consumers that the test has not started.
     #[serde(flatten)]
     consumers: Option<ConsumerUse>,
@@ -306,7 +294,7 @@ fn print(output: &LoadTestOutput) {
     // Without a recorded event, nothing was measured.
     if report.applied > 0 {
         row("latency", latency);
-        row("small events", format!("{} ms p99", output.small_p99_ms));
+        row("small events", format!("{} ms p99", report.small_p99_ms));
     }
     let publish = format!(
         "{:.0} events/s, {:.1} MB/s",
