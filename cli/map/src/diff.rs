@@ -35,7 +35,7 @@ const MAX_NEIGHBOUR_BYTES: usize = 8_000_000;
 ///
 /// The first 100,000 changes, or 32 MB of them, keep their values and shapes. The others are dots,
 /// so that neither the page nor the memory grows with their number.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct DiffMap {
     title: String,
     summary: String,
@@ -61,14 +61,7 @@ impl DiffMap {
         Self {
             title: title.to_owned(),
             summary: summary.to_owned(),
-            counts: [0; 3],
-            unplaced: 0,
-            old: None,
-            marks: Vec::new(),
-            details: String::new(),
-            dots: DotGrid::default(),
-            name_column: None,
-            neighbours: String::new(),
+            ..Self::default()
         }
     }
 

@@ -170,7 +170,7 @@ pub(crate) struct SelectionArgs {
     )]
     aoi: Option<String>,
     #[command(flatten)]
-    pub(crate) filters: FilterArgs,
+    filters: FilterArgs,
     /// Take only these tables of a dataset that has several
     #[arg(
         long,
@@ -178,18 +178,28 @@ pub(crate) struct SelectionArgs {
         value_delimiter = ',',
         visible_alias = "table"
     )]
-    pub(crate) tables: Option<Vec<String>>,
+    tables: Option<Vec<String>>,
     /// Take only these columns, and the id column. With several tables, write TABLE.COLUMN
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
-    pub(crate) columns: Option<Vec<String>>,
+    columns: Option<Vec<String>>,
 }
 
 impl SelectionArgs {
-    pub(crate) fn areas(&self) -> Result<Option<AreaSet>, Failure> {
+    fn areas(&self) -> Result<Option<AreaSet>, Failure> {
         self.aoi
             .as_deref()
             .map(|aoi| self.filters.areas(aoi))
             .transpose()
+    }
+
+    /// Restricts a pull to the selected tables, features and columns.
+    pub(crate) fn applied_to_pull(&self, job: PullJob) -> Result<PullJob, Failure> {
+        Ok(self
+            .filters
+            .applied_to(job)?
+            .given(self.tables.as_ref(), PullJob::tables)
+            .given(self.areas()?, PullJob::areas)
+            .given(self.columns.as_ref(), PullJob::columns))
     }
 
     /// Lets a job read this selection.

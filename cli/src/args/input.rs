@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{
-    DecimalMark, Fault, FileOptions, IdRule, Source,
+    DecimalMark, Fault, FileOptions, IdRule, PublishSettings, Source,
     areas::Bbox,
     input::{EventUnit, InputBucket, LongEdges, MeasureOptions, ScanOptions, Validity},
 };
@@ -302,6 +302,20 @@ impl InputArgs {
             long_edges: self.long_edges,
             cover_bytes: 0,
         }
+    }
+
+    /// Returns the default settings of a publisher with the options that say how to read the input.
+    pub(crate) fn publish_settings(&self) -> Result<PublishSettings, Fault> {
+        Ok(PublishSettings {
+            event_unit: self.unit,
+            measure: MeasureOptions {
+                cover_bytes: limits::COVER_BYTES,
+                ..self.measure()
+            },
+            body_bytes: self.max_body.as_u64(),
+            spool: self.spool.spool()?,
+            ..PublishSettings::default()
+        })
     }
 }
 

@@ -5,7 +5,8 @@ pub(crate) mod areas;
 pub(crate) mod changes;
 mod connection;
 pub(crate) mod input;
-pub(crate) mod referrers;
+pub(crate) mod maintenance;
+mod referrers;
 #[cfg(test)]
 mod released;
 pub(crate) mod secrets;
@@ -18,7 +19,7 @@ use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
-use geoclaim::{Connection, Fault, Spool};
+use geoclaim::{Connection, ConsumeSettings, Fault, Spool};
 use geoclaim_common::limits;
 
 pub(crate) use connection::{ConnectionArgs, KAFKA_PROPERTIES};
@@ -156,6 +157,27 @@ impl SpoolArgs {
         };
         spool.check()?;
         Ok(spool)
+    }
+}
+
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(crate) struct BodyArgs {
+    /// Maximum size of a body to download
+    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
+    max_body: ByteSize,
+    #[command(flatten)]
+    spool: SpoolArgs,
+}
+
+impl BodyArgs {
+    /// Returns the default settings with these options.
+    pub(crate) fn settings(&self) -> Result<ConsumeSettings, Fault> {
+        Ok(ConsumeSettings {
+            body_bytes: self.max_body.as_u64(),
+            spool: self.spool.spool()?,
+            ..ConsumeSettings::default()
+        })
     }
 }
 

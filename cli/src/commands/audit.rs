@@ -8,11 +8,7 @@ use geoclaim::retention::{AuditSettings, BodySelection, Finding, Status};
 use serde::Serialize;
 
 use crate::{
-    args::{
-        ConnectionArgs, InlineLimitArgs, LedgerArgs, ReportArgs,
-        referrers::ReferrerArgs,
-        time::{self, TimingArgs},
-    },
+    args::{InlineLimitArgs, LedgerArgs, maintenance::MaintenanceArgs, time},
     failure::{Failure, status, with_options},
     output::{self, progress::ProgressLine},
     signals,
@@ -40,13 +36,7 @@ pub(crate) struct AuditArgs {
     #[arg(long, value_name = "TIME", value_parser = time::duration, default_value = "30s")]
     clock_tolerance: Duration,
     #[command(flatten)]
-    referrers: ReferrerArgs,
-    #[command(flatten)]
-    timing: TimingArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-    #[command(flatten)]
-    report: ReportArgs,
+    shared: MaintenanceArgs,
 }
 
 #[cfg(feature = "kafka")]
@@ -57,12 +47,11 @@ struct AuditOutput {
 
 #[cfg(feature = "kafka")]
 pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
-    let connection = args.connection.connect_to_kafka()?;
-    let connection = args.referrers.dead_letters.apply(connection);
-    let timing = args.timing.timing();
+    let connection = args.shared.connect_to_kafka()?;
+    let timing = args.shared.timing.timing();
     timing.validate()?;
 
-    let mut open = connection.audit(&args.referrers.referrers()).await?;
+    let mut open = connection.audit(&args.shared.referrers.referrers()).await?;
     open.audit.settings = AuditSettings {
         inline_limit_bytes: args.inline_limit.bytes(),
         ledger_retention: args.ledger.retention(),
@@ -91,7 +80,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     };
 
     let is_wrong = findings.iter().any(|finding| finding.status != Status::Ok);
-    if args.report.is_json() {
+    if args.shared.report.is_json() {
         output::json(&AuditOutput { findings })?;
     } else if is_wrong || !output::quiet::is_on() {
         print(&findings)?;

@@ -6,11 +6,7 @@ use clap::{Arg, Args};
 use geoclaim::{EraseJob, Erased};
 
 use crate::{
-    args::{
-        ConnectionArgs, Given as _, ReportArgs, SpoolArgs,
-        referrers::ReferrerArgs,
-        time::{self, TimingArgs},
-    },
+    args::{Given as _, SpoolArgs, maintenance::MaintenanceArgs, time},
     failure::Failure,
     output::{self, counted, progress::ProgressLine},
 };
@@ -27,13 +23,7 @@ pub(crate) struct EraseArgs {
     #[command(flatten)]
     spool: SpoolArgs,
     #[command(flatten)]
-    referrers: ReferrerArgs,
-    #[command(flatten)]
-    timing: TimingArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-    #[command(flatten)]
-    report: ReportArgs,
+    shared: MaintenanceArgs,
 }
 
 /// Adapts the options that the command shares with `sweep`.
@@ -48,12 +38,13 @@ pub(super) fn with_least_times(option: Arg) -> Arg {
 
 pub(crate) async fn run(args: EraseArgs) -> Result<ExitCode, Failure> {
     if !args.delete {
-        args.report.answer_on_stdout();
+        args.shared.report.answer_on_stdout();
     }
     let connection = args
+        .shared
         .referrers
         .dead_letters
-        .apply(args.connection.connect()?);
+        .apply(args.shared.connection.connect()?);
     let job = connection
         .erase()
         .spool(&args.spool.spool()?)
@@ -61,11 +52,11 @@ pub(crate) async fn run(args: EraseArgs) -> Result<ExitCode, Failure> {
     #[cfg(feature = "kafka")]
     let job = job.sweep_with(
         geoclaim::retention::SweepSettings {
-            timing: args.timing.timing(),
+            timing: args.shared.timing.timing(),
             lease: args.lease,
             ..Default::default()
         },
-        args.referrers.referrers(),
+        args.shared.referrers.referrers(),
     );
     let erased = ProgressLine::of_state(job.progress(), job).await?;
 
@@ -73,7 +64,7 @@ pub(crate) async fn run(args: EraseArgs) -> Result<ExitCode, Failure> {
     let failure = (!left.is_empty()).then(|| {
         Failure::wrong(left.join("\n")).listing("cannot erase everything".to_owned(), left)
     });
-    if args.report.is_json() {
+    if args.shared.report.is_json() {
         output::failures::json_with(&erased, failure.as_ref())?;
     } else {
         print(&args, &erased);

@@ -12,7 +12,7 @@ use geoclaim_common::limits;
 
 use super::consume::CacheArgs;
 use crate::{
-    args::{ConnectionArgs, Given as _, ReportArgs, SpoolArgs, areas::SelectionArgs},
+    args::{BodyArgs, ConnectionArgs, Given as _, ReportArgs, areas::SelectionArgs},
     failure::Failure,
     output::{self, progress::ProgressLine},
     signals,
@@ -38,11 +38,8 @@ pub(crate) struct ExportArgs {
     /// Maximum size of all records and bodies in memory
     #[arg(long, value_name = "BYTES", env = "GEOCLAIM_MEMORY_BUDGET", default_value_t = ByteSize(limits::CONSUME_IN_FLIGHT_BYTES))]
     memory_budget: ByteSize,
-    /// Maximum size of a body to download
-    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
-    max_body: ByteSize,
     #[command(flatten)]
-    spool: SpoolArgs,
+    bodies: BodyArgs,
     #[command(flatten)]
     cache: CacheArgs,
     #[command(flatten)]
@@ -70,9 +67,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
         .given(args.cache.open()?, ReadJob::cache)
         .settings(ConsumeSettings {
             budget_bytes: args.memory_budget.as_u64(),
-            body_bytes: args.max_body.as_u64(),
-            spool: args.spool.spool()?,
-            ..ConsumeSettings::default()
+            ..args.bodies.settings()?
         });
 
     let name = output::shell_word(&args.file);

@@ -11,7 +11,7 @@ use geoclaim::{
 use geoclaim_common::limits;
 
 use crate::{
-    args::{Given as _, ReportArgs, SpoolArgs, areas::SelectionArgs, time},
+    args::{BodyArgs, Given as _, ReportArgs, areas::SelectionArgs, time},
     failure::{Failure, status},
     monitoring::MonitoringArgs,
     output::{self, failures::LayerFailures, progress::ProgressLine},
@@ -106,11 +106,8 @@ pub(crate) struct PullArgs {
     /// Maximum size of all bodies in memory
     #[arg(long, value_name = "BYTES", env = "GEOCLAIM_MEMORY_BUDGET", default_value_t = ByteSize(limits::CONSUME_IN_FLIGHT_BYTES))]
     memory_budget: ByteSize,
-    /// Maximum size of a body to download
-    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
-    max_body: ByteSize,
     #[command(flatten)]
-    spool: SpoolArgs,
+    bodies: BodyArgs,
     #[command(flatten)]
     monitoring: MonitoringArgs,
     #[command(flatten)]
@@ -147,17 +144,13 @@ fn job(args: &PullArgs) -> Result<PullJob, Failure> {
 
     Ok(args
         .selection
-        .filters
-        .applied_to(job)?
+        .applied_to_pull(job)?
         .given(args.layer.as_ref(), PullJob::layer)
-        .given(args.selection.tables.as_ref(), PullJob::tables)
         .when(args.all_tables, PullJob::all_tables)
         .given(
             (args.like_source || args.no_like_source).then_some(args.like_source),
             PullJob::like_source,
         )
-        .given(args.selection.areas()?, PullJob::areas)
-        .given(args.selection.columns.as_ref(), PullJob::columns)
         .given(args.to_crs, PullJob::to_crs)
         .when(args.all, PullJob::everything)
         .given(
@@ -169,9 +162,7 @@ fn job(args: &PullArgs) -> Result<PullJob, Failure> {
         .on_notice(output::notice)
         .settings(ConsumeSettings {
             budget_bytes: args.memory_budget.as_u64(),
-            body_bytes: args.max_body.as_u64(),
-            spool: args.spool.spool()?,
-            ..ConsumeSettings::default()
+            ..args.bodies.settings()?
         }))
 }
 

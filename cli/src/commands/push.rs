@@ -5,9 +5,8 @@ use std::process::ExitCode;
 use clap::{Arg, Args};
 use geoclaim::{
     PublishSettings, PushJob, Pushed, ReleaseChoice, ReleaseDate, areas::Bbox,
-    envelope::EnvelopeForm, input::MeasureOptions,
+    envelope::EnvelopeForm,
 };
-use geoclaim_common::limits;
 
 use super::publish::{PushProblems, form, parse_box};
 use crate::{
@@ -221,16 +220,9 @@ pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
     }
 
     let settings = PublishSettings {
-        event_unit: input.unit,
         form: release.envelope,
-        measure: MeasureOptions {
-            cover_bytes: limits::COVER_BYTES,
-            ..input.measure()
-        },
         inline_limit_bytes: release.inline_limit.bytes(),
-        body_bytes: input.max_body.as_u64(),
-        spool: input.spool.spool()?,
-        ..PublishSettings::default()
+        ..input.publish_settings()?
     };
     let connection = args.connection.connect_to_dataset()?;
     let sources = if args.changes.lacks_upserts(input) {

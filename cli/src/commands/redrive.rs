@@ -135,30 +135,26 @@ fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {
     }
 
     let others = [
-        (report.not_chosen, "not selected"),
+        (&report.not_chosen, "not selected"),
         (
-            report.superseded,
+            &report.superseded,
             "replaced by a later dead letter of the same event",
         ),
-        (report.outdated, "outdated by another change of the feature"),
         (
-            report.sent_before,
+            &report.outdated,
+            "outdated by another change of the feature",
+        ),
+        (
+            &report.sent_before,
             "redriven before (--again sends them again)",
         ),
-        (report.unreadable, "unreadable"),
-        (report.partial, "without the value of the record"),
-        (report.body_missing, "with a missing body"),
-        (report.body_wrong, "with a damaged body"),
-        (report.too_old, "older than the ledger retention"),
-        (report.too_often, "at the limit of --max-redrives"),
-        (report.of_another_topic, "from another topic"),
+        (&report.unreadable, "unreadable"),
+        (&report.partial, "without the value of the record"),
+        (&report.body_missing, "with a missing body"),
+        (&report.body_wrong, "with a damaged body"),
+        (&report.too_old, "older than the ledger retention"),
+        (&report.too_often, "at the limit of --max-redrives"),
+        (&report.of_another_topic, "from another topic"),
     ];
-    let others: Vec<String> = others
-        .iter()
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, what)| format!("{count} {what}"))
-        .collect();
-    if !others.is_empty() {
-        output::line(&format!("not sent: {}", others.join(", ")));
-    }
+    output::list_counts("not sent:", &others);
 }

@@ -2,7 +2,6 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use crate::args::Given as _;
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 use geoclaim::{Connection, KeepReleases, ReleaseSweep, SweptReleases};
 #[cfg(feature = "kafka")]
@@ -12,11 +11,7 @@ use geoclaim::{
 };
 
 use crate::{
-    args::{
-        ConnectionArgs, ReportArgs, SpoolArgs,
-        referrers::ReferrerArgs,
-        time::{self, TimingArgs},
-    },
+    args::{Given as _, SpoolArgs, maintenance::MaintenanceArgs, time},
     failure::{Failure, status},
     output::{self, progress::ProgressLine},
     signals,
@@ -63,13 +58,7 @@ pub(crate) struct SweepArgs {
     #[command(flatten)]
     spool: SpoolArgs,
     #[command(flatten)]
-    referrers: ReferrerArgs,
-    #[command(flatten)]
-    timing: TimingArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-    #[command(flatten)]
-    report: ReportArgs,
+    shared: MaintenanceArgs,
 }
 
 /// The options on the command line that only a sweep with brokers obeys.
@@ -138,10 +127,11 @@ impl Args for KafkaOnly {
 
 pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
     if !args.delete {
-        args.report.answer_on_stdout();
+        args.shared.report.answer_on_stdout();
     }
-    let has_no_brokers = args.connection.is_empty() || args.connection.local().is_some();
-    match args.connection.optional_store() {
+    let connection = &args.shared.connection;
+    let has_no_brokers = connection.is_empty() || connection.local().is_some();
+    match connection.optional_store() {
         Some(store) if has_no_brokers => sweep_releases(&args, store).await,
         #[cfg(feature = "kafka")]
         _ => sweep_with_kafka(args).await,
@@ -151,10 +141,11 @@ pub(crate) async fn run(args: SweepArgs) -> Result<ExitCode, Failure> {
 }
 
 async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Failure> {
-    args.for_kafka.refuse(args.timing.timing().grace_period)?;
-    let topic = args.connection.given_topic();
-    let connection = if args.connection.local().is_some() {
-        args.connection.connect()?
+    args.for_kafka
+        .refuse(args.shared.timing.timing().grace_period)?;
+    let topic = args.shared.connection.given_topic();
+    let connection = if args.shared.connection.local().is_some() {
+        args.shared.connection.connect()?
     } else {
         Connection::dataset(store, topic.unwrap_or_default()).on_notice(output::notice)
     };
@@ -175,7 +166,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
     } else {
         Failure::of_damage(&swept.problems)
     };
-    if args.report.is_json() {
+    if args.shared.report.is_json() {
         output::failures::json_with(&swept, failure.as_ref())?;
     } else {
         print_releases(args, &swept, failure.is_some());
@@ -225,7 +216,7 @@ fn print_releases(args: &SweepArgs, swept: &SweptReleases, has_failed: bool) {
         format!("deleted {what}; releases kept: {}", swept.releases_kept)
     });
 
-    if swept.bodies_deleted.is_none() && args.connection.local().is_none() {
+    if swept.bodies_deleted.is_none() && args.shared.connection.local().is_none() {
         let note =
             "bodies stay, because topics use this store; sweep them with --brokers or --local";
         // A user who erases old values must learn that some remain, also with --quiet.
@@ -255,11 +246,10 @@ fn note_other_rules(given: KeepReleases, swept: &SweptReleases) {
 
 #[cfg(feature = "kafka")]
 async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
-    let connection = args.connection.connect_to_kafka()?;
-    let connection = args.referrers.dead_letters.apply(connection);
+    let connection = args.shared.connect_to_kafka()?;
     let settings = SweepSettings {
         delete: args.delete,
-        timing: args.timing.timing(),
+        timing: args.shared.timing.timing(),
         max_share_percent: args.max_share,
         requests_per_second: args.rate,
         lease: args.lease,
@@ -267,7 +257,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
         ..SweepSettings::default()
     };
     let spool = args.spool.spool()?;
-    let mut referrers = args.referrers.referrers();
+    let mut referrers = args.shared.referrers.referrers();
     referrers.forgotten_topics.clone_from(&args.forget_topic);
     referrers.keep_releases = args.keep_releases.unwrap_or_default();
     referrers.overrules_datasets = args.keep_releases.is_some();
@@ -299,7 +289,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
         .await?;
 
     let report = &swept.report;
-    if args.report.is_json() {
+    if args.shared.report.is_json() {
         output::json(&swept)?;
     } else {
         print_states(&swept);
@@ -378,7 +368,7 @@ fn print(args: &SweepArgs, report: &SweepReport) {
         ));
     }
     if candidates > deletable && report.refused.is_none() {
-        let grace = args.timing.timing().grace_period.as_secs();
+        let grace = args.shared.timing.timing().grace_period.as_secs();
         output::line(&format!(
             "{} of them can be deleted by a run in {grace} s or later",
             candidates - deletable

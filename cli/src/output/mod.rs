@@ -116,6 +116,18 @@ pub(crate) fn line(message: &str) {
     }
 }
 
+/// Prints a line with `start` and the counts above 0, if there are any.
+pub(crate) fn list_counts(start: &str, counts: &[(&u64, &str)]) {
+    let parts: Vec<_> = counts
+        .iter()
+        .filter(|(count, _)| **count > 0)
+        .map(|(count, name)| format!("{count} {name}"))
+        .collect();
+    if !parts.is_empty() {
+        line(&format!("{start} {}", parts.join(", ")));
+    }
+}
+
 /// Prints a message to standard error: its text for people, or a line of the log in JSON.
 fn print(level: &str, message: &str, text: impl Fn() -> String) {
     let line = if logging::is_json() {

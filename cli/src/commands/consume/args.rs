@@ -168,12 +168,12 @@ impl ConsumeArgs {
     /// Checks that each given option applies to the sink.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.sink.check()?;
-        if self.objects.is_given() && !matches!(self.sink, SinkUrl::Objects(_)) {
+        if self.objects != ObjectArgs::default() && !matches!(self.sink, SinkUrl::Objects(_)) {
             return Err(Failure::misuse(
                 "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; hint: give --sink file://… or s3://…",
             ));
         }
-        if self.output.is_given() && !matches!(self.sink, SinkUrl::Topic(_)) {
+        if self.output != TopicArgs::default() && !matches!(self.sink, SinkUrl::Topic(_)) {
             return Err(Failure::misuse(
                 "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; hint: give --sink kafka:TOPIC",
             ));

@@ -7,7 +7,7 @@ use geoclaim::sink::{CopyOptions, Existing};
 
 use crate::args::time;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Clipped copies (with --sink file://, s3://, gs:// or az://)")]
 pub(crate) struct ObjectArgs {
     /// What to do with an existing clipped copy that differs from the new one [default: skip]
@@ -41,15 +41,5 @@ impl ObjectArgs {
         options.existing = self.existing.unwrap_or_default();
         options.lease = self.lease;
         options
-    }
-
-    pub(super) fn is_given(&self) -> bool {
-        let Self {
-            existing,
-            generation,
-            simplify,
-            lease,
-        } = self;
-        existing.is_some() || generation.is_some() || simplify.is_some() || lease.is_some()
     }
 }

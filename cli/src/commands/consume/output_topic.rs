@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use geoclaim::sink::Emit;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Another topic (with --sink kafka:TOPIC)")]
 pub(crate) struct TopicArgs {
     /// Format of the records [default: envelope]
@@ -26,8 +26,8 @@ pub(crate) struct TopicArgs {
     regional_partitions: Option<NonZeroU16>,
 }
 
+#[cfg(feature = "kafka")]
 impl TopicArgs {
-    #[cfg(feature = "kafka")]
     pub(super) fn options(&self) -> geoclaim::sink::OutputOptions {
         let mut options = geoclaim::sink::OutputOptions::default();
         options.emit = self.emit.unwrap_or_default();
@@ -35,18 +35,5 @@ impl TopicArgs {
         options.create_topic = self.create_topic;
         options.regional_partitions = self.regional_partitions;
         options
-    }
-
-    pub(super) fn is_given(&self) -> bool {
-        let Self {
-            emit,
-            transactional_id,
-            create_topic,
-            regional_partitions,
-        } = self;
-        emit.is_some()
-            || transactional_id.is_some()
-            || *create_topic
-            || regional_partitions.is_some()
     }
 }

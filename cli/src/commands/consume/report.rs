@@ -246,14 +246,14 @@ fn print_counts(report: &ConsumeReport, args: &ConsumeArgs) {
         ),
         (dead_lettered, "dead-lettered"),
     ];
-    print_list("also", &others);
+    output::list_counts("also", &others);
 
     let altered = [
         (&omissions.measures, "without their fourth ordinate"),
         (&omissions.nul_characters, "without NUL characters"),
         (&omissions.closed_rings, "with an open ring closed"),
     ];
-    print_list("stored", &altered);
+    output::list_counts("stored", &altered);
 
     let partly = match partly_fetched {
         0 => String::new(),
@@ -288,17 +288,5 @@ fn print_patches(patches: &PatchCounts) {
         ),
         (&patches.failed, "failed (the log has the reasons)"),
     ];
-    print_list("unused patches:", &unused);
-}
-
-/// Prints a line with the counts that are not 0, if there are any.
-fn print_list(start: &str, counts: &[(&u64, &str)]) {
-    let parts: Vec<_> = counts
-        .iter()
-        .filter(|(count, _)| **count > 0)
-        .map(|(count, name)| format!("{count} {name}"))
-        .collect();
-    if !parts.is_empty() {
-        output::line(&format!("{start} {}", parts.join(", ")));
-    }
+    output::list_counts("unused patches:", &unused);
 }

@@ -11,16 +11,14 @@ use std::{
     process::ExitCode,
 };
 
-use bytesize::ByteSize;
 use clap::{Arg, Args};
 use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, sink::SinkUrl};
 #[cfg(feature = "parquet")]
 use geoclaim::{DiffDetail, PullJob, TableDiff};
-use geoclaim_common::limits;
 
 use crate::{
     args::{
-        ConnectionArgs, Given as _, ReportArgs, SpoolArgs, address::is_copy, areas::SelectionArgs,
+        BodyArgs, ConnectionArgs, Given as _, ReportArgs, address::is_copy, areas::SelectionArgs,
     },
     failure::Failure,
     output::{self, failures::LayerFailures, progress::ProgressLine},
@@ -68,11 +66,8 @@ pub(crate) struct DiffArgs {
     output: Option<PathBuf>,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Maximum size of a body to download
-    #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]
-    max_body: ByteSize,
     #[command(flatten)]
-    spool: SpoolArgs,
+    bodies: BodyArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
@@ -133,11 +128,7 @@ pub(super) fn detail_for(output: Option<&Path>, lists_all: bool) -> DiffDetail {
 #[cfg(feature = "parquet")]
 pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
     args.report.answer_on_stdout();
-    let settings = ConsumeSettings {
-        body_bytes: args.max_body.as_u64(),
-        spool: args.spool.spool()?,
-        ..ConsumeSettings::default()
-    };
+    let settings = args.bodies.settings()?;
 
     let compare = async {
         match &args.from {
@@ -180,7 +171,6 @@ async fn compare_copy(
     copy: &SinkUrl,
     settings: ConsumeSettings,
 ) -> Result<(), Failure> {
-    let selection = &args.selection;
     let store = args.connection.optional_store();
     // With a source, the next pull would create the file.
     if let (SinkUrl::GeoPackage(file), None) = (copy, &store)
@@ -192,13 +182,10 @@ async fn compare_copy(
     }
 
     let job = super::pull::of_source(copy.clone(), store, args.connection.given_topic());
-    let jobs = selection
-        .filters
-        .applied_to(job)?
+    let jobs = args
+        .selection
+        .applied_to_pull(job)?
         .given(args.layer.as_ref(), PullJob::layer)
-        .given(selection.tables.as_ref(), PullJob::tables)
-        .given(selection.areas()?, PullJob::areas)
-        .given(selection.columns.as_ref(), PullJob::columns)
         .given(args.to, PullJob::release)
         .on_notice(output::notice)
         .settings(settings)

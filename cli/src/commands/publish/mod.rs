@@ -16,7 +16,6 @@ use geoclaim::{
     Timestamp,
     areas::Bbox,
     envelope::{Encoding, EnvelopeForm},
-    input::MeasureOptions,
     retention::ProtocolTiming,
 };
 use geoclaim_common::{
@@ -461,22 +460,15 @@ fn settings(args: &PublishArgs) -> Result<PublishSettings, Failure> {
     Ok(PublishSettings {
         id_rule: args.input.id_rule(),
         version_property: args.events.version_property.clone(),
-        event_unit: args.input.unit,
         form: args.events.envelope,
-        measure: MeasureOptions {
-            cover_bytes: limits::COVER_BYTES,
-            ..args.input.measure()
-        },
         inline_limit_bytes: args.events.inline_limit.bytes(),
-        body_bytes: args.input.max_body.as_u64(),
         in_flight_bytes: args.events.memory_budget.as_u64(),
-        spool: args.input.spool.spool()?,
         concurrency: args.events.concurrency,
         timing: ProtocolTiming {
             publish_deadline: args.events.deadline.publish_deadline,
             ..ProtocolTiming::default()
         },
-        ..PublishSettings::default()
+        ..args.input.publish_settings()?
     })
 }
 

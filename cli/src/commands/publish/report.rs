@@ -1,13 +1,14 @@
 //! Problems and report of `geoclaim publish`, for people.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
 use geoclaim::{
     PatchReport, Problem, ProblemKind, PublishReport, Published, Setting, input::SourceLocation,
 };
+use parking_lot::Mutex;
 
 use crate::{failure::Failure, output};
 
@@ -40,8 +41,7 @@ pub(crate) struct PushProblems(Arc<Mutex<Option<Problem>>>);
 
 impl PushProblems {
     fn replace(&self, problem: Option<Problem>) -> Option<Problem> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut waiting, problem)
+        std::mem::replace(&mut *self.0.lock(), problem)
     }
 
     /// Returns the function for the job.
