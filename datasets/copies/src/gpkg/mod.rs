@@ -233,7 +233,7 @@ pub(crate) fn geometry(
 /// missing.
 fn in_transaction<T>(
     path: &Path,
-    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, RowFailure>,
 ) -> Result<Option<T>, Fault> {
     if !path.exists() {
         return create_file(path, work);
@@ -253,7 +253,7 @@ fn in_transaction<T>(
 
 fn write_in<T>(
     file: &Connection,
-    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, RowFailure>,
 ) -> Result<Option<T>, RowFailure> {
     let transaction = sqlite::begin(file)?;
     let outcome = work(file)?;
@@ -272,7 +272,7 @@ fn prepare(file: &Connection) -> rusqlite::Result<()> {
 /// Writes a new file under another name, so that it appears whole.
 fn create_file<T>(
     path: &Path,
-    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, RowFailure>,
 ) -> Result<Option<T>, Fault> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let draft = path.with_file_name(format!(".{name}.part"));
@@ -295,7 +295,7 @@ fn create_file<T>(
 fn create_from_draft<T>(
     path: &Path,
     draft: &Path,
-    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, RowFailure>,
 ) -> Result<Option<T>, Fault> {
     let io_fault = |error| cannot_create(path, &error);
     let open_draft = || {
@@ -320,7 +320,7 @@ fn create_from_draft<T>(
 
 fn fill_draft<T>(
     draft: &Path,
-    work: impl FnOnce(&Connection) -> Result<Option<T>, Fault>,
+    work: impl FnOnce(&Connection) -> Result<Option<T>, RowFailure>,
 ) -> Result<Option<T>, RowFailure> {
     let file = Connection::open(draft)?;
     file.execute_batch(
@@ -435,19 +435,13 @@ pub(crate) fn set_aside(path: &Path, request: AsideRequest<'_>) -> Result<Vec<As
         return Ok(listed);
     }
 
-    let purged = in_transaction(path, |file| {
-        own::requested_values(file, request)
-            .map(Some)
-            .map_err(|failure| failure.in_file(path))
-    })?;
+    let purged = in_transaction(path, |file| own::requested_values(file, request).map(Some))?;
     Ok(purged.unwrap_or_default())
 }
 
 /// Applies a change. Returns `None` if another writer has changed a layer since it was made.
 pub(crate) fn apply(path: &Path, group: &GroupChange<'_>) -> Result<Option<GroupOutcome>, Fault> {
-    let mut outcome = in_transaction(path, |file| {
-        write_all(file, group).map_err(|failure| failure.in_file(path))
-    })?;
+    let mut outcome = in_transaction(path, |file| write_all(file, group))?;
     if let Some(outcome) = &mut outcome
         && outcome.has_lost_columns
         && let Err(fault) = erase_free_space(path)
@@ -470,19 +464,14 @@ fn erase_free_space(path: &Path) -> Result<(), Fault> {
         .map_err(|error| sqlite::fault_of(path, &error))?;
     drop(file);
 
-    let renew = |file: &Connection| -> Result<(), RowFailure> {
+    in_transaction(path, |file| {
         for status in &intact {
             let tables = &tables_of(file, &status.layer)?;
             let connection = LayerConnection { file, tables };
             let update = "UPDATE {geoclaim_pull} SET status = json_set(CAST(status AS TEXT), '$.identity', ?1)";
             connection.execute(update, [identity(connection)?])?;
         }
-        Ok(())
-    };
-    in_transaction(path, |file| {
-        renew(file)
-            .map(Some)
-            .map_err(|failure| failure.in_file(path))
+        Ok(Some(()))
     })?;
     Ok(())
 }
