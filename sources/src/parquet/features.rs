@@ -71,7 +71,7 @@ impl FileContext {
         let writer = LineWriter::new(self, rows, reports_non_finite);
         let id_column = request.id_column(rows.columns.iter().map(|column| &*column.name));
         // Only the line of a row shows where a geodesic edge runs, and so whether it is in the box.
-        let needs_lines = self.within.is_some() && self.geometry_column.edges().is_some();
+        let needs_lines = self.within.is_some() && self.geometry_column.edges.is_some();
 
         let mut heads = BatchHeads::default();
         let mut kept_rows = Vec::with_capacity(rows.geometries.len());
@@ -123,7 +123,7 @@ impl FileContext {
 
     /// Returns the WKB of a value of the geometry column.
     fn wkb<'v>(&self, value: &'v Cell<'_>) -> Option<Cow<'v, [u8]>> {
-        match (value, self.geometry_column.encoding()) {
+        match (value, self.geometry_column.encoding) {
             (Cell::Bytes(bytes), None) => Some((&**bytes).into()),
             (_, encoding) => Some(encoding?.convert(value).ok()?.wkb.into()),
         }
@@ -138,7 +138,7 @@ impl FileContext {
 
     /// Converts a value of the geometry column to GeoJSON. Returns `None` for null.
     fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, String> {
-        let converted = match (value, self.geometry_column.encoding()) {
+        let converted = match (value, self.geometry_column.encoding) {
             (Cell::Null, _) => return Ok(None),
             (Cell::Bytes(bytes), None) => self.geojson_of_wkb(bytes),
             (_, None) => Err("its encoding is not WKB".to_owned()),
@@ -152,7 +152,7 @@ impl FileContext {
     }
 
     fn geojson_of_wkb(&self, bytes: &[u8]) -> Result<ConvertedGeometry, String> {
-        wkb::to_straight_geojson(bytes, self.geometry_column.edges(), wkb::to_geojson)
+        wkb::to_straight_geojson(bytes, self.geometry_column.edges.as_ref(), wkb::to_geojson)
             .map_err(String::from)
     }
 
@@ -276,7 +276,7 @@ impl<'a> LineWriter<'a> {
         // EWKB has its own CRS, which counts unless the column has one.
         let ewkb_crs = geometry.and_then(|geometry| geometry.crs.as_ref());
         if let Some(crs) = ewkb_crs
-            && file.geometry_column.crs().is_none()
+            && file.geometry_column.crs.is_none()
         {
             text.extend(crs_member(Some(&Epsg::to_string(crs))).as_bytes());
         } else {

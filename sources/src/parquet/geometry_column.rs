@@ -29,9 +29,9 @@ const USUAL_NAMES: [&str; 4] = ["geometry", "geom", "wkb_geometry", "wkb"];
 #[derive(Debug, Default)]
 pub(super) struct GeometryColumn {
     /// Empty if the file has none.
-    name: String,
+    pub(super) name: String,
     /// Code of the CRS, such as `EPSG:2056`; `None` for longitude and latitude.
-    crs: Option<String>,
+    pub(super) crs: Option<String>,
     /// That CRS with its definition.
     pub(super) system: Option<ReferenceSystem>,
     /// Coordinate epoch, as a decimal year.
@@ -41,13 +41,13 @@ pub(super) struct GeometryColumn {
     /// Paths of the columns with west, south, east and north of each feature.
     covering: Option<[String; 4]>,
     /// `None` for WKB.
-    encoding: Option<ArrowEncoding>,
+    pub(super) encoding: Option<ArrowEncoding>,
     /// `None` if edges are straight in the coordinates.
     pub(super) edges: Option<GeodesicEdges>,
     /// Whether only its name says that the column has geometries.
-    is_guessed: bool,
+    pub(super) is_guessed: bool,
     /// Types that the geometries have, if the file says so.
-    geometry_types: Vec<String>,
+    pub(super) geometry_types: Vec<String>,
 }
 
 /// Metadata of GeoParquet, in the key `geo`.
@@ -203,36 +203,12 @@ impl GeometryColumn {
         })
     }
 
-    pub(super) fn crs(&self) -> Option<&str> {
-        self.crs.as_deref()
-    }
-
-    pub(super) fn encoding(&self) -> Option<ArrowEncoding> {
-        self.encoding
-    }
-
-    pub(super) fn edges(&self) -> Option<&GeodesicEdges> {
-        self.edges.as_ref()
-    }
-
     /// Returns the type of all geometries; `None` if they can differ.
     pub(super) fn kind(&self) -> Option<GeometryKind> {
         match &self.geometry_types[..] {
             [only] => GeometryKind::named(only),
             _ => None,
         }
-    }
-
-    pub(super) fn lists_kinds(&self) -> bool {
-        !self.geometry_types.is_empty()
-    }
-
-    pub(super) fn is_guessed(&self) -> bool {
-        self.is_guessed
-    }
-
-    pub(super) fn name(&self) -> &str {
-        &self.name
     }
 
     /// Returns the name of the column with the bounding boxes of the features. This column does not

@@ -21,7 +21,7 @@ mod remote;
 mod variant;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     io::{self, Read},
     sync::Arc,
 };
@@ -52,11 +52,8 @@ pub use remote::{RemoteFile, RemoteReader};
 
 use crate::{
     read::{InputNotes, NO_FEATURES, NoteKind},
-    table::{BatchRequest, GeometryFacts, SourceKey, TypedBatches, geometry_type},
+    table::{BatchRequest, GeometryFacts, SourceKey, TableFacts, TypedBatches, geometry_type},
 };
-
-/// First bytes of a Parquet file.
-pub const START: &[u8] = b"PAR1";
 
 /// Number of row groups that are converted at the same time. Each needs up to about 30 MiB.
 const CONCURRENT_GROUPS: usize = 3;
@@ -94,7 +91,7 @@ impl ParquetReading<'_> {
     /// Returns the box that selects features. Fails if a box is demanded of coordinates that are
     /// not in WGS 84.
     fn bbox_for(&self, geometry: &GeometryColumn) -> Result<Option<Bbox>> {
-        if geometry.crs().is_none() && self.is_in_wgs84 {
+        if geometry.crs.is_none() && self.is_in_wgs84 {
             return Ok(self.within.or(self.within_if_possible));
         }
         if self.within.is_some() {
@@ -116,8 +113,8 @@ impl ParquetReading<'_> {
     /// Notes which column is taken as the geometry, if that is not obvious.
     fn report_geometry_choice(&self, geometry: &GeometryColumn) {
         let Self { path, notes, .. } = self;
-        let name = geometry.name();
-        if geometry.is_guessed() {
+        let name = &geometry.name;
+        if geometry.is_guessed {
             notes.add(NoteKind::Choice, format!("{path} has no metadata of GeoParquet, so its column {name:?} is read as WKB without a reference system"));
         }
         let others = &geometry.others;
@@ -227,8 +224,7 @@ impl ParquetFeatures {
         let needs_geometry = reading.needs_geometry || reading.within.is_some();
         let mut geometry_column = GeometryColumn::find(&metadata, needs_geometry)?;
         // In an export of a table without geometry, a binary column `geom` is only a property.
-        if geometry_column.is_guessed()
-            && export.as_ref().is_some_and(|export| export.lacks_geometry)
+        if geometry_column.is_guessed && export.as_ref().is_some_and(|export| export.lacks_geometry)
         {
             geometry_column = GeometryColumn::default();
         }
@@ -257,7 +253,7 @@ impl ParquetFeatures {
             writer_schema.as_ref(),
             reading.on_renamed,
         )?;
-        let geometry = take_geometry(&mut columns, geometry_column.name())?;
+        let geometry = take_geometry(&mut columns, &geometry_column.name)?;
         columns.retain(|FileColumn { column, .. }| {
             !reading.drops_index(&column.name)
                 && Some(&*column.name) != geometry_column.covering_root()
@@ -274,7 +270,7 @@ impl ParquetFeatures {
         let crs_of_lines = if reading.reports_crs_separately {
             None
         } else {
-            geometry_column.crs()
+            geometry_column.crs.as_deref()
         };
         let context = FileContext {
             crs_member: geometry_column::crs_member(crs_of_lines),
@@ -303,17 +299,39 @@ impl ParquetFeatures {
         })
     }
 
-    pub(crate) fn geometries(&self) -> GeometryFacts {
-        let column = &self.groups.context.geometry_column;
-        GeometryFacts {
-            system: column.system.clone(),
-            kind: column.kind(),
-            lists_kinds: column.lists_kinds(),
-            edges: column.edges().map(|edges| edges.name),
-            is_absent: column.name().is_empty(),
-            column: Some(column.name().to_owned()),
-            ..GeometryFacts::default()
+    /// Returns what the file says about its table, without its description. The CRS is the one that
+    /// it declares.
+    pub(crate) fn facts(&self) -> TableFacts {
+        let context = &*self.groups.context;
+        let geometry = &context.geometry_column;
+        let schema = self.schema();
+
+        let mut table = TableFacts {
+            geometries: GeometryFacts {
+                system: geometry.system.clone(),
+                kind: geometry.kind(),
+                lists_kinds: !geometry.geometry_types.is_empty(),
+                edges: geometry.edges.as_ref().map(|edges| edges.name),
+                is_absent: geometry.name.is_empty(),
+                column: Some(geometry.name.clone()),
+                ..GeometryFacts::default()
+            },
+            has_all_rows: context.within.is_none(),
+            is_filtered_by_bbox: context.within.is_some(),
+            key: SourceKey::of(schema.id_column.clone()),
+            schema,
+            has_types: true,
+            other_columns: vec![geometry.name.clone()],
+            ..TableFacts::default()
+        };
+        if let Some(export) = &context.export {
+            table.key.is_exported = true;
+            if table.key.columns.is_empty() {
+                table.key.columns.clone_from(&export.source_key);
+            }
+            table.widths.clone_from(&export.widths);
         }
+        table
     }
 
     /// Returns the coordinate epoch.
@@ -326,17 +344,8 @@ impl ParquetFeatures {
         TableDescription::of_parquet(|key| geometry_column::value_of(metadata, key))
     }
 
-    /// Returns whether the features outside a box are left out.
-    pub(crate) fn is_filtered_by_bbox(&self) -> bool {
-        self.groups.context.within.is_some()
-    }
-
-    pub(crate) fn geometry_column(&self) -> &str {
-        self.groups.context.geometry_column.name()
-    }
-
     /// Returns the schema: the columns of the file, then its index and the keys of its path.
-    pub(crate) fn schema(&self) -> Schema {
+    fn schema(&self) -> Schema {
         let context = &*self.groups.context;
         let geometry = &context.geometry_column;
 
@@ -354,29 +363,8 @@ impl ParquetFeatures {
             .find(|name| *name == context.id_column())
             .cloned();
         schema.geometry_type = geometry_type(geometry.kind());
-        schema.crs = Some(geometry.crs().unwrap_or("EPSG:4326").to_owned());
+        schema.crs = Some(geometry.crs.as_deref().unwrap_or("EPSG:4326").to_owned());
         schema
-    }
-
-    /// Returns the columns that its ids are made from.
-    pub(crate) fn key(&self) -> SourceKey {
-        let mut key = SourceKey::of(self.schema().id_column);
-        if let Some(export) = &self.groups.context.export {
-            key.is_exported = true;
-            if key.columns.is_empty() {
-                key.columns.clone_from(&export.source_key);
-            }
-        }
-        key
-    }
-
-    /// Returns the maximum number of characters of each column that has one. Only an export has
-    /// any.
-    pub(crate) fn widths(&self) -> BTreeMap<String, u32> {
-        let export = self.groups.context.export.as_ref();
-        export
-            .map(|export| export.widths.clone())
-            .unwrap_or_default()
     }
 
     /// Returns the rows as batches instead of lines.

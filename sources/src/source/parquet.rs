@@ -16,7 +16,7 @@ use crate::{
     identity::IdRule,
     parquet::{DASK_INDEX, ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
     read::{NO_FEATURES, with_conversion},
-    table::{TableFacts, TableOutput},
+    table::TableOutput,
 };
 
 /// Further advice for a CRS that only PROJ knows. The GDAL of Debian cannot open Parquet.
@@ -158,31 +158,18 @@ fn open_parquet<F: ChunkReader + 'static>(
         .map_err(|error| io::Error::other(cause_of(error)))?;
 
     opening.warn_of_lost_epoch(features.epoch());
-    let mut geometries = features.geometries();
-    let key = features.key();
-    if geometries.is_absent && opening.run.earlier.is_new && !key.is_exported {
+    let mut table = features.facts();
+    if table.geometries.is_absent && opening.run.earlier.is_new && !table.key.is_exported {
         let choice = format!(
             "{} has neither GeoParquet metadata nor a column of the type GEOMETRY, so it is a table without geometry",
             opening.name
         );
         opening.note_choice(choice);
     }
-    let (crs, system) = choose_crs(geometries.system.take(), opening).map_err(io::Error::other)?;
-    geometries.system = system;
+    (table.crs, table.geometries.system) =
+        choose_crs(table.geometries.system.take(), opening).map_err(io::Error::other)?;
+    table.description = opening.read_description_if_needed(|| Ok(features.description()))?;
 
-    let table = TableFacts {
-        crs,
-        geometries,
-        has_all_rows: !features.is_filtered_by_bbox(),
-        is_filtered_by_bbox: features.is_filtered_by_bbox(),
-        schema: features.schema(),
-        has_types: true,
-        key,
-        other_columns: vec![features.geometry_column().to_owned()],
-        widths: features.widths(),
-        description: opening.read_description_if_needed(|| Ok(features.description()))?,
-        ..TableFacts::default()
-    };
     let rows = match opening.batch_request(table.crs, &table.geometries) {
         Some(mut request) => {
             request.id_rule = table.key.rule_for(&request.id_rule).clone();
