@@ -224,9 +224,7 @@ impl FileLayer {
             ..
         } = match self {
             Self::Gdal(layer) => {
-                return layer
-                    .copy_to_geopackage(options, opening)
-                    .map(LayerRows::of_copy);
+                return layer.copy_to_geopackage(options, opening);
             }
             Self::Table(layer) => layer,
         };
@@ -249,7 +247,7 @@ impl FileLayer {
         if state.is_some_and(|state| state != gdal::file_state(&file)) {
             return Err("GDAL must read this layer, and the file has changed since the other tables were read; hint: try again".to_owned());
         }
-        Ok(LayerRows::of_copy(copy))
+        Ok(copy)
     }
 }
 

@@ -49,8 +49,8 @@ pub(super) async fn fetch(
             Ok(service_layer) => {
                 return Ok(FetchedFile {
                     path,
-                    validators: None,
                     service: Some(service_layer),
+                    ..FetchedFile::default()
                 });
             }
             Err(AttemptError::Failed(fault)) => return Err(fault),

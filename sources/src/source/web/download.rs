@@ -10,11 +10,8 @@ use geoclaim_common::{Fault, Setting, store::Validators, task};
 use tempfile::TempDir;
 use url::Url;
 
-use super::{Fetched, FetchedFile, address};
-use crate::{
-    read::ResponsePage,
-    source::{FileOptions, OpenedText, Opening, Source, names::split_layer},
-};
+use super::{FetchedFile, address};
+use crate::source::{FileOptions, OpenedText, Opening, Source, names::split_layer};
 
 /// An address that is not yet downloaded.
 #[derive(Clone)]
@@ -28,7 +25,6 @@ pub struct WebRequest {
 pub struct WebDownload {
     _folder: TempDir,
     file: FetchedFile,
-    page: Option<ResponsePage>,
     /// The URL as messages show it.
     shown: String,
     /// The options for the file.
@@ -114,7 +110,7 @@ impl WebRequest {
         folder: &Path,
         known: Option<&Validators>,
         stop: impl Future + Send,
-    ) -> Result<Option<Fetched>, Fault> {
+    ) -> Result<Option<FetchedFile>, Fault> {
         let url = address::checked_url(&self.text, self.options.accepts_page)?;
 
         let work = || {
@@ -142,10 +138,9 @@ impl WebRequest {
     }
 
     /// Bundles the fetched file with its folder and with the options for reading it.
-    fn finish_download(self, folder: TempDir, fetched: Fetched) -> WebDownload {
-        let Fetched { file, response } = fetched;
+    fn finish_download(self, folder: TempDir, mut file: FetchedFile) -> WebDownload {
         let mut options = self.options;
-        options.encoding = options.encoding.or(response.encoding);
+        options.encoding = options.encoding.or(file.encoding.take());
         options.download_directory = Some(folder.path().to_owned());
         if let Some(layer) = &file.service {
             layer.adjust(&mut options);
@@ -155,7 +150,6 @@ impl WebRequest {
             _folder: folder,
             shown: address::shown(&self.text),
             file,
-            page: response.page,
             options,
         }
     }
@@ -169,16 +163,15 @@ async fn fetch(
     options: &FileOptions,
     folder: &Path,
     known: Option<&Validators>,
-) -> Result<Option<Fetched>, Fault> {
+) -> Result<Option<FetchedFile>, Fault> {
     use geoclaim_common::{limits, store::WebInput};
 
     let max_bytes = options.download_bytes.unwrap_or(limits::DOWNLOAD_BYTES);
     let input = WebInput::new(url)?.limited(max_bytes, folder);
     match super::esri_service::EsriService::from_input(&input)? {
-        Some(service) => Ok(Some(Fetched {
-            file: super::arcgis::fetch(service, options, folder).await?,
-            response: super::ResponseFacts::default(),
-        })),
+        Some(service) => super::arcgis::fetch(service, options, folder)
+            .await
+            .map(Some),
         None => super::file::fetch(&input, folder, known).await,
     }
 }
@@ -189,7 +182,7 @@ async fn fetch(
     _: &FileOptions,
     _: &Path,
     _: Option<&Validators>,
-) -> Result<Option<Fetched>, Fault> {
+) -> Result<Option<FetchedFile>, Fault> {
     let detail = format!(
         "cannot read {}: it is a web address; hint: build with the Cargo feature http",
         address::shown(url.as_str())
@@ -255,7 +248,7 @@ impl WebDownload {
     ) -> io::Result<OpenedText> {
         if self.options.accepts_page {
             opening.notes.accept_pages();
-        } else if let Some(page) = &self.page {
+        } else if let Some(page) = &self.file.page {
             opening.notes.add_response(page.clone());
         }
         if let Some(layer) = &self.file.service {

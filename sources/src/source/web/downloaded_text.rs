@@ -13,7 +13,7 @@ use serde::{
 };
 
 use crate::{
-    read::Remedy,
+    read::{Remedy, without_bom},
     source::{
         csv::split_header,
         decode::{decoded, encoding_named},
@@ -77,10 +77,7 @@ pub(super) fn rows_of(file: &Path) -> Option<u64> {
         .take(PIECE_BYTES as u64)
         .read_to_end(&mut start)
         .ok()?;
-    let start = start
-        .strip_prefix(b"\xef\xbb\xbf")
-        .unwrap_or(&start)
-        .trim_ascii_start();
+    let start = without_bom(&start).trim_ascii_start();
 
     let full_text = BufReader::new(start.chain(text));
     match start.first() {

@@ -8,7 +8,7 @@ use geoclaim_common::{
 };
 
 use super::{
-    Fetched, FetchedFile, ResponseFacts,
+    FetchedFile,
     downloaded_text::encoding_of,
     file_name::{choose_file_name, with_extension},
     page_signs::{detect_pagination, socrata_export},
@@ -29,7 +29,7 @@ pub(super) async fn fetch(
     input: &WebInput,
     folder: &Path,
     known: Option<&Validators>,
-) -> Result<Option<Fetched>, Fault> {
+) -> Result<Option<FetchedFile>, Fault> {
     let temporary_path = folder.join(".download");
     let Some(saved) = save_data(input, &temporary_path, known).await? else {
         return Ok(None);
@@ -56,16 +56,13 @@ pub(super) async fn fetch(
     }
 
     let content_type = saved.header("Content-Type").unwrap_or_default();
-    let response = ResponseFacts {
+    Ok(Some(FetchedFile {
         encoding: encoding_of(&path, &content_type),
         page: Some(detect_pagination(input.address(), &saved, &path)),
-    };
-    let file = FetchedFile {
         path,
         validators: saved.validators,
         service: None,
-    };
-    Ok(Some(Fetched { file, response }))
+    }))
 }
 
 /// Downloads the file, and retries after the transient errors that the server sends in its place.

@@ -54,29 +54,16 @@ pub(super) use address::shown;
 pub use address::{advice_for_pages, is_address};
 pub use download::{WebDownload, WebRequest};
 
-/// What the URL and the response headers of a download say about its file.
-#[derive(Default)]
-#[cfg_attr(not(feature = "http"), allow(dead_code))]
-struct ResponseFacts {
-    /// Encoding of a text that is not UTF-8.
-    encoding: Option<String>,
-    /// `None` for a service.
-    page: Option<crate::read::ResponsePage>,
-}
-
-/// A download that is ready to be read.
-#[cfg_attr(not(feature = "http"), allow(dead_code))]
-struct Fetched {
-    file: FetchedFile,
-    response: ResponseFacts,
-}
-
 /// The local file with the content of a URL.
-#[derive(Debug)]
+#[derive(Default)]
 #[cfg_attr(not(feature = "http"), allow(dead_code))]
 struct FetchedFile {
     path: PathBuf,
     validators: Option<Validators>,
+    /// Encoding that the response names, for a text that is not UTF-8.
+    encoding: Option<String>,
+    /// What the URL and the response headers say about pages; `None` for a service.
+    page: Option<crate::read::ResponsePage>,
     /// `Some` if the file holds a layer of an ArcGIS service.
     service: Option<service_layer::ServiceLayer>,
 }

@@ -89,26 +89,23 @@ impl ServiceLayer {
             notes.add(*kind, format_args!("{name} (see the object id {id})"));
         }
 
-        let is_chosen = |field: &str| {
-            opening
-                .choice
-                .as_ref()
-                .is_none_or(|choice| choice.has(field))
-        };
         for ServiceNote { kind, field, rest } in &self.notes {
-            if is_chosen(field) {
+            if opening.wants(field) {
                 notes.add(*kind, format_args!("the field {field:?} of {name} {rest}"));
             }
         }
         if opening.run.earlier.descriptions == DescriptionNeed::Required {
-            for field in self.subtype_domains.iter().filter(|field| is_chosen(field)) {
+            for field in self
+                .subtype_domains
+                .iter()
+                .filter(|field| opening.wants(field))
+            {
                 notes.add(NoteKind::SubtypeDomain, format_args!("{field:?} of {name}"));
             }
         }
 
         if let Some(code) = self.undefined_code
-            && !opening.rule.is_declared
-            && !opening.rule.ignores_names
+            && !opening.rule.is_overruled()
         {
             notes.add(NoteKind::UndefinedCode, format_args!("{code} of {name}"));
         }
