@@ -33,7 +33,7 @@ impl InputNotes {
     pub fn missing_pages(&self, repeated_ids: u64) -> Option<String> {
         let state = self.0.lock();
         if state.accepts_pages {
-            return state.pages.broken();
+            return state.pages.broken.clone();
         }
         state
             .responses
@@ -52,7 +52,7 @@ impl InputNotes {
 
     /// Returns whether a collection is not even a whole page.
     pub fn has_broken_page(&self) -> bool {
-        self.0.lock().pages.broken().is_some()
+        self.0.lock().pages.broken.is_some()
     }
 
     pub(crate) fn add_response(&self, page: ResponsePage) {

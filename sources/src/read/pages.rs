@@ -202,8 +202,8 @@ struct ContinuedPages {
 /// Summary of all collections of a run, in any order.
 #[derive(Debug, Default)]
 pub(super) struct PageTally {
-    /// The first collection that says that it is broken.
-    broken: Option<String>,
+    /// Why a collection is not even a whole page, for the first one that says so.
+    pub(super) broken: Option<String>,
     /// For each total that pages name: the first source, and the features on these pages.
     by_total: BTreeMap<u64, (String, u64)>,
     /// The pages without a total that another follows, by their columns.
@@ -280,14 +280,10 @@ impl PageTally {
         }
     }
 
-    /// Returns why a collection is not even a whole page.
-    pub(super) fn broken(&self) -> Option<String> {
-        self.broken.clone()
-    }
-
     /// Returns why the collections are not a whole response.
     pub(super) fn gap(&self, repeated_ids: u64) -> Option<String> {
-        self.broken()
+        self.broken
+            .clone()
             .or_else(|| self.missing_features(repeated_ids))
             .or_else(|| self.missing_last_page())
             .or_else(|| self.missing_first_page())

@@ -191,13 +191,13 @@ impl<'a> FeatureWriter<'a> {
     /// Notes what a geometry has lost in its conversion to GeoJSON.
     fn report_losses(&mut self, geometry: &ConvertedGeometry) {
         if geometry.has_curves {
-            self.note_source(NoteKind::Curves);
+            self.note_once(NoteKind::Curves, str::to_owned);
         }
         if geometry.lacks_height {
             self.notes.add(NoteKind::MissingOrdinate, "");
         }
         if geometry.has_measures {
-            self.note_source(NoteKind::Measures);
+            self.note_once(NoteKind::Measures, str::to_owned);
         }
     }
 
@@ -251,11 +251,6 @@ impl<'a> FeatureWriter<'a> {
     /// Returns the notes of the run.
     pub(crate) fn notes(&self) -> &InputNotes {
         &self.notes
-    }
-
-    /// Counts the source in a note, once.
-    pub(crate) fn note_source(&mut self, kind: NoteKind) {
-        self.note_once(kind, |name| name.to_owned());
     }
 
     /// Counts the source in a note, once. `detail` gets the name of the source.

@@ -1,6 +1,10 @@
 //! The columns that identify a row, and the feature id that a publisher makes of them.
 
-use geoclaim_common::{Fault, Setting, postgres::fault_of, values::Cell};
+use geoclaim_common::{
+    Fault, Setting,
+    postgres::fault_of,
+    values::{Cell, JsonWriter},
+};
 use tokio_postgres::{Client, types::Type};
 
 use super::super::{
@@ -120,11 +124,7 @@ impl FollowedKey {
 
 /// Returns the id that the cells with the indices of `columns` give a feature. It is empty if a publisher would find none.
 fn feature_id(columns: &[usize], cells: &[Cell<'_>], is_named: bool) -> String {
-    let json_of = |cell: &Cell<'_>| {
-        let mut json = Vec::new();
-        cell.write(&mut json);
-        json
-    };
+    let json_of = |cell: &Cell<'_>| JsonWriter::default().text(cell);
     let id = if is_named {
         let values = columns.iter().map(|index| json_of(&cells[*index]));
         joined_id(&values.collect::<Vec<_>>())

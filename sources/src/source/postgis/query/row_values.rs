@@ -1,10 +1,8 @@
 //! Takes the values and the id from a row of the statement.
 
-use std::borrow::Cow;
-
 use geoclaim_common::{
     schema::ColumnType,
-    values::{self, Cell},
+    values::{self, Cell, JsonWriter},
 };
 use tokio_postgres::Row;
 
@@ -91,10 +89,7 @@ pub(in super::super) fn id_of<'r>(key: &[usize], cells: &[Cell<'r>]) -> Cell<'r>
 }
 
 /// Returns a value as text, without the quotes of JSON.
-pub(in super::super) fn text_of<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
-    let mut json = Vec::new();
-    cell.write(&mut json);
-    serde_json::from_slice::<String>(&json)
-        .unwrap_or_else(|_| String::from_utf8_lossy(&json).into_owned())
-        .into()
+pub(in super::super) fn text_of(cell: &Cell<'_>) -> String {
+    let json = JsonWriter::default().text(cell);
+    serde_json::from_str(&json).unwrap_or(json)
 }
