@@ -31,46 +31,37 @@ const POINTER_FORMAT: u32 = 1;
 const CHECKSUMS: u64 = 1 << 53;
 
 /// Description of a release. Other files are named by their SHA-256.
-#[derive(Clone, Debug, PartialEq)]
+///
+/// In a file of format 1, the members of its only table stand beside these.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Release {
     /// SHA-256 of the manifest itself. Unlike the number, it does not repeat after a restore.
+    #[serde(skip)]
     pub(crate) digest: String,
     /// Random id, which stays when the store is moved.
     pub(crate) dataset: String,
     pub(crate) number: u64,
     /// Manifest of the release before.
     pub(crate) parent: Option<String>,
+    #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
     pub(crate) ancestors: Ancestors,
     /// Time of writing, in milliseconds since 1970.
     pub(crate) written_ms: i64,
     /// Date that the publisher has given, in the same unit. Retention ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) date_ms: Option<i64>,
     pub(crate) message: String,
+    #[serde(default, skip_serializing_if = "About::is_empty")]
     pub(crate) about: About,
+    #[serde(
+        rename = "dataset_rules",
+        default,
+        skip_serializing_if = "DatasetRules::is_empty"
+    )]
     pub(crate) rules: DatasetRules,
     /// At least one. Each has another name.
-    pub(crate) tables: Vec<ReleasedTable>,
-}
-
-/// A release as its file has it. In format 1, the members of its only table stand beside these.
-#[derive(Serialize, Deserialize)]
-struct StoredRelease {
-    format: u32,
-    dataset: String,
-    number: u64,
-    parent: Option<String>,
-    #[serde(default, skip_serializing_if = "Ancestors::is_empty")]
-    ancestors: Ancestors,
-    written_ms: i64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    date_ms: Option<i64>,
-    message: String,
-    #[serde(default, skip_serializing_if = "About::is_empty")]
-    about: About,
-    #[serde(default, skip_serializing_if = "DatasetRules::is_empty")]
-    dataset_rules: DatasetRules,
     #[serde(default)]
-    tables: Vec<ReleasedTable>,
+    pub(crate) tables: Vec<ReleasedTable>,
 }
 
 /// A table of a release.
@@ -167,11 +158,8 @@ fn needs_upgrade(cause: &str) -> Fault {
     ))
 }
 
-/// Reads a pointer or a manifest. `damaged` makes the fault for a cause.
-pub(crate) fn decode<T: serde::de::DeserializeOwned>(
-    text: &[u8],
-    damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
-) -> Result<T, Fault> {
+/// Returns the format of a pointer or a manifest, if this program reads it.
+fn format_of(text: &[u8], damaged: impl Fn(&dyn std::fmt::Display) -> Fault) -> Result<u32, Fault> {
     #[derive(Deserialize)]
     struct Version {
         format: u32,
@@ -184,6 +172,15 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(
             "it has format {format}, and this geoclaim reads formats up to {FORMAT}"
         )));
     }
+    Ok(format)
+}
+
+/// Reads a pointer or a manifest. `damaged` makes the fault for a cause.
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(
+    text: &[u8],
+    damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
+) -> Result<T, Fault> {
+    format_of(text, &damaged)?;
     serde_json::from_slice(text).map_err(|why| damaged(&why))
 }
 
@@ -197,18 +194,9 @@ pub(crate) fn spelling_of(schema: &TableShape) -> Spelling {
 
 impl Release {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let stored = StoredRelease {
+        let stored = Versioned {
             format: FORMAT,
-            dataset: self.dataset.clone(),
-            number: self.number,
-            parent: self.parent.clone(),
-            ancestors: self.ancestors.clone(),
-            written_ms: self.written_ms,
-            date_ms: self.date_ms,
-            message: self.message.clone(),
-            about: self.about.clone(),
-            dataset_rules: self.rules.clone(),
-            tables: self.tables.clone(),
+            content: self,
         };
         serde_json::to_vec(&stored).unwrap_or_default()
     }
@@ -220,24 +208,26 @@ impl Release {
         digest: String,
         damaged: impl Fn(&dyn std::fmt::Display) -> Fault,
     ) -> Result<Self, Fault> {
-        let mut stored: StoredRelease = decode(text, &damaged)?;
-        if stored.format == 1 {
+        let format = format_of(text, &damaged)?;
+        let mut release: Self = serde_json::from_slice(text).map_err(|why| damaged(&why))?;
+        release.digest = digest;
+        if format == 1 {
             // The members of its only table are at the top level, so the text is parsed again.
-            stored.tables = vec![ReleasedTable {
+            release.tables = vec![ReleasedTable {
                 is_format_1: true,
                 ..decode(text, &damaged)?
             }];
         }
 
-        let names: BTreeSet<&str> = stored.tables.iter().map(|table| &*table.name).collect();
+        let names: BTreeSet<&str> = release.tables.iter().map(|table| &*table.name).collect();
         if names.is_empty() {
             return Err(damaged(&"it has no table"));
         }
         // Names must be unique, and only the single table of a dataset may lack one.
-        if names.len() < stored.tables.len() || (names.len() > 1 && names.contains("")) {
+        if names.len() < release.tables.len() || (names.len() > 1 && names.contains("")) {
             return Err(damaged(&"its tables lack names of their own"));
         }
-        let mut columns = stored
+        let mut columns = release
             .tables
             .iter()
             .flat_map(|table| table.columns().to_vec());
@@ -248,19 +238,7 @@ impl Release {
             )));
         }
 
-        Ok(Self {
-            digest,
-            dataset: stored.dataset,
-            number: stored.number,
-            parent: stored.parent,
-            ancestors: stored.ancestors,
-            written_ms: stored.written_ms,
-            date_ms: stored.date_ms,
-            message: stored.message,
-            about: stored.about,
-            rules: stored.dataset_rules,
-            tables: stored.tables,
-        })
+        Ok(release)
     }
 
     /// Returns the date that readers see and search by: the given one, or else the time of writing.
