@@ -141,7 +141,7 @@ pub(crate) async fn status_of_releases(
     files: &ReleaseFiles,
     releases: &[Release],
 ) -> Result<DatasetStatus, Fault> {
-    let name = files.0.folder.filename().unwrap_or_default();
+    let name = files.name();
     let latest = &releases[0];
     let reads: Vec<_> = latest
         .tables

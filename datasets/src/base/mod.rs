@@ -10,3 +10,11 @@ use geoclaim_producer::Problem;
 
 /// Function that receives each feature that is not pushed.
 pub(crate) type PushProblemHandler = Arc<dyn Fn(&Problem) + Send + Sync>;
+
+/// Returns a text, or its first letters and an ellipsis if it has more.
+pub(crate) fn shortened(text: &str, most_letters: usize) -> String {
+    match text.char_indices().nth(most_letters) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}

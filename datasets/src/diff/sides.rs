@@ -246,13 +246,7 @@ impl ReadSide {
         mut reading: RowReading,
     ) -> Result<(Self, HashSet<String>), Fault> {
         for column in other.iter().flat_map(|shape| &shape.columns) {
-            if self
-                .table
-                .schema
-                .columns
-                .iter()
-                .all(|known| known.name != column.name)
-            {
+            if self.table.schema.column(&column.name).is_none() {
                 origin.shape.columns.push(column.clone());
             }
         }

@@ -157,8 +157,7 @@ impl KeptHistory {
                     .releases
                     .iter()
                     .filter_map(|release| release.table(name))
-                    .flat_map(|table| &table.schema.columns)
-                    .any(|known| known.name == *column);
+                    .any(|table| table.schema.column(column).is_some());
                 if !exists {
                     let detail = format!(
                         "cannot choose the column {column:?}: no kept release has it; hint: check its name"
@@ -222,7 +221,7 @@ impl KeptHistory {
         }
         versions.sort_by_key(|version| Reverse(version.release));
         Ok(FeatureLog {
-            topic: files.0.folder.filename().unwrap_or_default().to_owned(),
+            topic: files.name().to_owned(),
             id,
             release: latest.number,
             oldest_release: oldest,

@@ -79,7 +79,7 @@ impl KeepRequest {
 }
 
 fn name_of(files: &ReleaseFiles) -> String {
-    files.0.folder.filename().unwrap_or_default().to_owned()
+    files.name().to_owned()
 }
 
 /// Returns how many of some releases a rule keeps. The newest comes first.

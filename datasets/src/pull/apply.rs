@@ -1,6 +1,6 @@
 //! Downloads what the layers of a plan need, and then changes them in one transaction, or compares them.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
 use geoclaim_copies::{
@@ -247,18 +247,13 @@ impl PullJob {
         take: impl Fn(Rows) -> Result<(), Fault> + Send + Sync + 'static,
     ) -> Result<u64, Fault> {
         let mut reading = RowReading {
-            store: Arc::clone(&plan.files.0.store),
             areas: plan.areas.clone(),
             is_clipping: plan.metadata.clips(),
             choice: plan.choice.clone(),
             // Unless all rows are read, the layer must learn which features leave the selection.
             passes_absent: !matches!(strategy, RowStrategy::All),
-            settings: self.settings.clone(),
-            cache: None,
-            progress: self.progress.clone(),
+            ..RowReading::of_release(&plan.files, &self.settings, &self.progress)
         };
-        // Bodies are uploaded before their release, so there is no point in waiting for a missing one.
-        reading.settings.retry.fresh_window = Duration::ZERO;
         reading.settings.topic.clone_from(&plan.metadata.topic);
 
         let memory_bytes = self.settings.budget_bytes / 4;

@@ -13,24 +13,20 @@ use std::{
 
 use foldhash::quality::RandomState;
 use geoclaim_common::Fault;
-use geoclaim_consumer::areas::AreaSet;
 use geoclaim_copies::{TablePlace, TableRow};
 use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowHead, RowSort, Rows, by_id};
 
-use crate::release::{BatchReceiver, LazyBatch, ReleaseFiles, ReleasedTable, digest_of_number};
+use crate::release::{BatchReceiver, LazyBatch, TableScan, digest_of_number};
 
 /// Number of the digests, or of the lost rows, that are passed on at once.
 const BATCH_ROWS: usize = 8_192;
 
-/// A layer, and the region of the release that it should have.
+/// A layer whose digests are compared with those of the region that it should have.
 pub(super) struct LayerDigests<'a> {
     pub(super) place: &'a TablePlace,
     pub(super) layer: &'a str,
     pub(super) salt: i64,
-    pub(super) files: &'a ReleaseFiles,
-    pub(super) table: &'a ReleasedTable,
-    pub(super) areas: Option<&'a Arc<AreaSet>>,
     /// Whether a row whose digest equals that in the release can be skipped.
     pub(super) keeps_equal_rows: bool,
     /// Most memory for the digests.
@@ -130,11 +126,12 @@ impl LayerDigests<'_> {
     /// that must be deleted.
     pub(super) fn send_differing_rows(
         &self,
+        scan: &TableScan<'_>,
         worker: &Worker,
         receiver: &mut dyn BatchReceiver,
     ) -> Result<(), Fault> {
         let Some(existing) = self.load_digests(worker)?.map(Arc::new) else {
-            return self.send_by_merge_join(worker, receiver);
+            return self.send_by_merge_join(scan, worker, receiver);
         };
 
         let mut filter = DigestFilter {
@@ -142,7 +139,6 @@ impl LayerDigests<'_> {
             keeps_equal_rows: self.keeps_equal_rows,
             receiver,
         };
-        let scan = self.files.scan(self.table, worker).within(self.areas);
         scan.each_batch(&mut filter)?;
         receiver.flush()?;
         // If the region has each row of the layer, nothing is to be deleted.
@@ -221,10 +217,10 @@ impl LayerDigests<'_> {
     /// and the region in the order of their ids.
     fn send_by_merge_join(
         &self,
+        scan: &TableScan<'_>,
         worker: &Worker,
         receiver: &mut dyn BatchReceiver,
     ) -> Result<(), Fault> {
-        let scan = self.files.scan(self.table, worker).within(self.areas);
         let region = scan.sorted()?;
 
         worker.begin("features read");

@@ -202,7 +202,7 @@ impl PullPlan {
                 .try_for_each(|rows| receiver.take(rows?)),
             RowStrategy::Digests => self
                 .digests(memory_bytes)
-                .send_differing_rows(worker, receiver),
+                .send_differing_rows(&scan, worker, receiver),
         }
     }
 
@@ -215,9 +215,6 @@ impl PullPlan {
             place: &self.place,
             layer: &self.layer,
             salt: self.metadata.salt(),
-            files: &self.files,
-            table: &self.table,
-            areas: self.areas.as_ref(),
             // With another selection, an unchanged feature can have left it although its bounding box
             // still intersects the areas.
             keeps_equal_rows: has_same_selection

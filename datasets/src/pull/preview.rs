@@ -1,6 +1,6 @@
 //! What the next pull would change in a copy, feature by feature.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use geoclaim_common::{Fault, FaultKind};
 
@@ -209,13 +209,7 @@ impl PullJob {
 
     /// Returns how the rows of a release become those of a layer, but in WGS 84.
     fn reading(&self, files: &ReleaseFiles, metadata: &LayerMetadata) -> RowReading {
-        let mut settings = self.settings.clone();
-        // Bodies are uploaded before their release, so there is no point in waiting for a missing one.
-        settings.retry.fresh_window = Duration::ZERO;
-        settings.topic.clone_from(&metadata.topic);
-
-        RowReading {
-            store: Arc::clone(&files.0.store),
+        let mut reading = RowReading {
             areas: metadata.areas(),
             is_clipping: metadata.clips(),
             choice: TableChoice {
@@ -223,11 +217,10 @@ impl PullJob {
                 epsg: None,
                 ..metadata.choice.clone()
             },
-            passes_absent: false,
-            settings,
-            cache: None,
-            progress: self.progress.clone(),
-        }
+            ..RowReading::of_release(files, &self.settings, &self.progress)
+        };
+        reading.settings.topic.clone_from(&metadata.topic);
+        reading
     }
 }
 

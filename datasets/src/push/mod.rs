@@ -175,12 +175,7 @@ pub fn push_job(connection: &Connection, sources: impl IntoIterator<Item = Sourc
         dataset_settings: DatasetSettings::default(),
         message: String::new(),
         date: None,
-        guards: Guards {
-            max_delete: DeleteLimit::default(),
-            max_change: None,
-            of_tables: Default::default(),
-            allows_schema_change: false,
-        },
+        guards: Guards::default(),
         forgets_columns: false,
         forgets_box: false,
         accepts_row_security: false,
@@ -406,6 +401,10 @@ impl PushJob {
     /// Returns a handle for the progress, which other tasks can read.
     pub fn progress(&self) -> StateProgress {
         self.progress.clone()
+    }
+
+    fn has_topic(&self) -> bool {
+        !self.connection.place().is_nowhere()
     }
 }
 

@@ -72,23 +72,12 @@ impl PushJob {
                 Box::pin(Arc::new(self).draft_without_writing(&notices)).await?;
             let pushed = job.report(&draft, before.as_ref());
 
-            let mut settings = ConsumeSettings {
+            let settings = ConsumeSettings {
                 body_bytes: job.settings.body_bytes,
                 spool: job.settings.spool.clone(),
                 ..ConsumeSettings::default()
             };
-            // The bodies of a release are stored before its commit, so a missing one gets no retry.
-            settings.retry.fresh_window = std::time::Duration::ZERO;
-            let reading = RowReading {
-                store: files.0.store.clone(),
-                areas: None,
-                is_clipping: false,
-                choice: Default::default(),
-                passes_absent: false,
-                settings,
-                cache: None,
-                progress: job.progress(),
-            };
+            let reading = RowReading::of_release(&files, &settings, &job.progress);
 
             let outline = before.as_ref().map(|latest| draft.outline(latest));
             let mut diffs = Vec::new();

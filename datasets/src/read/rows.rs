@@ -3,7 +3,7 @@
 //! Batches of rows pass the checks of the consumer's engine on all cores. The rows that need more, such as a
 //! download, then pass the engine itself.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{Envelope, Fault, store::Store};
 use geoclaim_consumer::{
@@ -16,7 +16,7 @@ use super::{
     ReadReport,
     receiver::{FeatureReceiver, TakeFeatures},
 };
-use crate::{StateProgress, base::selection::TableChoice, topics::blocking};
+use crate::{StateProgress, base::selection::TableChoice, release::ReleaseFiles, topics::blocking};
 
 /// Most rows of a batch, and the size of their envelopes at which it ends.
 const BATCH_ROWS: usize = 1_024;
@@ -89,6 +89,28 @@ impl<F: FnMut(FeatureRow) -> Result<(), Fault>> RowExaminer<'_, F> {
 }
 
 impl RowReading {
+    /// Returns the reading of all rows and columns of a release.
+    pub(crate) fn of_release(
+        files: &ReleaseFiles,
+        settings: &ConsumeSettings,
+        progress: &StateProgress,
+    ) -> Self {
+        let mut settings = settings.clone();
+        // Bodies are uploaded before their release, so there is no point in waiting for a missing one.
+        settings.retry.fresh_window = Duration::ZERO;
+
+        Self {
+            store: Arc::clone(&files.0.store),
+            areas: None,
+            is_clipping: false,
+            choice: TableChoice::default(),
+            passes_absent: false,
+            settings,
+            cache: None,
+            progress: progress.clone(),
+        }
+    }
+
     /// Returns the same reading for other rows. The cache stays with this one.
     pub(crate) fn again(&self) -> Self {
         Self {

@@ -296,7 +296,7 @@ impl ReadJob {
             Ok(OpenedRead {
                 table: Some(table),
                 source: Some(source.schema.clone()),
-                stamp: release.stamp(files.0.folder.filename().unwrap_or_default()),
+                stamp: release.stamp(files.name()),
                 rows: StateRows::Table(
                     files.clone(),
                     Box::new(source.clone()),

@@ -46,6 +46,7 @@ pub(crate) use history::inventory::{CheckDepth, Inventory};
 pub(crate) use history::lineage::{Lineage, ManifestRepair};
 pub(crate) use partition::key_range::TableSlice;
 pub(crate) use scan::lazy::{BatchReceiver, LazyBatch};
+pub(crate) use scan::table::TableScan;
 pub(crate) use scan::to_geojson::EnvelopeMaker;
 pub(crate) use stage::batch::{HAS_GEOMETRY, StagedRows, Stager};
 pub(crate) use stage::compare::{Comparer, TableComparison};
@@ -76,5 +77,4 @@ pub(crate) use {
     scan::lazy::{LazyBatches, lazy},
     scan::merge::MergedRows,
     scan::nearest::{NearbyLimits, distance_to},
-    scan::table::TableScan,
 };

@@ -88,7 +88,7 @@ impl DatasetSite {
         spool: &Spool,
         notices: &NoticeList,
     ) -> Self {
-        let name = files.0.folder.filename().unwrap_or_default();
+        let name = files.name();
         Self {
             connection: Connection::new(TopicPlace::Nowhere, name, connection.store_url())
                 .object_store(files.0.store.clone()),

@@ -4,7 +4,10 @@ use super::html::{
     basic_facts, download_link, escaped, facts, isolated_text, page, paragraph, rights,
     stable_link, title_of,
 };
-use crate::release::{DatasetList, ListedDataset};
+use crate::{
+    base::shortened,
+    release::{DatasetList, ListedDataset},
+};
 
 /// Most characters of a description. The page of its dataset has the rest.
 const DESCRIPTION_LETTERS: usize = 400;
@@ -41,14 +44,7 @@ fn entry(dataset: &ListedDataset, root: &str) -> String {
         "<article>\n<h2><a href=\"{}\">{}</a></h2>\n{}{}</article>\n",
         escaped(&url),
         isolated_text(title_of(&dataset.about, &dataset.name)),
-        paragraph(&shortened(&dataset.about.description)),
+        paragraph(&shortened(&dataset.about.description, DESCRIPTION_LETTERS)),
         facts(&entries)
     )
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(DESCRIPTION_LETTERS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }

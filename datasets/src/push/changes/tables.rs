@@ -150,7 +150,7 @@ impl PushJob {
         if !latest.has_names() {
             // For a topic, the name of a table chooses a layer of the input, as in its other pushes.
             if (self.names_tables() || deleted.iter().any(|list| list.table().is_some()))
-                && self.connection.place().is_nowhere()
+                && !self.has_topic()
             {
                 let detail = "cannot push changes to a named table: the dataset is one table without a name; hint: name no table";
                 return Err(Fault::configuration(detail).about(Setting::Tables));

@@ -76,7 +76,7 @@ impl PushJob {
             return Ok(DatasetFolder::Released);
         }
         let topic = self.connection.topic_name();
-        if self.connection.place().is_nowhere()
+        if !self.has_topic()
             && states(&files.0.store)
                 .await?
                 .iter()
@@ -84,7 +84,7 @@ impl PushJob {
         {
             return Err(refusal_without_topic(topic));
         }
-        if !self.connection.place().is_nowhere() {
+        if self.has_topic() {
             let file = WriterFile::new(&files.0.store, topic);
             file.check(&file.read().await?, WRITER)?;
         }

@@ -94,13 +94,7 @@ pub(super) fn of_table(
         .collect();
     // A column that another table withholds can be a released one of this table.
     let mut absent_from_table = left_out.clone();
-    absent_from_table.retain(|name| {
-        table
-            .schema
-            .columns
-            .iter()
-            .all(|column| column.name != *name)
-    });
+    absent_from_table.retain(|name| table.schema.column(name).is_none());
     let losses = description.leave_out(&absent_from_table, &left_out, &table.column_names());
 
     // With several tables, the title and the description are those of the whole file. Only the

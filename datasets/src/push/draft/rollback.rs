@@ -39,7 +39,7 @@ impl PushJob {
             ));
         };
         let release = worker.wait(before.files.numbered(latest.clone(), number))?;
-        if release.has_names() && !self.connection.place().is_nowhere() {
+        if release.has_names() && self.has_topic() {
             return Err(several_with_topic());
         }
         if let Some(file) = before.files.first_damage(&release, worker)? {

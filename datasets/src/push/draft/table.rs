@@ -393,10 +393,6 @@ impl PushJob {
         Err(fault.about(Setting::Sql).about(Setting::AllColumns))
     }
 
-    fn has_topic(&self) -> bool {
-        !self.connection.place().is_nowhere()
-    }
-
     /// Returns whether the types come from the input alone. Upserts never change a type.
     fn infers_anew(&self) -> bool {
         self.guards.allows_schema_change && self.changes.is_none()

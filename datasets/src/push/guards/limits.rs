@@ -57,7 +57,7 @@ impl GuardViolation {
 }
 
 /// What a release may do.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Guards {
     pub(crate) max_delete: DeleteLimit,
     pub(crate) max_change: Option<DeleteLimit>,

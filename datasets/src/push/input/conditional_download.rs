@@ -94,7 +94,7 @@ impl PushJob {
             self.forgets_columns,
             self.forgets_box,
             self.accepts_row_security,
-            self.connection.place().is_nowhere(),
+            !self.has_topic(),
         ];
 
         // Another build can read the same file in another way.

@@ -26,6 +26,7 @@ pub(crate) enum TableRequest {
 }
 
 /// A table of an input.
+#[derive(Default)]
 pub(crate) struct InputTable {
     /// Empty if the whole input is this table.
     pub(crate) name: String,
@@ -47,12 +48,7 @@ impl InputTable {
     pub(crate) fn empty(name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            sources: Vec::new(),
-            id_rule: None,
-            forgets_columns: false,
-            general_id_rule: None,
-            is_beside_new: false,
-            is_rename_candidate: false,
+            ..Self::default()
         }
     }
 
@@ -155,7 +151,7 @@ impl PushJob {
             self.tables == TableRequest::All && !released_names.is_empty() && !are_named;
         let is_beside_new = !self.added_tables.is_empty()
             || names.iter().any(|name| !released_names.contains(name));
-        let has_topic = !self.connection.place().is_nowhere();
+        let has_topic = self.has_topic();
         let mut tables = Vec::new();
         for (name, sources) in names.iter().zip(set.take(&names)?) {
             let [specific, mut general] = self.id_rules_of(name, &names)?;

@@ -13,7 +13,7 @@ use geoclaim_table::{Rows, TableShape, inferred_type, keeps};
 use serde_json::Value;
 
 use crate::{
-    base::values::FieldValue,
+    base::{shortened, values::FieldValue},
     release::{ReleasedTable, StagedTable},
 };
 
@@ -152,8 +152,5 @@ fn holds_text(column: &SchemaColumn, text: &str, is_csv: bool) -> bool {
 }
 
 fn quoted(text: &str) -> String {
-    match text.char_indices().nth(SHOWN_CHARS) {
-        Some((end, _)) => format!("{:?}", format!("{}…", &text[..end])),
-        None => format!("{text:?}"),
-    }
+    format!("{:?}", shortened(text, SHOWN_CHARS))
 }

@@ -113,7 +113,7 @@ impl ReadJob {
                 outage = planner.traffic.outage() => return Err(outage),
             };
 
-            let dataset = planner.files.0.folder.filename().unwrap_or_default();
+            let dataset = planner.files.name();
             let partitions = slices.into_iter().map(|slice| TablePartition {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 store: url.clone(),

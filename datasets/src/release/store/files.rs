@@ -115,6 +115,11 @@ impl ReleaseFiles {
         })
     }
 
+    /// Returns the name of the dataset.
+    pub(crate) fn name(&self) -> &str {
+        self.0.folder.filename().unwrap_or_default()
+    }
+
     /// Returns whether the content of a file shows that geoclaim has made the folder.
     pub(crate) async fn is_made_by_geoclaim(&self) -> Result<bool, Fault> {
         let text = self.note(&self.pointer_key()).await?.unwrap_or_default();

@@ -11,8 +11,7 @@ use geoclaim_shard::plumbing::{
     class_of, index_rows,
 };
 use geoclaim_table::{
-    EncodedRows, RowFile, RowHead, RowKey, RowSort, Rows, SortedBatches, StoredRows, TableShape,
-    by_id,
+    EncodedRows, RowFile, RowHead, RowSort, Rows, SortedBatches, StoredRows, TableShape, by_id,
 };
 
 use super::bodies::LargeRows;
@@ -109,13 +108,11 @@ impl TableWriter {
             settings: settings.clone(),
             base: (!keeps_base).then(|| {
                 (
-                    PartList::new(by_spatial_key, worker),
+                    PartList::new(worker),
                     RowSort::of_heads(by_id, worker.spool()),
                 )
             }),
-            set: parent
-                .is_some()
-                .then(|| PartList::new(by_spatial_key, worker)),
+            set: parent.is_some().then(|| PartList::new(worker)),
             events: None,
             large: LargeRows::new(worker.spool()),
         }
@@ -299,9 +296,9 @@ impl TableWriter {
 }
 
 impl PartList {
-    fn new(key: RowKey, worker: &Worker) -> Self {
+    fn new(worker: &Worker) -> Self {
         Self {
-            sorter: RowSort::new(key, worker.spool()),
+            sorter: RowSort::new(by_spatial_key, worker.spool()),
             long_rows: Vec::new(),
             long_file: RowFile::new(worker.spool()),
         }
