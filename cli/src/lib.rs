@@ -34,7 +34,6 @@ mod failure;
 mod invocation;
 mod monitoring;
 mod output;
-mod restart;
 mod settings_file;
 mod signals;
 
@@ -106,52 +105,35 @@ struct Cli {
     command: Command,
 }
 
-/// Runs the program inside another one, such as Python, as [`main`] does. `launcher` is the command
-/// that starts it again, and `arguments` begin with its name.
-pub fn run_embedded(launcher: Vec<OsString>, arguments: Vec<OsString>) -> ExitCode {
-    invocation::set(launcher, arguments);
-    main()
-}
-
-/// Runs the program. It handles signals and can end the process, so call it once.
-///
-/// It never changes the environment, which other threads may be reading. If a command needs other
-/// variables, such as those of `geoclaim.env`, it runs in a child process.
-pub fn main() -> ExitCode {
-    platform::with_large_stack(|| prepare_and_run(None))
-}
-
 /// Function that sets an environment variable, or removes it for `None`.
 pub type SetVariable<'a> = &'a (dyn Fn(&str, Option<&str>) -> io::Result<()> + Sync);
 
-/// Runs the program like [`main`], for a caller that owns the process and can change its environment.
+/// Runs the program. It handles signals and can end the process, so the caller must own the process, and call it once.
+///
 /// The program calls `set_variable` before it starts any thread, except on Windows.
-pub fn main_in_own_process(set_variable: SetVariable<'_>) -> ExitCode {
-    platform::with_large_stack(|| prepare_and_run(Some(set_variable)))
+pub fn main(set_variable: SetVariable<'_>) -> ExitCode {
+    platform::with_large_stack(|| prepare_and_run(set_variable))
 }
 
-/// Runs the program like [`run_embedded`], for a caller that owns the process.
-pub fn run_embedded_in_own_process(
+/// Runs the program inside another one, such as Python, as [`main`] does. `launcher` is the command
+/// that starts it again, and `arguments` begin with its name.
+pub fn run_embedded(
     launcher: Vec<OsString>,
     arguments: Vec<OsString>,
     set_variable: SetVariable<'_>,
 ) -> ExitCode {
     invocation::set(launcher, arguments);
-    main_in_own_process(set_variable)
+    main(set_variable)
 }
 
-fn prepare_and_run(set_variable: Option<SetVariable<'_>>) -> ExitCode {
+fn prepare_and_run(set_variable: SetVariable<'_>) -> ExitCode {
     output::start_waiting();
     let typed: Vec<OsString> = invocation::arguments().collect();
     // One tree serves all that needs only the names of the options, because building it is slow.
     let names = program();
 
     let ended = variable_changes(&names, &typed).and_then(|changes| {
-        match set_variable {
-            Some(set_variable) => apply(&changes, set_variable)?,
-            None if changes.is_empty() => {}
-            None => return restart::run(&typed, &changes),
-        }
+        apply(&changes, set_variable)?;
         parse_and_run(arguments(&names)?, names)
     });
     ended.unwrap_or_else(|failure| {
@@ -275,9 +257,6 @@ fn variable_changes(names: &clap::Command, typed: &[OsString]) -> Result<Variabl
     if let Some(args) = args::address::with_options(names, typed)? {
         invocation::replace_address(args);
     }
-    if restart::has_happened() {
-        return Ok(VariableChanges::default());
-    }
     settings_file::env::load(names)
 }
 
@@ -320,19 +299,6 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_embedded_program_gets_its_variables_in_a_child_and_its_host_keeps_its_own() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("a.env");
-        std::fs::write(&file, "STATUS_OF_CHILD=7\nPATH=/overruled\n").unwrap();
-        let script =
-            r#"test "$PATH" != /overruled && test "$1" = --env-file && exit $STATUS_OF_CHILD"#;
-        let launcher = ["sh", "-c", script, "sh"].map(OsString::from);
-        let arguments = vec!["geoclaim".into(), "--env-file".into(), file.into()];
-        assert_eq!(run_embedded(launcher.into(), arguments), ExitCode::from(7));
-        assert_eq!(std::env::var_os("STATUS_OF_CHILD"), None);
-    }
 
     #[test]
     fn the_mistake_of_a_report_has_one_line_and_no_usage() {

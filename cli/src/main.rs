@@ -7,7 +7,7 @@ use std::{env, process::ExitCode};
     reason = "the libraries for the clouds read their settings only from the environment"
 )]
 fn main() -> ExitCode {
-    geoclaim_cli::main_in_own_process(&|name, value| {
+    geoclaim_cli::main(&|name, value| {
         // SAFETY: the process has just begun, and the library calls this before it starts a thread.
         // On Windows, where it has one by then, these functions are always safe.
         unsafe {

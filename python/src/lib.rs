@@ -32,8 +32,7 @@ use pyo3::prelude::*;
 /// Runs the program `geoclaim`, and returns its exit status. `launcher` starts it again.
 #[pyfunction]
 fn run_program(python: Python<'_>, launcher: Vec<OsString>, arguments: Vec<OsString>) -> u8 {
-    let status = python
-        .detach(|| geoclaim_cli::run_embedded_in_own_process(launcher, arguments, &set_variable));
+    let status = python.detach(|| geoclaim_cli::run_embedded(launcher, arguments, &set_variable));
     // An `ExitCode` can only be compared, and does not tell its number.
     (0..=u8::MAX)
         .find(|code| ExitCode::from(*code) == status)
