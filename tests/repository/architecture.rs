@@ -292,6 +292,7 @@ fn the_pure_core_is_neither_async_nor_does_it_do_io() {
             "geometry/src/",
             "common/src/envelope/",
             "common/src/fault.rs",
+            "common/src/fault/",
             "common/src/stream/watermark.rs",
             "consumer/src/areas/",
             "consumer/src/engine/check_body.rs",
