@@ -110,15 +110,6 @@ pub enum Notice {
         /// These owners.
         owners: Vec<SinkOwner>,
     },
-    /// The GeoPackage also has features of another consumer. No job gives this notice:
-    /// [`Notice::OtherOwners`] supersedes it.
-    #[non_exhaustive]
-    SharedGeoPackage {
-        /// Path of the file.
-        file: String,
-        /// Name of the other consumer.
-        consumer: String,
-    },
     /// The consumer group has not assigned partitions yet.
     #[non_exhaustive]
     WaitingForGroup {

@@ -51,7 +51,6 @@ impl fmt::Display for Notice {
                 let owners: Vec<_> = owners.iter().map(ToString::to_string).collect();
                 Setting::Layer.after(format!("the layer also has other owners: {}; if such an owner is meant, give its topic, its areas and{groups}; if one is no longer needed, remove it with its rows ({}); if this run is the one that does not belong here, give it its own layer", owners.join(", "), removals.join(" or ")))
             }
-            Self::SharedGeoPackage { file, consumer } => Setting::Layer.after(format!("{file} also has features of the consumer {consumer}; consumers replace and delete the rows of each other, so give each one its own file or layer")),
             Self::WaitingForGroup { group, cause: Some(cause) } => format!("waiting for consumer group {group}: {cause}"),
             Self::WaitingForGroup { group, .. } => format!("waiting for consumer group {group} to assign the partitions"),
             Self::JoinedGroup { group, after } => format!("consumer group {group} has assigned the partitions after {} s", after.as_secs()),
