@@ -22,7 +22,7 @@ pub fn stored_areas(set: &AreaSet) -> (Vec<StoredArea>, Option<StoredWritten>) {
     )
 }
 
-fn to_stored(areas: &[Area]) -> Vec<StoredArea> {
+pub(crate) fn to_stored(areas: &[Area]) -> Vec<StoredArea> {
     areas
         .iter()
         .map(|area| {

@@ -8,13 +8,16 @@ use geoclaim_common::{Fault, Setting};
 use geoclaim_consumer::areas::{Area, AreaSet};
 use serde::{Deserialize, Serialize};
 
-use crate::base::rings::{PolygonRings, polygon_of, rings_of};
+use crate::base::{
+    rings::polygon_of,
+    stored_areas::{StoredArea, to_stored},
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct RoutedAreas {
     pub(super) group: String,
     /// The id and the polygons of each area, in WGS 84.
-    areas: Vec<(String, Vec<PolygonRings>)>,
+    areas: Vec<StoredArea>,
     /// Whether they were transformed from another CRS.
     pub(super) has_margin: bool,
 }
@@ -23,17 +26,7 @@ impl RoutedAreas {
     pub(super) fn new(group: &str, set: &AreaSet) -> Self {
         Self {
             group: group.to_owned(),
-            areas: set
-                .all()
-                .areas()
-                .into_iter()
-                .map(|area| {
-                    (
-                        area.id.to_string(),
-                        area.polygons.iter().map(rings_of).collect(),
-                    )
-                })
-                .collect(),
+            areas: to_stored(&set.all().areas()),
             has_margin: set.is_transformed(),
         }
     }
@@ -47,17 +40,14 @@ impl RoutedAreas {
     }
 
     /// Returns the areas whose id is their position, which is what an area without an id gets.
-    pub(super) fn numbered(&self) -> impl Iterator<Item = &(String, Vec<PolygonRings>)> {
+    pub(super) fn numbered(&self) -> impl Iterator<Item = &StoredArea> {
         (1_usize..)
             .zip(&self.areas)
             .filter_map(|(number, area)| (area.0 == number.to_string()).then_some(area))
     }
 
     /// Refuses to give a numbered area the polygons that another number has had `before`.
-    pub(super) fn check_numbers(
-        &self,
-        before: &[(String, Vec<PolygonRings>)],
-    ) -> Result<(), Fault> {
+    pub(super) fn check_numbers(&self, before: &[StoredArea]) -> Result<(), Fault> {
         for (id, polygons) in self.numbered().filter(|area| !before.contains(area)) {
             let renumbered = before.iter().find(|(old_id, old_polygons)| {
                 old_polygons == polygons && old_id.parse::<usize>().is_ok()
