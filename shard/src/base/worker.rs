@@ -209,15 +209,6 @@ impl Worker {
         self.check()
     }
 
-    /// Starts a request that runs beside this thread.
-    pub(crate) fn start<T: Send + 'static>(
-        &self,
-        set: &mut tokio::task::JoinSet<T>,
-        request: impl Future<Output = T> + Send + 'static,
-    ) {
-        set.spawn_on(request, &self.runtime);
-    }
-
     /// Waits for a request.
     pub fn wait<T>(&self, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         // A runtime that shuts down drives no requests, but waits for this thread.

@@ -127,7 +127,7 @@ impl Snapshots {
     /// Reads and verifies a manifest.
     pub async fn manifest(&self, number: u64) -> Result<Manifest, Fault> {
         let key = self.key(number);
-        let text = self.read(&key, MANIFEST_BYTES).await?;
+        let text = self.read_whole(&key, MANIFEST_BYTES, |_| true).await?;
         Manifest::decode(key.as_ref(), &text, |why| damaged(&key, why))
     }
 
@@ -217,10 +217,6 @@ impl Snapshots {
             store::found(self.store.delete(&file.location).await).map(drop)
         };
         files.try_for_each_concurrent(TRANSFERS, delete).await
-    }
-
-    pub(crate) async fn read(&self, key: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
-        self.read_whole(key, max_bytes, |_| true).await
     }
 
     pub(super) async fn read_whole(

@@ -93,7 +93,7 @@ impl<'w> UploadQueue<'w> {
         }
 
         self.held_bytes += held_bytes;
-        self.worker.start(&mut self.running, async move {
+        let timed_upload = async move {
             let started = Stopwatch::start();
             let written_bytes = upload.await?;
             Ok(FinishedUpload {
@@ -101,7 +101,8 @@ impl<'w> UploadQueue<'w> {
                 written_bytes,
                 duration: started.elapsed(),
             })
-        });
+        };
+        self.running.spawn_on(timed_upload, &self.worker.runtime);
 
         while let Some(result) = self.running.try_join_next() {
             self.count(&result.map_err(interrupted)??);
